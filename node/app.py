@@ -207,9 +207,7 @@ class Node:
             flushes_ms=self._writer.flushes_ms,
         )
         self._administration = Administration(core, self._driver.wake)
-        self._cluster_stats = ClusterStats(
-            local_stats, {node: names[node] for node in core.host.peers}, self._network.query
-        )
+        self._cluster_stats = ClusterStats(local_stats, names, self._network.query)
         managed = ManagedNode(
             core,
             self._status,

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 from urllib.parse import quote, urlencode
 
-from node.cli.http_client import RequestError, Response, Target, send_request
+from node.cli.http_client import RequestError, Response, Target, Unavailable, send_request
 from node.config.settings import ConfigError
 from node.config.textfile import SecretFile, TextError, read_secret_file
 
@@ -75,6 +75,10 @@ class ApiClient:
         """Returns whether the entity was created."""
         return self._request("PUT", path, body=body).status == 201
 
+    def replace(self, *path: str, body: object) -> Any:
+        """PUT, for a resource that responds with JSON."""
+        return self._parse(self._request("PUT", path, body=body), "PUT", path)
+
     def post(self, *path: str, body: object, **query: str) -> Any:
         """Returns the parsed response, or None if it has no body."""
         response = self._request("POST", path, body=body, query=query)
@@ -137,7 +141,7 @@ class ApiClient:
                 raise RequestError(f"there is no {entity.format(*path[1:])}")
             if len(path) == 2:  # a list of what is in a virtual host
                 raise RequestError(f"there is no virtual host {path[1]!r}")
-        raise RequestError(
+        raise (Unavailable if response.status in (502, 503, 504) else RequestError)(
             _REASONS.get(reason or "", reason)
             or f"{target.where}: {response.status} for {method} /api/{'/'.join(path)}"
         )

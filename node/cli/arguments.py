@@ -19,6 +19,8 @@ Listing = Mapping[str, str] | Run
 """The columns of the API's collection that has the name of the command, or a function that prints the list."""
 COMPLETE_S_MAX = 2.0
 """Timeout of the request that completes a name."""
+_GLOBAL_COLLECTIONS = {"users": ("users",), "vhosts": ("vhosts",), "members": ("cluster", "members")}
+"""The paths of those that are in no virtual host."""
 
 
 def add_command(
@@ -139,7 +141,7 @@ def complete(argument: argparse.Action, collection: str) -> None:
 
     def names(parsed_args: argparse.Namespace, **_: object) -> Sequence[str]:
         vhost = getattr(parsed_args, "vhost", None)
-        path = (collection,) if collection in ("users", "vhosts") else (collection, vhost or "/")
+        path = _GLOBAL_COLLECTIONS.get(collection, (collection, vhost or "/"))
         try:
             api = ApiClient(getattr(parsed_args, "url", None), timeout_s=COMPLETE_S_MAX)
             return [item["name"] for item in api.get(*path, columns="name")]

@@ -15,6 +15,10 @@ class RequestError(Exception):
     """A request failed; the text is the one line that the user sees. Exit code 1."""
 
 
+class Unavailable(RequestError):
+    """No node answers, or it cannot serve the request now."""
+
+
 class Target(NamedTuple):
     """The HTTP port of a node, and the credentials."""
 
@@ -57,7 +61,7 @@ def send_request(
     """Send a request and read the response, whatever its status.
 
     Raises:
-        RequestError: no response, or none in HTTP.
+        Unavailable: no response, or none in HTTP.
     """
     request = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
         f"{target.where}{path}", data=body, headers=dict(headers or {}), method=method
@@ -76,4 +80,4 @@ def send_request(
     except (OSError, ValueError, http.client.HTTPException) as error:
         # The text may come from another program on that port, and end with a line feed.
         reason = str(getattr(error, "reason", error)).strip()
-        raise RequestError(f"no node answers at {target.where}: {reason}") from error
+        raise Unavailable(f"no node answers at {target.where}: {reason}") from error

@@ -7,6 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from cluster.membership.roster_changes import ChangeRefused
+from cluster.membership.roster_requests import Change, Outcome
+from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.argument_tables import check_unframed
 from node.broker.events import INTERNAL_USER
@@ -37,6 +40,8 @@ METADATA_WAIT_S_MAX = 1.0
 """How long a request waits for this node's metadata to catch up."""
 VERSION_S_MAX = 10.0
 """How long a request waits for a new cluster to reach a behaviour version."""
+ROSTER_S_MAX = 10.0
+"""How long a request waits for its change of the roster to commit."""
 POLL_S = 0.05
 NO_SESSION = 0
 """No session has this number, so closing it is a no-op command, which serves as a barrier."""
@@ -166,6 +171,42 @@ class Administration:
             with suppress(TimeoutError):
                 await asyncio.wait_for(current.wait(), METADATA_WAIT_S_MAX)
             sync.cancel(current)
+
+    async def read_barrier(self) -> bool:
+        host = self._core.host
+        if host.membership.member is None or not host.availability.has_majority:
+            return False
+        waiter = _Waiter()
+        self._core.frontend.barrier(waiter)
+        self._wake()
+        try:
+            await asyncio.wait_for(waiter.future, METADATA_WAIT_S_MAX)
+        except (TimeoutError, UnansweredError):
+            return False
+        return True
+
+    async def change_roster(self, caller: Caller, text: str, change: Change) -> Roster:
+        logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
+        host = self._core.host
+        if not host.availability.has_majority:
+            raise UnansweredError(
+                "this node reaches no majority, so nothing was changed: see `warren status`"
+            )
+        await self.catch_up()  # an old roster may seem to have the change already
+        if change(host.roster) == host.roster:
+            return host.roster
+        await self.require(Behaviour.ROSTER)
+        done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+        request = host.membership.requests.submit(change, done.set_result)
+        try:
+            await asyncio.wait([done], timeout=ROSTER_S_MAX)
+        finally:
+            host.membership.requests.cancel(request)
+        if not done.done():
+            raise UnansweredError("no quorum responded; the change may still be applied")
+        if isinstance(outcome := done.result(), ChangeRefused):
+            raise outcome
+        return outcome
 
     async def catch_up(self) -> None:
         await self._request(METADATA_GROUP, lambda request_id: changes.close_session(request_id, NO_SESSION))

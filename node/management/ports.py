@@ -8,7 +8,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol
 
+from cluster.membership.roster_requests import Change
 from cluster.replication.histogram import Histogram
+from cluster.roster import Roster
 from node.broker.metadata.records import QueueRecord
 from node.broker.version import Behaviour
 from node.session.token_scopes import Grant, Identity
@@ -16,13 +18,47 @@ from node.session.token_scopes import Grant, Identity
 
 @dataclass(slots=True, frozen=True)
 class MemberStatus:
-    """A node of the cluster as this node sees it. `rtt_ms`: None for itself and where it is unknown."""
+    """A node of the cluster as this node sees it.
+
+    Args:
+        rtt_ms: None for itself and where it is unknown.
+        state: joining, active or leaving.
+        votes, leads: in how many groups, the metadata included.
+        note: what an operator should know, phrased to follow its name, such as when it is replaced.
+    """
 
     id: int
     name: str
     address: str
     is_up: bool
     rtt_ms: float | None = None
+    state: str = "active"
+    host: str = ""
+    zone: str = ""
+    votes: int = 0
+    votes_wanted: int = 0
+    leads: int = 0
+    leads_wanted: int = 0
+    note: str = ""
+
+
+@dataclass(slots=True, frozen=True)
+class MoveStatus:
+    """See `cluster.membership.moves.Move`. `node`: None for a rebalance. `copied_bytes`: of a node that joins."""
+
+    kind: str
+    node: str | None
+    groups_done: int | None
+    groups: int
+    waits_for: str
+    copied_bytes: int | None = None
+
+
+class CopyProgress(NamedTuple):
+    """What a node has: the groups in which it has caught up, and the size of all its logs."""
+
+    groups: int
+    bytes: int
 
 
 @dataclass(slots=True, frozen=True)
@@ -99,6 +135,8 @@ class NodeStatus:
     channels: int
     uptime_s: int
     failures_tolerated: int = 0
+    replicas: int = 0
+    moves: list[MoveStatus] = field(default_factory=list)
 
 
 @dataclass(slots=True, frozen=True)
@@ -178,6 +216,12 @@ class AdminPort(Protocol):
 
     async def await_metadata(self) -> None:
         """Wait until this node's metadata is current. Times out silently: a cluster without quorum stays visible."""
+
+    async def read_barrier(self) -> bool:
+        """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
+
+    async def change_roster(self, caller: Caller, text: str, change: Change) -> Roster:
+        """Commit a change of the members, and return a roster that has it. Also raises ChangeRefused."""
 
     async def catch_up(self) -> None:
         """Wait until this node has applied all metadata committed so far."""

@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
@@ -10,6 +10,7 @@ import node
 from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group
 from cluster.replication.histogram import Histogram
+from cluster.roster import State
 from cluster.types import owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.records import QueueRecord
@@ -18,10 +19,10 @@ from node.core import NodeCore
 from node.management.alarms import Alarms, LocalAlarm
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.health import ClusterHealth
+from node.management.members import Members
 from node.management.metrics.core import core_metrics
 from node.management.ports import (
     AlarmStatus,
-    MemberStatus,
     Metric,
     NodeStatus,
     QueueStatus,
@@ -60,7 +61,8 @@ class CoreStatus:
         self._refusals = refusals
         self._flushes_ms = flushes_ms
         self._started_s = time.monotonic()
-        self._names = {index: peer.name for index, peer in enumerate(config.members, start=1)}
+        self._names = core.names
+        self._members = Members(core.host, log_bytes)
         self._health = ClusterHealth(core.host, self._names)
         self._alarms = Alarms(core, self._names, self._health, local_alarms)
         self.serving = False
@@ -73,7 +75,7 @@ class CoreStatus:
             cluster=self._config.cluster_name,
             version=node.__version__,
             is_ready=self.unready_reason() is None,
-            members=list(self._members()),
+            members=self._members.statuses(),
             shards=[
                 self._shard(group, len(core.metadata.topology.uids_in(gid)))
                 for gid, group in core.host.groups.items()
@@ -84,12 +86,9 @@ class CoreStatus:
             channels=core.frontend.channel_count,
             uptime_s=int(time.monotonic() - self._started_s),
             failures_tolerated=core.host.availability.failures_tolerated(),
+            replicas=core.host.roster.replicas,
+            moves=self._members.moves(),
         )
-
-    def _members(self) -> Iterator[MemberStatus]:
-        for index, peer in enumerate(self._config.members, start=1):
-            is_up = index == self._core.node_id or index in self._core.host.failure_detector.contacts
-            yield MemberStatus(index, peer.name, str(peer.address), is_up)
 
     def _shard(self, group: Group, queues: int) -> ShardStatus:
         raft = group.raft
@@ -112,7 +111,7 @@ class CoreStatus:
 
     def _replica(self, group: Group, member: int) -> ReplicaStatus:
         raft = group.raft
-        name = self._names.get(member, str(member))
+        name = self._names[member]
         if member == raft.leader:
             return ReplicaStatus(name, "leader", 0)
         lag = None
@@ -140,7 +139,14 @@ class CoreStatus:
             if replica.lag and replica.node in up
         ]
         alarms = [asdict(alarm) for alarm in self.alarms()]
-        return {"alarms": alarms, "behind": behind, "partitions": self._health.partitions()}
+        row: dict[str, Any] = {"alarms": alarms, "behind": behind, "partitions": self._health.partitions()}
+        if self._state() is State.JOINING:
+            row["copied"] = self._members.copied()._asdict()
+        return row | {"being_drained": self._state() is State.LEAVING}
+
+    def _state(self) -> State:
+        member = self._core.host.membership.member
+        return member.state if member is not None else State.LEAVING
 
     async def queues(self, start: int, count: int) -> list[QueueStatus]:
         all_queues = list(self._core.metadata.topology.queues())
@@ -160,6 +166,11 @@ class CoreStatus:
     def unready_reason(self) -> str | None:
         if not self.serving:
             return "starting"
+        if self._state() is State.LEAVING:
+            return "is leaving the cluster"
+        if self._state() is State.JOINING:
+            copied, groups = self._members.copied(), len(self._core.host.groups)
+            return f"is joining the cluster: {copied.groups} of {groups} groups and {copied.bytes >> 20} MiB are copied"
         if any(group.raft.recovering for group in self._core.host.groups.values()):
             # A rolling restart must not go on to the next node while this one does not count for a quorum.
             return "is recovering lost data from its peers"

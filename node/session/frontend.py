@@ -148,6 +148,10 @@ class Frontend:
         """`NodePort.query_queue` for a waiter that is no client."""
         self._node.query_queue(group, uid, self._context.requests.issue(waiter, group, has_deadline=True))
 
+    def barrier(self, waiter: "Waiter") -> None:
+        """`NodePort.barrier` for a waiter that is no client."""
+        self._node.barrier(self._context.requests.issue(waiter, METADATA_GROUP, has_deadline=True))
+
     def tick(self) -> None:
         """Run timeouts, timers and batched work. Call this a few times a second."""
         self._context.requests.expire()

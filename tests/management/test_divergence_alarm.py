@@ -15,6 +15,7 @@ class Core:
     def __init__(self, topology: MetadataDriver) -> None:
         self.metadata = topology.machine
         self.host = None
+        self.names = {1: "n1", 2: "n2", 3: "n3"}
 
 
 async def nobody(_user: str, _password: str, _address: str) -> bool:

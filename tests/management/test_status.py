@@ -221,7 +221,7 @@ def test_leader_reports_lagging_replicas_of_reachable_nodes() -> None:
         node for node, core in cluster.cores.items() if core.host.groups[1].raft.is_leader and node != old
     )
     status = status_of(cluster, new, {})
-    assert status.attention() == {"alarms": [], "behind": [], "partitions": []}
+    assert status.attention() == {"alarms": [], "behind": [], "partitions": [], "being_drained": False}
     cluster.cores[new].peer_up(old, world.nodes[old].boot, world.nodes[old].version)
     (behind,) = [each for each in status.attention()["behind"] if each["group"] == 1]
     assert (behind["node"], behind["lag"] > 0) == (f"n{old}", True)

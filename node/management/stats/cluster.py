@@ -84,11 +84,13 @@ class ClusterTraffic:
 
 
 class ClusterStats:
-    """Queries this node through `local`, and the `peers` (names by id) through `query_peer`."""
+    """Queries this node through `local`, and the others through `query_peer`. `names`: of the members, by id; live."""
 
-    def __init__(self, local: LocalStats, peers: Mapping[int, str], query_peer: QueryPeer) -> None:
+    def __init__(self, local: LocalStats, names: Mapping[int, str], query_peer: QueryPeer) -> None:
         self.local = local
-        self._peers = {name: _Peer(partial(query_peer, node)) for node, name in peers.items()}
+        self._names = names
+        self._query_peer = query_peer
+        self._peers: dict[int, _Peer] = {}
         self._traffic: dict[bool, tuple[float, asyncio.Task[ClusterTraffic]]] = {}  # by has_queues
 
     async def clients(self, kind: Kind, connection: str | None = None) -> Reported:
@@ -162,10 +164,14 @@ class ClusterStats:
     async def query(self, query: Row) -> Reported:
         """Query all nodes concurrently, including this one."""
         payload = json.dumps(query).encode()
+        names = {node: name for node, name in self._names.items() if node != self.local.core.node_id}
+        self._peers = {
+            node: self._peers.get(node) or _Peer(partial(self._query_peer, node)) for node in names
+        }
         responses = asyncio.gather(*[peer.query(payload) for peer in self._peers.values()])
         rows = await self._query_local(query)
         unreachable = []
-        for name, parts in zip(self._peers, await responses, strict=True):
+        for name, parts in zip(names.values(), await responses, strict=True):
             if parts is None:
                 unreachable.append(name)
                 continue

@@ -257,7 +257,9 @@ def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
     raft = node.core.host.groups[group].raft
     peers = node.core.host.peers
     members = sorted(raft.configuration.voters)
-    online = [member for member in members if member == node.core.node_id or peers[member].up]
+    online = [
+        member for member in members if member == node.core.node_id or (member in peers and peers[member].up)
+    ]
     leader = node.names.get(raft.leader)
     # While there is no leader, `node` is missing. If it were null, some tools could not read the whole list.
     return {

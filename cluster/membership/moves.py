@@ -1,0 +1,142 @@
+"""Moves: how the groups still differ from what the roster wants, and what each difference waits for.
+
+This is for operators, and nothing is decided here. Every node computes it from its own replicas and its own failure
+detector, so it also works without a majority.
+"""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from cluster.membership.manager import MembershipManager
+from cluster.raft.membership import is_voter
+from cluster.replication.group import Group
+from cluster.roster import Departure, Member, State
+from cluster.types import METADATA_GROUP
+
+GROUPS_NAMED_MAX = 8
+COPYING = "is still copying data"
+"""As `Lifecycle.unfit` says it."""
+
+
+class MoveKind(StrEnum):
+    JOIN = "join"
+    DRAIN = "drain"
+    REPLACE = "replace"  # of a node that was silent for too long
+    REBALANCE = "rebalance"  # votes move between members that stay, or their number changes
+
+
+@dataclass(slots=True, frozen=True)
+class Move:
+    """Args:
+    node: the id of the member that joins or leaves; 0 for a rebalance.
+    groups_done: None for a join, since only the node itself knows what it has copied.
+    waits_for: what is in the way, as a clause; empty while the move proceeds.
+    """
+
+    kind: MoveKind
+    node: int
+    groups_done: int | None
+    waits_for: str
+
+
+class Moves:
+    """The moves of a cluster at one instant."""
+
+    def __init__(self, membership: MembershipManager, groups: Mapping[int, Group]) -> None:
+        self._roster = membership.roster
+        self._names = membership.names
+        self._lifecycle = membership.lifecycle
+        self._is_enabled = membership.requests.is_enabled
+        self._groups = groups
+        self._unfit = membership.lifecycle.unfit()
+
+    def in_flight(self) -> list[Move]:
+        members = self._roster.members.values()
+        moves = [self._join(member) for member in members if member.state is State.JOINING]
+        moves += [self._leave(member) for member in members if member.state is State.LEAVING]
+        leaving = self._roster.ids(State.LEAVING)
+        # A group from which a member leaves is part of that member's move.
+        unsettled = [
+            gid
+            for gid, group in self._groups.items()
+            if not self._is_settled(group) and not any(is_voter(group.raft.configuration, n) for n in leaving)
+        ]
+        if unsettled:
+            done = len(self._groups) - len(unsettled)
+            moves.append(Move(MoveKind.REBALANCE, 0, done, self._obstacle(unsettled)))
+        return moves
+
+    def silence(self, member: Member, now_ms: int) -> str:
+        """What becomes of a member that no node reaches; empty for any other."""
+        lifecycle = self._lifecycle
+        if lifecycle.is_running(member.id) or member.state is State.LEAVING:
+            return ""
+        if why := self._cluster_obstacle() or lifecycle.why_not_replaced(self._roster, member):
+            return f"is not replaced: {why}"
+        left_s = max(0, lifecycle.dead_node_ms - lifecycle.silent_ms(member.id, now_ms)) // 1000
+        return (
+            f"is {'removed' if member.state is State.JOINING else 'replaced'} in {left_s} s unless it returns"
+        )
+
+    def _join(self, member: Member) -> Move:
+        problem = self._unfit.get(member.id, COPYING)
+        own = "" if problem == COPYING else f"{member.name} {problem}"
+        obstacle = self._cluster_obstacle() or own or self._leaderless(self._groups)
+        return Move(MoveKind.JOIN, member.id, None, obstacle)
+
+    def _leave(self, member: Member) -> Move:
+        kind = MoveKind.DRAIN if member.departure is Departure.DRAINED else MoveKind.REPLACE
+        holding = self._lifecycle.groups_holding(self._roster, member)
+        obstacle = self._obstacle(holding)
+        if not obstacle and not holding and self._lifecycle.has_clients(member.id):
+            obstacle = f"the clients of {member.name} are still closing"
+        return Move(kind, member.id, len(self._groups) - len(holding), obstacle)
+
+    def _is_settled(self, group: Group) -> bool:
+        configuration, wanted = group.raft.configuration, self._roster.placements[group.id].voters
+        return (
+            configuration.voters == wanted
+            and not configuration.outgoing
+            and not self._is_misplanned(group.id)
+        )
+
+    def _is_misplanned(self, gid: int) -> bool:
+        """Whether the planner has yet to give a shard as many voters as `replicas` asks for."""
+        roster = self._roster
+        count = min(roster.replicas, len(roster.ids(State.ACTIVE)))
+        return gid != METADATA_GROUP and len(roster.placements[gid].voters) != count
+
+    def _obstacle(self, gids: Collection[int]) -> str:
+        """What keeps these groups from getting the voters that they should have."""
+        if obstacle := self._cluster_obstacle() or self._leaderless(gids):
+            return obstacle
+        blocking = sorted({node for gid in gids for node in self._blocking(gid)})
+        return ", ".join([f"{self._names[node]} {self._problem(node)}" for node in blocking])
+
+    def _blocking(self, gid: int) -> list[int]:
+        """The members that a group needs as voters, and that cannot vote now."""
+        roster = self._roster
+        wanted, voters = roster.placements[gid].voters, self._groups[gid].raft.configuration.voters
+        if self._is_misplanned(gid) or any(roster.members[node].state is State.LEAVING for node in wanted):
+            spare = [n for n, m in roster.members.items() if n not in wanted and m.state is not State.LEAVING]
+            return spare if all(map(self._problem, spare)) else []
+        unable = [node for node in wanted if self._problem(node)]
+        return unable if 2 * len(unable) >= len(wanted) else [node for node in unable if node not in voters]
+
+    def _problem(self, node: int) -> str:
+        is_joining = self._roster.members[node].state is State.JOINING
+        return self._unfit.get(node, COPYING if is_joining else "")
+
+    def _cluster_obstacle(self) -> str:
+        if not self._groups[METADATA_GROUP].raft.leader:
+            return "the metadata has no leader"
+        return "" if self._is_enabled else "not all nodes have been up with the newest release yet"
+
+    def _leaderless(self, gids: Collection[int]) -> str:
+        lacking = [str(gid) for gid in gids if not self._groups[gid].raft.leader]
+        if len(lacking) > GROUPS_NAMED_MAX:
+            return f"{len(lacking)} groups have no leader"
+        if len(lacking) > 1:
+            return f"groups {', '.join(lacking)} have no leader"
+        return f"group {lacking[0]} has no leader" if lacking else ""

@@ -1,0 +1,145 @@
+"""`warren nodes`, `drain`, `undrain` and `replicas`: the members of the cluster, and changes to them."""
+
+import argparse
+from collections.abc import Mapping
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_json, complete, count
+from node.cli.http_client import RequestError
+from node.cli.moves import describe_move, wait_for_moves
+from node.cli.output import Item, cell, print_line, print_note, show_json, table
+
+
+def add_members(commands: Commands) -> None:
+    nodes = add_command(commands, "nodes", _nodes, "list the members and their moves", "warren nodes")
+    add_json(nodes)
+    nodes.add_argument("--wait", action="store_true", help="first wait until no move is left")
+    drain = add_command(commands, "drain", _drain, "take nodes out of the cluster", "warren drain n4 n5")
+    complete(drain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
+    drain.add_argument(
+        "--all-but",
+        action="store_true",
+        help="drain all other members instead, and let the named nodes stay or join again",
+    )
+    undrain = add_command(
+        commands, "undrain", _undrain, "cancel a drain, or let a removed node join again", "warren undrain n4"
+    )
+    complete(undrain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
+    replicas = add_command(
+        commands, "replicas", _replicas, "show or set how many nodes vote in each shard", "warren replicas 5"
+    )
+    replicas.add_argument("replicas", nargs="?", type=count, metavar="N", help="3 survive one failure, 5 two")
+    for command in (drain, replicas):
+        command.add_argument("--no-wait", action="store_true", help="return once the change has begun")
+
+
+def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
+    cluster = api.get("cluster")
+    if options.wait:
+        cluster = wait_for_moves(api, lambda cluster: cluster["moves"], report=print_note)
+    if not cluster["is_current"]:
+        print_note(f"{cluster['node']} reaches no majority, so this may be out of date")
+    if options.json:
+        show_json(cluster["members"])
+        return
+    header = ["NAME", "ID", "STATE", "UP", "HOST", "ZONE", "ADDRESS", "VOTES", "LEADS"]
+    print(table(header, map(_row, cluster["members"])), end="\n\n")
+    print_line(_tolerance(cluster))
+    for member in cluster["members"]:
+        if member["note"]:
+            print_line(f"{member['name']} {member['note']}")
+    for line in list(map(describe_move, cluster["moves"])) or ["no moves"]:
+        print_line(line)
+
+
+def _row(member: Item) -> list[str]:
+    def share(field: str) -> str:
+        actual, wanted = member[field], member[f"{field}_wanted"]
+        return f"{actual}" if actual == wanted else f"{actual} -> {wanted}"
+
+    return [
+        *[cell(member[field]) for field in ("name", "id", "state")],
+        "up" if member["is_up"] else "DOWN",
+        *[cell(member[field]) for field in ("host", "zone", "address")],
+        share("votes"),
+        share("leads"),
+    ]
+
+
+def _tolerance(cluster: Item) -> str:
+    replicas, nodes = cluster["replicas"], sum([each["state"] == "active" for each in cluster["members"]])
+    text = f"replicas: {replicas}" + (f" wanted, {nodes} until more nodes join" if nodes < replicas else "")
+    return f"{text}; nodes that may still fail while all queues go on: {cluster['failures_tolerated']}"
+
+
+def _drain(api: ApiClient, options: argparse.Namespace) -> None:
+    names = list(dict.fromkeys(options.names))
+    if options.all_but:
+        draining = api.replace("cluster", "members", body={"names": names})["draining"]
+        names = [member["name"] for member in draining]
+    else:
+        draining = api.post("cluster", "drain", body={"names": names})["draining"]
+    if draining and options.no_wait:
+        print_line(f"draining {', '.join(names)}: `warren nodes` shows the progress")
+        return
+    if draining:
+        _wait_for_drain(api, {member["id"]: member["name"] for member in draining})
+    for line in [f"{name} is no member any more" for name in names] or ["there is no other member to drain"]:
+        print_line(line)
+
+
+def _wait_for_drain(api: ApiClient, draining: Mapping[int, str]) -> None:
+    """It goes by ids: a new node may join under the name of one that has left."""
+
+    def left_over(cluster: Item) -> list[Item]:
+        return [member for member in cluster["members"] if member["id"] in draining]
+
+    words = " ".join(draining.values())
+    cluster = wait_for_moves(
+        api,
+        lambda cluster: [member["move"] for member in left_over(cluster) if member["state"] == "leaving"],
+        resume=f"the drain goes on: `warren drain {words}` waits for it, `warren undrain {words}` cancels it",
+        draining=list(draining),
+    )
+    if staying := [member["name"] for member in left_over(cluster)]:
+        raise RequestError(f"the drain of {', '.join(staying)} was cancelled")
+
+
+def _undrain(api: ApiClient, options: argparse.Namespace) -> None:
+    for name in options.names:
+        api.delete("cluster", "members", name, "drain")
+        member = next((each for each in api.get("cluster", "members") if each["name"] == name), None)
+        if member is None:
+            print_line(f"{name} has left the cluster, and may join it again: start it")
+        elif member["state"] == "leaving":
+            raise RequestError(f"{name} is being replaced because it is down: start it, and it stays")
+        else:
+            print_line(f"{name} stays a member")
+
+
+def _replicas(api: ApiClient, options: argparse.Namespace) -> None:
+    cluster, wanted = api.get("cluster"), options.replicas
+    if wanted is not None:
+        api.put("cluster", "replicas", body={"replicas": wanted})
+        _note_cost(cluster["replicas"], wanted)
+        if options.no_wait:
+            print_line(f"replicas: {wanted} wanted; `warren nodes` shows the progress")
+            return
+        cluster = wait_for_moves(
+            api,
+            lambda cluster: [move for move in cluster["moves"] if move["kind"] == "rebalance"],
+            resume=f"the change goes on: `warren replicas {wanted}` waits for it again",
+        )
+    print_line(_tolerance(cluster))
+
+
+def _note_cost(before: int, replicas: int) -> None:
+    survived = (replicas - 1) // 2
+    if replicas < before:
+        disks = "one disk" if replicas == 1 else f"{replicas // 2 + 1} disks"
+        failures = {0: "no failure", 1: "one failure"}.get(survived, f"{survived} failures")
+        print_note(
+            f"from now on a shard survives {failures}, and a message is confirmed once it is on {disks}"
+        )
+    elif replicas > before and replicas % 2 == 0:
+        print_note(f"{replicas} replicas survive no more failures than {replicas - 1}")

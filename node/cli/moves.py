@@ -1,0 +1,87 @@
+"""Describes the moves of a cluster in words, and waits for them with progress."""
+
+import time
+from collections.abc import Callable, Sequence
+
+from node.cli.api_client import ApiClient
+from node.cli.http_client import RequestError, Unavailable
+from node.cli.output import Item, print_line, print_note
+
+POLL_S = 0.25
+REPORT_S = 1.0
+"""Progress is printed at most so often."""
+UNAVAILABLE_S_MAX = 60
+
+_ACTIONS = {"join": "joins", "drain": "is drained", "replace": "is replaced"}
+
+
+def describe_move(move: Item) -> str:
+    text = (
+        f"{move['node']} {_ACTIONS.get(move['kind'], move['kind'])}"
+        if move["node"]
+        else "votes are rebalanced"
+    )
+    if move["groups_done"] is not None:
+        verb = "copied" if move["kind"] == "join" else "done"
+        text += f": {move['groups_done']} of {move['groups']} groups {verb}"
+    if move["copied_bytes"] is not None:
+        text += f", {move['copied_bytes'] / (1 << 20):.1f} MiB"
+    return f"{text}; waiting because {move['waits_for']}" if move["waits_for"] else text
+
+
+def wait_for_moves(
+    api: ApiClient,
+    select: Callable[[Item], Sequence[Item]],
+    *,
+    resume: str = "",
+    draining: Sequence[int] = (),
+    report: Callable[[str], None] = print_line,
+) -> Item:
+    """Poll `/api/cluster` until `select` finds no move in it, and return that response.
+
+    Args:
+        resume: what to tell the user if the wait ends early.
+        draining: the ids of the members that are drained.
+    """
+    reported: list[str] = []
+    due_s = 0.0
+    try:
+        while True:
+            cluster = _poll(api, draining, report)
+            lines = list(map(describe_move, select(cluster)))
+            # A removal is final, so even a node without a majority can vouch for it.
+            are_gone = draining and not any(member["id"] in draining for member in cluster["members"])
+            if not lines and (cluster["is_current"] or are_gone):
+                return cluster
+            if not cluster["is_current"] and not cluster["has_majority"]:
+                lines.append(f"waiting because {cluster['node']} reaches no majority")
+            if lines != reported and time.monotonic() >= due_s:
+                for line in lines:
+                    if line not in reported:
+                        report(line)
+                reported, due_s = lines, time.monotonic() + REPORT_S
+            time.sleep(POLL_S)
+    except KeyboardInterrupt:
+        if resume:
+            print_note(resume)
+        raise
+    except RequestError as error:
+        raise RequestError(f"{error}; {resume}" if resume else str(error)) from None
+
+
+def _poll(api: ApiClient, draining: Sequence[int], report: Callable[[str], None]) -> Item:
+    """Outlast a restart of the node, or wait until a load balancer has chosen another."""
+    query = {"draining": ",".join(map(str, draining))} if draining else {}
+    deadline_s, is_reported = time.monotonic() + UNAVAILABLE_S_MAX, False
+    while True:
+        try:
+            cluster: Item = api.get("cluster", **query)
+        except Unavailable as error:
+            if time.monotonic() >= deadline_s:
+                raise
+            if not is_reported:
+                report(f"{error}; trying again for {UNAVAILABLE_S_MAX} s")
+            is_reported = True
+            time.sleep(POLL_S)
+        else:
+            return cluster

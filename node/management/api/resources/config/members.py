@@ -1,0 +1,170 @@
+"""`/api/cluster`: the members of the cluster, their moves, and the changes that operators make to them."""
+
+from dataclasses import asdict, replace
+from functools import partial
+from typing import Annotated, Any
+
+from pydantic import Field, PlainValidator, WithJsonSchema
+
+from cluster.membership import roster_changes
+from cluster.membership.moves import MoveKind
+from cluster.membership.roster_changes import ChangeRefused, UnknownMember
+from cluster.membership.roster_requests import Change
+from cluster.roster import Roster
+from node.management.api import errors
+from node.management.api.parsing.models import Model, takes
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Resource
+from node.management.api.responses.pagination import Listing
+from node.management.ports import MoveStatus
+
+NAMES_MAX = 2 * roster_changes.MEMBERS_MAX
+
+
+def _names(value: Any) -> list[str]:
+    is_list = isinstance(value, list) and 0 < len(value) <= NAMES_MAX
+    if not is_list or not all(isinstance(name, str) for name in value):
+        raise ValueError(f"a list of 1 to {NAMES_MAX} names")
+    return list(dict.fromkeys(value))
+
+
+class NamesBody(Model):
+    names: Annotated[
+        list[str], PlainValidator(_names), WithJsonSchema({"type": "array", "items": {"type": "string"}})
+    ]
+
+
+class ReplicasBody(Model):
+    replicas: Annotated[int, Field(description=f"1 to {roster_changes.REPLICAS_MAX}.")]
+
+
+class Cluster(Resource, path="cluster", read_tag=Tag.MONITORING):
+    """Members, moves and replicas."""
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get all of it. `moves` is empty while the cluster is at rest; `is_current` is false without a quorum."""
+        return await _describe(request)
+
+
+class ClusterMembers(Resource, path="cluster/members", read_tag=Tag.MONITORING, write_tag=Tag.ADMINISTRATOR):
+    """The members."""
+
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them, each with its state and the move that concerns it."""
+        return Listing((await _describe(request))["members"])
+
+    @takes(NamesBody)
+    async def put(self, request: ApiRequest) -> dict[str, Any]:
+        """Drain all members but these, and let these stay or join again. Returns the members that are `draining`."""
+        names, membership = request.body(NamesBody).names, request.node.core.host.membership
+
+        def keep(roster: Roster) -> Roster:
+            removed = {tombstone.name for tombstone in roster.tombstones}
+            for name in names:
+                if name in removed or roster.named(name) is not None:
+                    roster = roster_changes.undrain(roster, name)
+            return membership.drain(roster, _other_members(roster, names))
+
+        roster = await _change(request, f"keep only the nodes {names}", keep)
+        return _draining(roster, _other_members(roster, names))
+
+
+class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR):
+    """Several members that leave together."""
+
+    @takes(NamesBody)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Begin to drain all of them, or none. Returns the members that are `draining`."""
+        names = request.body(NamesBody).names
+        return _draining(await _drain(request, names), names)
+
+
+class DrainMember(Resource, path="cluster/members/{name}/drain", write_tag=Tag.ADMINISTRATOR):
+    """The drain of one member."""
+
+    async def put(self, request: ApiRequest) -> None:
+        """Begin it. It is over when the node is no member any more. 400 if too few nodes would be left."""
+        await _drain(request, [request["name"]])
+
+    async def delete(self, request: ApiRequest) -> None:
+        """Cancel it. A node that was removed already may join again."""
+        name = request["name"]
+        await _change(request, f"undrain the node {name!r}", partial(roster_changes.undrain, name=name))
+
+
+class Replicas(Resource, path="cluster/replicas", read_tag=Tag.MONITORING, write_tag=Tag.ADMINISTRATOR):
+    """How many nodes vote in each shard."""
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get the wanted number."""
+        await request.node.changes.read_barrier()
+        return {"replicas": request.node.core.host.roster.replicas}
+
+    @takes(ReplicasBody)
+    async def put(self, request: ApiRequest) -> None:
+        """Set it. The votes have moved when `/api/cluster` lists no rebalance."""
+        replicas = request.body(ReplicasBody).replicas
+        await _change(
+            request, f"{replicas} replicas", partial(roster_changes.set_replicas, replicas=replicas)
+        )
+
+
+def _other_members(roster: Roster, names: list[str]) -> list[str]:
+    return [member.name for member in roster.members.values() if member.name not in names]
+
+
+def _draining(roster: Roster, names: list[str]) -> dict[str, Any]:
+    members = [member for member in roster.members.values() if member.name in names]
+    return {"draining": [{"id": member.id, "name": member.name} for member in members]}
+
+
+async def _drain(request: ApiRequest, names: list[str]) -> Roster:
+    change = partial(request.node.core.host.membership.drain, names=names)
+    return await _change(request, f"drain the nodes {names}", change)
+
+
+async def _change(request: ApiRequest, text: str, change: Change) -> Roster:
+    try:
+        return await request.node.changes.change_roster(request.caller, text, change)
+    except UnknownMember as refusal:
+        raise errors.ApiError(404, "not_found", str(refusal)) from None
+    except ChangeRefused as refusal:
+        raise errors.bad_request(str(refusal)) from None
+
+
+async def _describe(request: ApiRequest) -> dict[str, Any]:
+    is_current = await request.node.changes.read_barrier()
+    host = request.node.core.host
+    status, roster = request.node.status.status(), host.roster
+    moves = await _with_copy_progress(request, status.moves)
+    by_node = {move.node: asdict(move) for move in moves}
+    rebalance = by_node.get(None)
+    return {
+        "node": status.node,
+        "is_current": is_current,
+        "has_majority": host.availability.has_majority,
+        "can_change": host.membership.requests.is_enabled,
+        "replicas": status.replicas,
+        "failures_tolerated": status.failures_tolerated,
+        "members": [
+            asdict(member) | {"move": by_node.get(member.name, rebalance)} for member in status.members
+        ],
+        "moves": list(by_node.values()),
+        "removed": [
+            {"name": each.name, "id": each.id, "reason": each.departure.value, "may_rejoin": each.may_rejoin}
+            for each in roster.tombstones
+        ],
+    }
+
+
+async def _with_copy_progress(request: ApiRequest, moves: list[MoveStatus]) -> list[MoveStatus]:
+    """Ask the nodes that join how far they are."""
+    if not any(move.kind == MoveKind.JOIN for move in moves):
+        return moves
+    copied = {row["name"]: row.get("copied") for row in (await request.node.stats.nodes()).rows}
+    return [
+        replace(move, groups_done=progress["groups"], copied_bytes=progress["bytes"])
+        if move.kind == MoveKind.JOIN and (progress := copied.get(move.node))
+        else move
+        for move in moves
+    ]

@@ -1,0 +1,62 @@
+"""Describes the members of the cluster and their moves for operators, as this node sees them."""
+
+from collections import Counter
+from collections.abc import Callable
+
+from cluster.host import Host
+from cluster.membership.moves import Move, Moves
+from cluster.roster import Member
+from node.management.ports import CopyProgress, MemberStatus, MoveStatus
+
+
+class Members:
+    """Args: log_bytes: of a group."""
+
+    def __init__(self, host: Host, log_bytes: Callable[[int], int]) -> None:
+        self._host = host
+        self._log_bytes = log_bytes
+
+    def statuses(self) -> list[MemberStatus]:
+        host = self._host
+        placements, rafts = host.roster.placements, [group.raft for group in host.groups.values()]
+        votes = Counter([node for raft in rafts for node in raft.configuration.voters])
+        votes_wanted = Counter([node for placement in placements for node in placement.voters])
+        leads = Counter([raft.leader for raft in rafts])
+        leads_wanted = Counter([placement.leader for placement in placements])
+        moves = Moves(host.membership, host.groups)
+        return [
+            MemberStatus(
+                node,
+                member.name,
+                member.profile.address,
+                is_up=node == host.node or node in host.failure_detector.contacts,
+                state=member.state.value,
+                host=member.profile.host,
+                zone=member.profile.zone,
+                votes=votes[node],
+                votes_wanted=votes_wanted[node],
+                leads=leads[node],
+                leads_wanted=leads_wanted[node],
+                note=moves.silence(member, host.now_ms) or self._own_note(member),
+            )
+            for node, member in host.roster.members.items()
+        ]
+
+    def _own_note(self, member: Member) -> str:
+        return self._host.membership.profile_refusal if member.id == self._host.node else ""
+
+    def moves(self) -> list[MoveStatus]:
+        return [self._move(move) for move in Moves(self._host.membership, self._host.groups).in_flight()]
+
+    def _move(self, move: Move) -> MoveStatus:
+        host = self._host
+        name = host.membership.names[move.node] if move.node else None
+        done, copied_bytes = move.groups_done, None
+        if done is None and move.node == host.node:
+            done, copied_bytes = self.copied()
+        return MoveStatus(move.kind.value, name, done, len(host.groups), move.waits_for, copied_bytes)
+
+    def copied(self) -> CopyProgress:
+        groups = self._host.groups
+        caught_up = sum([not group.raft.recovering for group in groups.values()])
+        return CopyProgress(caught_up, sum(map(self._log_bytes, groups)))
