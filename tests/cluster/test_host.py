@@ -142,7 +142,7 @@ class Cluster:
         for a in world.nodes:
             for b in world.nodes:
                 if a != b:
-                    world._plan_connect(a, b)
+                    world.plan_connect(a, b)
         world.run(until_ms=world.now_ms + seconds * 1000)
 
     def check(self) -> None:

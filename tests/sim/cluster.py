@@ -6,9 +6,11 @@ from functools import partial
 from typing import Any
 
 from cluster.host import HostOptions
-from cluster.membership.placement import first_configuration
+from cluster.membership.placement import first_configurations
+from cluster.membership.roster_requests import Change, Outcome
 from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST
+from cluster.roster import Profile, Roster
 from node.broker.version import NEWEST
 from node.core import NodeCore
 from node.protocols.amqp091.connection.handshake import AmqpOptions
@@ -23,6 +25,10 @@ from tests.sim.checks.history import Violation
 from tests.sim.disk import Disk
 from tests.sim.limits import Limits
 from tests.sim.world import SimNode, World
+
+ROSTER_LAG_MS = (0, 0, 10, 200)
+"""How long the shell takes to store a roster, or to stop once its node is removed."""
+ADMISSION_RETRY_MS = 300
 
 
 class SimClient:
@@ -40,7 +46,7 @@ class SimClient:
     ) -> None:
         self.cluster = cluster
         self.node = node
-        self.boot = cluster.world.nodes[node].boot
+        self.boot = cluster.world.machines[node].boot
         self.amqp = AmqpClient(frame_max=cluster.limits.frame_max)
         self.events: list[ClientEvent] = []
         self.on_event = on_event
@@ -64,7 +70,7 @@ class SimClient:
             self._paused.append(data)
             return
         world = self.cluster.world
-        sim = world.nodes[self.node]
+        sim = world.machines[self.node]
         if sim.paused:
             sim.inbox.append(lambda: self._deliver(data))
             return
@@ -87,7 +93,7 @@ class SimClient:
     @property
     def is_paused(self) -> bool:
         """Whether its node stands still."""
-        return self.cluster.world.nodes[self.node].paused
+        return self.cluster.world.machines[self.node].paused
 
     def pause(self) -> None:
         """The server stopped reading."""
@@ -103,7 +109,7 @@ class SimClient:
     def set_writable(self, *, is_writable: bool) -> None:
         """The client's socket takes no more for now, or does again."""
         self.is_writable = is_writable
-        sim = self.cluster.world.nodes[self.node]
+        sim = self.cluster.world.machines[self.node]
         if self.is_open and sim.process is not None and sim.boot == self.boot:
             self.cluster.cores[self.node].frontend.unread(
                 self.conn, 0 if is_writable else UNREAD_BYTES_MAX + 1
@@ -144,7 +150,15 @@ class WatchedFrontend:
 
 
 class SimCluster:
-    """Nodes of a `World` that are whole `NodeCore`s."""
+    """Nodes of a `World` that are whole `NodeCore`s, and what their shells do.
+
+    Attributes:
+        cores: the last process of each node in service.
+        profiles: what each node's settings say about it. It registers that at each start.
+        rosters: the one in each node's data directory. It outlasts the store, and may lag behind the process's.
+        joining: the blank nodes that wait to be admitted.
+        on_removed: called with a node that has learnt of its removal, and is retired.
+    """
 
     def __init__(
         self,
@@ -155,6 +169,7 @@ class SimCluster:
         walls_ms: Mapping[int, int] | None = None,
         *,
         is_upgraded: bool = False,
+        replicas: int = 3,
     ) -> None:
         """Args:
         walls_ms: how far the wall clocks of nodes are ahead of the world's time.
@@ -165,8 +180,17 @@ class SimCluster:
         self.cores: dict[int, NodeCore] = {}
         self.clients: dict[tuple[int, int], SimClient] = {}
         self._conns = 0
+        self._started: set[int] = set()
         self._first_version = FIRST if is_upgraded else NEWEST
+        self._chance = random.Random(f"shells of {seed}")
+        self.first_roster = roster = roster_of(nodes, shards, replicas)
+        self.profiles = {node: member.profile for node, member in roster.members.items()}
+        self.rosters = dict.fromkeys(roster.members, roster)
+        self.joining: list[Profile] = []
+        self.on_removed: list[Callable[[SimNode], None]] = []
         self.world = World(seed, nodes, self._start)
+        self.world.dials = lambda sim, other: other.id in self.cores[sim.id].host.peers
+        self.world.handshake = self._handshake
         for sim in self.world.nodes.values():
             sim.wall_ms = walls_ms[sim.id] if walls_ms is not None else 0
             self._form(sim, recovering=False)
@@ -176,8 +200,7 @@ class SimCluster:
             self.world.start(node)
 
     def _form(self, sim: SimNode, *, recovering: bool) -> None:
-        for group in range(self.shards + 1):
-            configuration = first_configuration(group, tuple(self.world.nodes), 3)
+        for group, configuration in enumerate(first_configurations(self.rosters[sim.id].formation)):
             sim.disk.form(group, configuration, recovering=recovering, version=self._first_version)
 
     def resync(self, sim: SimNode) -> None:
@@ -196,6 +219,7 @@ class SimCluster:
                 self.cores[peer.id].host.peers[sim.id].mark
                 for peer in self.world.nodes.values()
                 if peer is not sim and peer.process is not None and not peer.paused
+                if sim.id in self.cores[peer.id].host.peers
                 if not rules[sim.id, peer.id].cut and not rules[peer.id, sim.id].cut
             ),
             default=0,
@@ -206,15 +230,18 @@ class SimCluster:
         if self.remembered(sim) > sim.disk.mark:
             self.resync(sim)
         limits = self.limits
-        sim.version, sim.reached = NEWEST if sim.id in self.cores else self._first_version, lambda: 0
+        is_first = sim.id in self.first_roster.members and sim.id not in self._started
+        self._started.add(sim.id)
+        sim.version, sim.reached = self._first_version if is_first else NEWEST, lambda: 0
         options = HostOptions(
             sim.id,
-            roster_of(len(world.nodes), self.shards),
+            self.rosters[sim.id],
             sim.boot,
             election_ticks=limits.election_ticks,
             heartbeat_ticks=limits.heartbeat_ticks,
             silent_ms_max=limits.silent_ms_max,
             version=sim.version,
+            dead_node_ms=limits.dead_node_ms,
         )
         rng = random.Random(world.random.random())
         sessions = SessionOptions(
@@ -234,7 +261,125 @@ class SimCluster:
         core.frontend = WatchedFrontend(core)  # type: ignore[assignment]  # it stands in for a Frontend
         self.cores[sim.id] = core
         sim.reached = lambda: core.host.upgrade.reached
+        core.host.membership.register(self.profiles[sim.id])
+        if core.host.membership.member is None:
+            self._plan_stop(sim)
         return core
+
+    # -- members ---------------------------------------------------------------------------------------
+
+    @property
+    def roster(self) -> Roster:
+        """The newest one that a node in service has."""
+        return max([core.host.roster for core in self.cores.values()], key=lambda roster: roster.revision)
+
+    def running(self) -> list[int]:
+        """The nodes that would answer a request now."""
+        return [sim.id for sim in self.world.nodes.values() if sim.process is not None and not sim.paused]
+
+    def request(self, node: int, change: Change, on_done: Callable[[Outcome], None] = lambda _: None) -> None:
+        """Ask a node to change the roster. The request ends with the node's process."""
+        self.cores[node].host.membership.requests.submit(change, on_done)
+
+    def register(self, node: int, profile: Profile) -> None:
+        """The node's settings change."""
+        self.profiles[node] = profile
+        self.cores[node].host.membership.register(profile)
+
+    def join(self, name: str, *, host: str = "", zone: str = "") -> None:
+        """A blank node asks one running node after another to admit it, and then starts."""
+        profile = Profile(name, host=host, zone=zone, store=f"{self._chance.getrandbits(32):08x}")
+        self.world.note("-", "asks to join", profile)
+        self.joining.append(profile)
+        self._ask_admission(profile)
+
+    def _ask_admission(self, profile: Profile) -> None:
+        if profile not in self.joining:
+            return
+        if running := self.running():
+            membership = self.cores[self._chance.choice(running)].host.membership
+            request = membership.requests.submit(
+                partial(membership.admit, profile=profile),
+                lambda outcome: self.world.after(1, lambda: self._admitted(profile, outcome)),
+            )
+            self.world.after(ADMISSION_RETRY_MS, lambda: membership.requests.cancel(request))
+        self.world.after(ADMISSION_RETRY_MS, lambda: self._ask_admission(profile))
+
+    def _admitted(self, profile: Profile, outcome: Outcome) -> None:
+        if profile not in self.joining or not isinstance(outcome, Roster):
+            return
+        self.joining.remove(profile)
+        member = outcome.named(profile.name)
+        assert member is not None
+        node = member.id
+        is_known = node in self.world.machines
+        if is_known and self.profiles[node].name != profile.name:
+            raise Violation("id used again", f"{profile.name} gets that of {self.profiles[node].name}")
+        sim = self.world.add(node)
+        self.profiles[node], self.rosters[node] = profile, outcome
+        if is_known:  # it takes the place of the member of its name
+            self.world.crash(node)
+            self.resync(sim)
+        else:
+            self._form(sim, recovering=True)
+        self.world.start(node)
+
+    def retire(self, node: int) -> None:
+        """A machine is switched off for good, or until `bring_back`."""
+        self.world.retire(node)
+        self.cores.pop(node, None)
+
+    def bring_back(self, node: int) -> None:
+        """A retired machine starts with its old data directory. If that says it is removed, it never serves."""
+        if node in self.rosters[node].members:
+            self.world.add(node)
+            self.world.start(node)
+
+    def _handshake(self, sim: SimNode, other: SimNode) -> bool:
+        """The hello and its reply carry the rosters, also if the reply is a rejection."""
+        dialer, acceptor = self.cores[sim.id], self.cores[other.id]
+        for receiver, core, sender in ((other, acceptor, dialer), (sim, dialer, acceptor)):
+            if sender.host.roster.revision > core.host.roster.revision:
+                core.adopt_roster(sender.host.roster)
+                self.world.wake(receiver)
+        return sim.id in acceptor.host.peers and other.id in dialer.host.peers
+
+    def _follow_roster(self, sim: SimNode, roster: Roster) -> None:
+        world, boot = self.world, sim.boot
+        world.note(f"n{sim.id}", "roster", roster)
+
+        def store() -> None:
+            if (
+                sim.process is not None
+                and sim.boot == boot
+                and roster.revision > self.rosters[sim.id].revision
+            ):
+                self.rosters[sim.id] = roster
+
+        world.after(self._chance.choice(ROSTER_LAG_MS), store)
+        if sim.id not in roster.members:
+            self._plan_stop(sim)
+        peers = self.cores[sim.id].host.peers
+        for peer in sorted(sim.links_up - peers.keys()):
+            sim.links_up.discard(peer)
+            if not world.rules[sim.id, peer].cut:
+                world.break_link(sim.id, peer)
+        for peer in sorted(peers.keys() & world.nodes.keys() - sim.links_up):
+            world.plan_connect(sim.id, peer)
+
+    def _plan_stop(self, sim: SimNode) -> None:
+        boot = sim.boot
+
+        def stop() -> None:
+            if sim.process is not None and sim.boot == boot:
+                self.rosters[sim.id] = self.cores[sim.id].host.roster
+                self.retire(sim.id)
+                for hook in self.on_removed:
+                    hook(sim)
+
+        self.world.after(self._chance.choice(ROSTER_LAG_MS), stop)
+
+    # -- clients ---------------------------------------------------------------------------------------
 
     def connect(self, client: SimClient) -> int:
         """A new socket to the client's node."""
@@ -253,12 +398,14 @@ class SimCluster:
     def disconnect(self, client: SimClient) -> None:
         """The socket is gone."""
         if self.clients.pop((client.node, client.conn), None) is not None:
-            sim = self.world.nodes[client.node]
+            sim = self.world.machines[client.node]
             if sim.process is not None and sim.boot == client.boot:
                 self.cores[client.node].frontend.disconnect(client.conn)
                 self.world.wake(sim)
 
     def _on_turn(self, sim: SimNode, turn: Turn) -> None:
+        if turn.roster is not None:
+            self._follow_roster(sim, turn.roster)
         for output in turn.outputs:
             self._carry_out(sim, output)
 
@@ -285,7 +432,7 @@ class SimCluster:
                 world.wake(sim)
 
     def _login(self, sim: SimNode, core: NodeCore, output: CheckLogin) -> None:
-        if self.cores[sim.id] is core:
+        if self.cores.get(sim.id) is core:
             core.frontend.login_result(output.conn, Identity(output.user))
             self.world.wake(sim)
 

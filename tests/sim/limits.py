@@ -132,6 +132,7 @@ class Limits:
     election_ticks: int = 10
     heartbeat_ticks: int = 2
     silent_ms_max: int = 5_000
+    dead_node_ms: int = 600_000
     run_bytes_max: int = 256 * 1024
     frame_max: int = 131_072
     output_bytes_max: int = 1 << 20

@@ -153,7 +153,7 @@ class Run:
     # -- checks ----------------------------------------------------------------------------------------
 
     def _watch(self) -> None:
-        self.model = LogModel(self.world, self.shards + 1)
+        self.model = LogModel(self.world, self.cluster.first_roster)
         self.raft_checks = RaftChecks(self.world, self.model)
         self.queue_checks = QueueChecks(self.model)
         self.history.is_known = lambda queue, message: self.model.has_message(self.groups[queue], message)

@@ -10,11 +10,13 @@ from cluster.replication.envelope import (
     HealthReport,
     Rare,
     ResyncVote,
+    RosterProposal,
     SnapshotAccept,
     SnapshotOffer,
     SnapshotPart,
     SnapshotPartReply,
 )
+from cluster.roster import Roster
 
 LINES_KEPT = 40
 
@@ -38,10 +40,21 @@ def digest(trace: Iterable[Line]) -> str:
 def _format_value(value: Any) -> str:
     if isinstance(value, Envelope):
         return _envelope(value)
+    if isinstance(value, Roster):
+        return _roster(value)
     if hasattr(value, "envelopes"):
         writes = " ".join(map(_write, value.writes))
         return f"{value.number} writes [{writes}] to {sorted(value.envelopes)}"
     return str(value)
+
+
+def _roster(roster: Roster) -> str:
+    members = [
+        f"n{node}:{member.departure or member.state}@{member.profile.zone}/{member.profile.host}"
+        for node, member in roster.members.items()
+    ]
+    groups = [f"g{gid}:{list(each.voters)}>{each.leader}" for gid, each in enumerate(roster.placements)]
+    return " ".join([f"r{roster.revision} x{roster.replicas}", *members, *groups])
 
 
 def _write(write: Any) -> str:
@@ -84,8 +97,12 @@ def _rare(message: Rare) -> str:
             return f"report({list(message.contacts)},{message.health.value})"
         case ResyncVote():
             return "agrees" if message.is_consent else "asks to resync"
+        case RosterProposal():
+            return f"proposes(r{Roster.decode(message.roster).revision})"
         case _:
-            return f"g{message.group}:{type(message).__name__}({message.index})"
+            return (
+                f"g{getattr(message, 'group', '')}:{type(message).__name__}({getattr(message, 'index', '')})"
+            )
 
 
 def _message(message: rpc.RaftMessage) -> str:

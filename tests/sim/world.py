@@ -81,19 +81,29 @@ class SimNode:
 
 
 class World:
-    """Nodes, links, time. `now_ms` is the world's time; nodes may see it shifted."""
+    """Nodes, links, time. `now_ms` is the world's time; nodes may see it shifted.
+
+    Attributes:
+        nodes: the machines in service. `machines` also has those that are retired.
+        dials: whether a running node tries to connect to another.
+        handshake: an attempt has reached the other node; whether both accept the link.
+    """
 
     def __init__(self, seed: int, nodes: int, start: Callable[["World", SimNode], Process]) -> None:
         """Args: start: makes the process of a node from its disk; called at each start."""
         self.random = random.Random(seed)
         self.now_ms = START_MS
         self.nodes = {node: SimNode(node, Disk()) for node in range(1, nodes + 1)}
+        self.machines = dict(self.nodes)
+        self.dials: Callable[[SimNode, SimNode], bool] = lambda *_: True
+        self.handshake: Callable[[SimNode, SimNode], bool] = lambda *_: True
         self.rules = {(a, b): LinkRules() for a in self.nodes for b in self.nodes if a != b}
         self.steps = 0
         self.touched: dict[int, SimNode] = {}  # nodes that this step has done something to
         self.on_step: list[Callable[[], None]] = []
         self.on_turn: list[Callable[[SimNode, Any], None]] = []
         self.on_send: list[Callable[[SimNode, Envelope], None]] = []
+        self.on_receive: list[Callable[[SimNode, Envelope], None]] = []  # before the process has it
         self.on_crash: list[Callable[[SimNode], None]] = []
         self.damaged: set[tuple[int, int]] = (
             set()
@@ -136,6 +146,20 @@ class World:
 
     # -- processes -------------------------------------------------------------------------------------
 
+    def add(self, node: int) -> SimNode:
+        """Put a machine into service: a retired one with its old disk, or else a blank one."""
+        sim = self.nodes[node] = self.machines.setdefault(node, SimNode(node, Disk()))
+        for other in self.machines.keys() - {node}:
+            self.rules.setdefault((node, other), LinkRules())
+            self.rules.setdefault((other, node), LinkRules())
+        return sim
+
+    def retire(self, node: int) -> None:
+        """Switch a machine off, and take it out of service."""
+        self.crash(node)
+        self.note(f"n{node}", "retired")
+        del self.nodes[node]
+
     def start(self, node: int) -> None:
         """Start a node's process from what its disk holds."""
         sim = self.nodes[node]
@@ -157,8 +181,8 @@ class World:
         self.after(self.random.randint(1, TICK_MS), lambda: self._tick(sim, boot))
         for other in self.nodes:
             if other != node:
-                self._plan_connect(node, other)
-                self._plan_connect(other, node)
+                self.plan_connect(node, other)
+                self.plan_connect(other, node)
         self.wake(sim)
 
     def _too_old(self, sim: SimNode, error: NewerVersion) -> None:
@@ -172,7 +196,7 @@ class World:
 
     def crash(self, node: int, kept: int | None = None) -> None:
         """The process ends; of the turns in flight `kept` (drawn if None) had reached the disk."""
-        sim = self.nodes[node]
+        sim = self.machines[node]
         if sim.process is None:
             return
         in_flight = len(sim.disk.in_flight)
@@ -189,12 +213,12 @@ class World:
 
     def _plan_lost(self, sim: SimNode, peer: int, *, refused: bool) -> None:
         boot = sim.boot
-        lost = self.nodes[peer].boot
+        lost = self.machines[peer].boot
 
         def lose() -> None:
             if sim.process is not None and sim.boot == boot and peer in sim.links_up:
                 sim.links_up.discard(peer)
-                gone = refused and self.nodes[peer].process is None and self.nodes[peer].boot == lost
+                gone = refused and self.machines[peer].process is None and self.machines[peer].boot == lost
                 self.note(f"n{sim.id}", "link down", f"n{peer}", "refused" if gone else "")
                 self.touched[sim.id] = sim
                 sim.process.peer_down(peer, refused=gone)
@@ -202,17 +226,21 @@ class World:
 
         self.after(self.random.randint(0, 5), lose)
 
-    def _plan_connect(self, node: int, peer: int) -> None:
+    def plan_connect(self, node: int, peer: int) -> None:
+        """The node dials its peer soon, and again for as long as something is in the way."""
         self.after(self.random.randint(1, 20), lambda: self._connect(node, peer))
 
     def _connect(self, node: int, peer: int) -> None:
-        sim, other = self.nodes[node], self.nodes[peer]
-        if sim.process is None or peer in sim.links_up or other.process is None:
+        sim, other = self.machines[node], self.machines[peer]
+        if sim.process is None or peer in sim.links_up or other.process is None or not self.dials(sim, other):
             return
         if incompatibility(sim.version, other.reached()) or incompatibility(other.version, sim.reached()):
             return
         if self.rules[(node, peer)].cut or self.rules[(peer, node)].cut or sim.paused or other.paused:
-            self._plan_connect(node, peer)
+            self.plan_connect(node, peer)
+            return
+        if not self.handshake(sim, other):
+            self.note(f"n{node}", "rejected by", f"n{peer}")
             return
         sim.links_up.add(peer)
         self._arrivals.pop((node, peer), None)  # what an earlier connection left behind may come later
@@ -224,11 +252,11 @@ class World:
     def pause(self, node: int) -> None:
         """The process stands still, and finds its messages when it goes on."""
         self.note(f"n{node}", "pause")
-        self.nodes[node].paused = True
+        self.machines[node].paused = True
 
     def resume(self, node: int) -> None:
         """It goes on."""
-        sim = self.nodes[node]
+        sim = self.machines[node]
         if not sim.paused:
             return
         self.note(f"n{node}", "go on")
@@ -347,8 +375,10 @@ class World:
     def _send(self, sim: SimNode, peer: int, envelope: Envelope) -> None:
         for hook in self.on_send:
             hook(sim, envelope)
+        if peer not in sim.links_up:
+            return
         rules = self.rules[(sim.id, peer)]
-        if rules.cut or peer not in sim.links_up or self.random.randrange(100) < rules.loss:
+        if rules.cut or self.random.randrange(100) < rules.loss:
             return
         if rules.bytes_max is not None and size_of(envelope) > rules.bytes_max:
             return
@@ -361,7 +391,7 @@ class World:
             self.after(at_ms - self.now_ms, lambda: self._arrive(sim.id, peer, envelope))
 
     def _arrive(self, source: int, target: int, envelope: Envelope) -> None:
-        sim = self.nodes[target]
+        sim = self.machines[target]
         if sim.process is None or self.rules[(source, target)].cut:
             return
         if sim.paused:
@@ -369,6 +399,8 @@ class World:
             return
         self.note(f"n{target}", "receive", f"n{source}", envelope)
         self.touched[target] = sim
+        for hook in self.on_receive:
+            hook(sim, envelope)
         sim.process.receive(envelope)
         self.wake(sim)
 
@@ -381,12 +413,12 @@ class World:
         """The connection between two nodes breaks; it is made again when nothing is cut."""
         self.note(f"n{source}", "break", f"n{target}")
         for a, b in ((source, target), (target, source)):
-            self._plan_lost(self.nodes[a], b, refused=False)
-            self.after(10, lambda a=a, b=b: self._plan_connect(a, b))  # type: ignore[misc]
+            self._plan_lost(self.machines[a], b, refused=False)
+            self.after(10, lambda a=a, b=b: self.plan_connect(a, b))  # type: ignore[misc]
 
     def refuse(self, source: int, target: int) -> None:
         """A firewall rejects the connections of source: to it, the process of target seems to have ended."""
-        sim = self.nodes[source]
+        sim = self.machines[source]
         if sim.process is not None and not sim.paused and target in sim.links_up:
             sim.links_up.discard(target)
             self.note(f"n{source}", "link down", f"n{target}", "rejected")

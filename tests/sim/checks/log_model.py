@@ -7,11 +7,13 @@ must have come to the same, and a client may receive nothing that is not here.
 import re
 import struct
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.types import Entry, EntryKind
+from cluster.raft.membership import changed, decode_change
+from cluster.roster import Roster
+from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
 from tests.sim.checks.history import Message, Violation
 from tests.sim.world import World
 
@@ -23,6 +25,7 @@ _QUEUES = struct.Struct(">8x4xH")  # after request id and count of messages
 _OPTIONS = struct.Struct(
     ">BqqqQQQH"
 )  # priority, three times, of dead letters: queue, low, number; count of dedup ids
+_REVISION = struct.Struct(">Q")
 _LENGTH = struct.Struct(">I")
 _BODY = re.compile(rb"<(\d+):(\d+)>")
 
@@ -56,6 +59,8 @@ class Options(NamedTuple):
 class GroupModel:
     """A group's committed log."""
 
+    configurations: list[tuple[int, Configuration]]  # each with the index of the entry that made it
+    revision: int = 0  # of the newest roster in it
     terms: list[int] = field(default_factory=lambda: [0])  # by index
     known_in: list[int] = field(
         default_factory=lambda: [0]
@@ -73,6 +78,17 @@ class GroupModel:
     def commit(self) -> int:
         """Highest index known to be committed."""
         return len(self.terms) - 1
+
+    @property
+    def configuration(self) -> Configuration:
+        """The newest one that is committed."""
+        return self.configurations[-1][1]
+
+    def in_force(self, applied: int, index: int) -> list[Configuration]:
+        """Those by which a leader that had come to `applied` may have committed the entry at `index`."""
+        earlier = [each for each in self.configurations if each[0] < index]
+        is_applied = earlier[-1][0] <= applied
+        return [configuration for _, configuration in earlier[-1 if is_applied else -2 :]]
 
     def index_of(self, message: Message) -> int:
         """The index of the newest entry that holds a message; 0: there is none."""
@@ -98,6 +114,10 @@ class GroupModel:
             node, epoch = _GONE.unpack(entry.data)
             if self.origins.get(node, (0, 0))[0] == epoch:
                 self.origins[node] = (epoch, 0)
+        elif entry.kind == EntryKind.MEMBERSHIP:
+            self.configurations.append((entry.index, changed(self.configuration, decode_change(entry.data))))
+        elif entry.kind == EntryKind.ROSTER:
+            self.revision = max(self.revision, *_REVISION.unpack_from(entry.data))
         self.streams.append(tuple(sorted((node, *stream) for node, stream in self.origins.items())))
 
     def _hold(self, group: int, entry: Entry) -> None:
@@ -146,30 +166,72 @@ def _enqueued(data: bytes) -> Iterator[tuple[int, tuple[int, ...], Options, byte
         offset += size
 
 
-class LogModel:
-    """All groups of a cluster."""
+def roster_in(entry: Entry) -> Roster:
+    """Of a ROSTER entry of the metadata."""
+    return Roster.decode(entry.data[_REVISION.size :])
 
-    def __init__(self, world: World, groups: int) -> None:
+
+class LogModel:
+    """All groups of a cluster.
+
+    Attributes:
+        rosters: all that were committed, by revision, ascending.
+        on_commit: called with the group and each entry, once the model has it.
+    """
+
+    def __init__(self, world: World, roster: Roster) -> None:
         self.world = world
-        self.groups = {group: GroupModel() for group in range(groups)}
+        self.roster = roster
+        self.rosters = {roster.revision: roster}
+        self.on_commit: list[Callable[[int, Entry], None]] = []
         formed = next(iter(world.nodes.values())).disk.durable
-        self._voters = {group: set(formed[group].snapshot.configuration.voters) for group in self.groups}
+        self.groups = {
+            group: GroupModel([(0, image.snapshot.configuration)]) for group, image in formed.items()
+        }
+
+    def learn(self, group: int, entry: Entry, term: int) -> None:
+        """The next entry of a group is committed, as a node in `term` knows."""
+        self.groups[group].learn(group, entry, term)
+        if group == METADATA_GROUP and entry.kind == EntryKind.ROSTER:
+            roster = roster_in(entry)
+            if self.rosters.setdefault(roster.revision, roster) != roster:
+                raise Violation("two rosters", f"of revision {roster.revision} are committed")
+            self.roster = self.rosters[self.groups[group].revision]
+        for hook in self.on_commit:
+            hook(group, entry)
 
     def holders(self, group: int, index: int) -> list[int]:
         """Nodes whose disk durably holds the committed entry at `index`, as itself or in a snapshot."""
         term = self.groups[group].terms[index]
         found = []
-        for node, sim in self.world.nodes.items():
+        for node, sim in self.world.machines.items():
             # What a node held when its disk was lost counts until the others have given it back.
             images = [sim.disk.durable[group], *(lost[group] for lost in sim.disk.forgotten)]
             if any(image.holds(index, term) for image in images):
                 found.append(node)
         return found
 
+    def has_quorum(self, group: int, index: int, applied: int) -> bool:
+        """Whether it is durable on a majority of a configuration in force; of a joint one, on both majorities."""
+        holders = set(self.holders(group, index))
+        return any(
+            all(
+                2 * len(holders.intersection(half)) > len(half)
+                for half in (each.voters, each.outgoing)
+                if half
+            )
+            for each in self.groups[group].in_force(applied, index)
+        )
+
     def is_durable(self, group: int, index: int) -> bool:
-        """Whether a majority of the group's voters holds it durably."""
-        voters = self._voters[group]
-        return 2 * len(voters.intersection(self.holders(group, index))) > len(voters)
+        """Whether every quorum of the newest configuration has a holder of it. The stores of removed nodes are none."""
+        holders = self.roster.members.keys() & self.holders(group, index)
+        newest = self.groups[group].configuration
+        return any(
+            2 * len(holders.intersection(half)) >= len(half)
+            for half in (newest.voters, newest.outgoing)
+            if half
+        )
 
     def has_message(self, group: int, message: Message) -> bool:
         """Whether a committed entry, durable on a majority, holds the message."""

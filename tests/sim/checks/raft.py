@@ -100,7 +100,7 @@ class RaftChecks:
         self._marks[key] = mark
         self._check_marks(sim, group, before)
         self._log_matching(sim, group)
-        self._commit(sim, group)
+        self._commit(sim, group, before[6] if before is not None and raft.is_leader else 0)
         self._durable(sim, group)
         if sim.disk.forgotten and not raft.recovering:
             self._whole(sim, group)
@@ -150,7 +150,7 @@ class RaftChecks:
                 raise Violation("logs differ", f"n{sim.id} g{gid} before {new} in term {entry.term}")
         self._tails[sim.id, gid] = (log.last_index, log.last_term)
 
-    def _commit(self, sim: SimNode, group: Group) -> None:
+    def _commit(self, sim: SimNode, group: Group, applied: int) -> None:
         """What is committed once is committed everywhere, for ever, and on a majority of disks (Raft 5.4.3)."""
         log, model, gid = group.raft.log, self.model.groups[group.id], group.id
         known = min(log.commit, model.commit)
@@ -164,11 +164,16 @@ class RaftChecks:
         if model.commit < log.first_index - 1:
             raise Violation("state machine safety", f"n{sim.id} g{gid} compacted what nobody committed")
         for index in range(model.commit + 1, log.commit + 1):
-            model.learn(gid, _held(sim, group, index), group.raft.term)
-        if not self.model.is_durable(gid, log.commit):
+            self.model.learn(gid, _held(sim, group, index), group.raft.term)
+        if not self.model.has_quorum(gid, log.commit, applied):
             raise Violation(
                 "commit without a majority",
                 f"g{gid} {log.commit} is on the disks of {self.model.holders(gid, log.commit)} only",
+            )
+        if not self.model.is_durable(gid, log.commit):
+            raise Violation(
+                "commit does not survive",
+                f"g{gid} {log.commit} is on {self.model.holders(gid, log.commit)}, in {model.configuration}",
             )
 
     def _durable(self, sim: SimNode, group: Group) -> None:
@@ -214,7 +219,9 @@ class RaftChecks:
                 raise Violation("match past next", f"n{sim.id} g{gid} of n{progress.id}")
             if progress.inflight_bytes != sum(size for _, size in progress.inflights):
                 raise Violation("window does not add up", f"n{sim.id} g{gid} of n{progress.id}")
-            disk = self.world.nodes[progress.id].disk
+            if not match:  # it may be admitted, and have no machine yet
+                continue
+            disk = self.world.machines[progress.id].disk
             image = disk.durable[gid]
             if match <= image.snapshot.index or match < log.first_index or image.hard_state.term > raft.term:
                 continue

@@ -183,9 +183,11 @@ def test_node_that_dies_in_silence_is_no_partition():
 
 def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
     cluster = started(nodes=7, shards=1)
-    assert cluster.cores[1].host.groups[1].raft.configuration.voters == (2, 3, 4)
+    metadata, shard = (group.raft.configuration.voters for group in cluster.cores[1].host.groups.values())
+    assert 1 not in shard
+    assert len(set(metadata) - set(shard)) >= 3, "it keeps a majority of the metadata's voters"
     client = client_of(cluster, 1)
-    cut(cluster, (1, 2), (1, 3), (1, 4))
+    cut(cluster, *[(1, voter) for voter in shard])
     wait(cluster, 12_000)
     assert [code for code, _ in close_reason(client)] == [320]
     cut_off = [n for n, core in cluster.cores.items() if core.host.availability.readiness.is_cut_off]
@@ -261,7 +263,7 @@ def test_shortage_of_one_node_blocks_the_publishers_of_all(shortage, reason, ala
     cluster.cores[2].host.shortage = shortage
     wait(cluster, 200)
     publish(cluster, client, "q")
-    assert cluster.cores[1].frontend._context.pressure.shortage == f"{reason} on node 2"
+    assert cluster.cores[1].frontend._context.pressure.shortage == f"{reason} on node n2"
     assert alarm in alarms(cluster, 1)
     assert publish(cluster, client, "q") == []
     cluster.cores[2].host.shortage = Health(0)

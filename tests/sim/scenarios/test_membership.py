@@ -1,0 +1,65 @@
+"""Nodes join and leave a cluster that has clients, with the product's own times."""
+
+from functools import partial
+
+from cluster.membership.reconfiguration import is_placed
+from cluster.roster import State
+from tests.sim.cluster import SimCluster
+from tests.sim.limits import Limits
+from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+
+
+def settle(cluster: SimCluster, *names: str) -> None:
+    """Run until these are the members, all are active, and each group has the voters that it should."""
+    for _ in range(300):
+        wait(cluster, 100)
+        roster = cluster.roster
+        members = {member.name: member.state for member in roster.members.values()}
+        groups = [
+            group
+            for node in roster.members
+            if node in cluster.cores
+            for group in cluster.cores[node].host.groups.values()
+        ]
+        is_planned = all(len(each.voters) >= min(roster.replicas, len(names)) for each in roster.placements)
+        if (
+            members == dict.fromkeys(names, State.ACTIVE)
+            and is_planned
+            and all(is_placed(roster, g) for g in groups)
+        ):
+            return
+    raise AssertionError(cluster.roster)
+
+
+def drain(cluster: SimCluster, node: int, *names: str) -> None:
+    cluster.request(node, partial(cluster.cores[node].host.membership.drain, names=list(names)))
+
+
+def test_messages_outlast_the_only_founder():
+    cluster = started(nodes=1)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    assert publish(cluster, client, "q", 3) == [True] * 3
+    for name in "abc":
+        cluster.join(name)
+    settle(cluster, "n1", *"abc")
+    assert client.is_open
+    drain(cluster, 2, "n1")
+    settle(cluster, *"abc")
+    wait(cluster, 1_000)
+    assert sorted(cluster.world.nodes) == [2, 3, 4]
+    assert publish(cluster, client_of(cluster, 4), "q") == [True]
+    record = cluster.cores[4].metadata.topology.queue("/", "q")
+    assert cluster.cores[4].queues[record.group].counts(record.uid)[0] == 4
+
+
+def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
+    cluster = SimCluster(1, 4, limits=Limits(dead_node_ms=1_000))
+    wait(cluster, 1_500)
+    cut(cluster, (1, 2), (1, 3), (1, 4))
+    settle(cluster, "n2", "n3", "n4")
+    assert cluster.cores[1].host.membership.member is not None
+    cluster.world.heal()
+    cluster.world.break_link(1, 2)
+    wait(cluster, 500)
+    assert sorted(cluster.world.nodes) == [2, 3, 4]
