@@ -24,7 +24,8 @@ from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.entry_repair import EntryRepair
-from cluster.repair.snapshot_transfers import SnapshotTransfers
+from cluster.repair.snapshot_receivers import SnapshotReceivers
+from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replication.envelope import (
     Batch,
     Envelope,
@@ -61,6 +62,7 @@ class HostOptions:
         marks: for each other node, the highest mark of its store that earlier processes of this node have seen.
         silent_ms_max: a peer that is silent for longer is taken for dead. Its unacked messages go to other consumers.
         dead_node_ms: a member that is silent for longer is replaced, if others can take its votes. 0: never.
+        copy_bytes_per_s_max: for all snapshots that this node sends, and for all that it receives. 0: no limit.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
     """
 
@@ -73,6 +75,7 @@ class HostOptions:
     marks: Mapping[int, int] = field(default_factory=dict)
     version: int = FIRST
     dead_node_ms: int = 600_000
+    copy_bytes_per_s_max: int = 0
 
 
 @dataclass(slots=True)
@@ -137,10 +140,11 @@ class Host:
         self._session_expiry = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)
         callbacks: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
         self.repair = EntryRepair(self.node, self.groups, self.peers, store, self.clock, **callbacks)
-        callbacks["entry"] = self.repair.entry
-        self._transfers = SnapshotTransfers(self.node, self.groups, store, self.clock, **callbacks)
+        shared: Any = {"bytes_per_s_max": options.copy_bytes_per_s_max, "envelope": self._envelope}
+        self.senders = SnapshotSenders(self.groups, store, self.clock, entry=self.repair.entry, **shared)
+        self.receivers = SnapshotReceivers(self.groups, store, self.clock, dispatch=self._dispatch, **shared)
         self._handlers: dict[type, Handler] = {HealthReport: self._receive_report}
-        for part in (self.consistency_check, self.repair, self._transfers):
+        for part in (self.consistency_check, self.repair, self.senders, self.receivers):
             self._handlers.update(part.handlers())
         # Heartbeat replies that can wait, by peer.
         self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}
@@ -223,7 +227,7 @@ class Host:
         now_ms = self.now_ms
         for node in [node for node in self.peers if node not in roster.members]:
             self.peer_down(node, refused=False)
-            self._transfers.drop_peer(node)
+            self.senders.drop_peer(node)
             self._deferred_replies.pop(node, None)
             self._turn.envelopes.pop(node, None)
             del self.peers[node]
@@ -237,6 +241,7 @@ class Host:
                 if transient_group_of(node) not in self.links:
                     self._open_link(node)
             self.peers[node].is_active = member.state is State.ACTIVE
+        self.receivers.can_resume = roster.generation == 0
         self.clock.set_node_count(len(roster.members) - len(roster.ids(State.JOINING)))
         self.failure_detector.update(now_ms)
 
@@ -299,7 +304,7 @@ class Host:
             self._expire_sessions()
             self.balancer.avoid_broken_links(self.now_ms)
             self.balancer.rebalance(self.roster, self.now_ms)
-            self._transfers.drop_stalled()
+            self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.shortage)
             self.consistency_check.tick()
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
@@ -422,7 +427,7 @@ class Host:
         peer.boot, peer.ended, peer.version = boot, False, 0
         peer.report, peer.clock_ms = None, 0
         self._follow_owner(self.links[transient_group_of(node)], boot)
-        self._transfers.drop_peer(node)
+        self.senders.drop_peer(node)
         self._deferred_replies.pop(node, None)
 
     def _follow_owner(self, link: TransientLink, boot: int) -> None:
@@ -541,7 +546,10 @@ class Host:
         for link in self._dirty_links.values():
             self._send_batches(link, link.collect(turn.number, self.now_ms))
         self._dirty_links.clear()
-        self._transfers.send()
+        if self.senders.is_busy:
+            self.senders.send()
+        if self.receivers.is_busy:
+            self.receivers.send(open_turn=turn.number, durable_turn=self._durable)
         self._finish_durable()
         return turn
 
@@ -580,7 +588,9 @@ class Host:
         output = (
             turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
         )
-        return bool(output or turn.unreachable or turn.roster) or self._transfers.is_sending
+        return (
+            bool(output or turn.unreachable or turn.roster) or self.senders.is_busy or self.receivers.is_busy
+        )
 
     def _finish_durable(self) -> None:
         """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
@@ -625,7 +635,7 @@ class Host:
         if output.goes_on:
             self._touched_next[group.id] = group
         for peer in output.snapshots_wanted:
-            self._transfers.offer(group, peer)
+            self.senders.offer(group, peer)
 
     def _emit(self, group: int, effects: list[Any]) -> None:
         if effects:

@@ -1,26 +1,33 @@
 """Sends a snapshot of a group to a member that lags behind the leader's log.
 
-1. The sender offers its newest checkpoint, and the member says up to where it has applied the log.
-2. The sender sends the stored entries from there up to the checkpoint. They are committed, so they are the same
+1. The sender offers its newest checkpoint, and the member says up to where it has the entries.
+2. The sender sends the live entries from there up to the checkpoint. They are committed, so they are the same
    everywhere, and the member can store each part as it comes.
 3. The sender sends the rows of the state. When all parts are there, the member hands the position to Raft.
 
-While a transfer runs, the sender makes no newer checkpoint and trims no row of the group. So all that it reads is of
-one state, without a long read transaction. A transfer that stands still is given up and offered again.
+The sender reads the rows when it begins, so the transfer does not depend on later checkpoints. It leaves out entries
+whose messages have gone since the checkpoint. Nobody reads these at the member: committed entries have removed their
+messages, and the member applies those before it serves a client or leads.
+
+snapshot_senders.py and snapshot_receivers.py run the transfers of a node.
 """
 
 from array import array
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from cluster.ports import LogStore, RepairPending
-from cluster.replication.envelope import SnapshotPart
+from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.types import Entry, SnapshotMeta
 
 PART_BYTES_MAX = 128 * 1024
 """The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""
 PARTS_IN_FLIGHT_MAX = 2
-STALLED_MS_MAX = 10_000
+
+
+def part_bytes(part: SnapshotPart) -> int:
+    entries = sum([len(entry.data) for entry in part.entries])
+    return entries + sum([len(key) + len(value) for key, value in part.rows])
 
 
 @dataclass(slots=True)
@@ -38,9 +45,14 @@ class SnapshotSender:
     _parts: Iterator[SnapshotPart | None] | None = None
 
     def begin(self, store: LogStore, entry: Callable[[int, int], Entry], applied: int) -> None:
-        """The member wants the state, and has applied all entries up to `applied`. `entry` is `EntryRepair.entry`."""
+        """The member wants the state, and has the entries up to `applied`. `entry` raises as `EntryRepair.entry`."""
         if self._parts is None:
-            self._parts = self._make_parts(store, entry, applied)
+            indexes = array("Q", (i for i in store.stored_below(self.group, self.meta.index) if i > applied))
+            self._parts = self._make_parts(indexes, entry, list(store.rows(self.group)))
+
+    @property
+    def has_begun(self) -> bool:
+        return self._parts is not None
 
     def next_parts(self) -> list[SnapshotPart]:
         parts: list[SnapshotPart] = []
@@ -57,24 +69,24 @@ class SnapshotSender:
         return parts
 
     def _make_parts(
-        self, store: LogStore, read: Callable[[int, int], Entry], applied: int
+        self, indexes: Iterable[int], read: Callable[[int, int], Entry], state: list[tuple[bytes, bytes]]
     ) -> Iterator[SnapshotPart | None]:
         """Yields None as long as the next part is not complete."""
         number = size = 0
         entries: list[Entry] = []
-        for index in array("Q", (i for i in store.stored_below(self.group, self.meta.index) if i > applied)):
+        for index in indexes:
             try:
                 while (entry := _read(read, self.group, index)) is None:
                     yield None
             except KeyError:
-                continue  # its trim was already on its way to the disk when the transfer began
+                continue  # it has no live message
             entries.append(entry)
             size += len(entry.data)
             if size >= PART_BYTES_MAX:
                 yield self._part(number, tuple(entries), (), last=False)
                 number, size, entries = number + 1, 0, []
         rows: list[tuple[bytes, bytes]] = []
-        for key, value in list(store.rows(self.group)):
+        for key, value in state:
             rows.append((key, value))
             size += len(key) + len(value)
             if size >= PART_BYTES_MAX:
@@ -106,10 +118,14 @@ class SnapshotReceiver:
     term: int
     meta: SnapshotMeta
     transfer: int
+    start_after: int = 0  # this node needs no entry up to this index
     parts: int = 0
     complete: bool = False
     rows: list[tuple[bytes, bytes]] = field(default_factory=list)
     entries: list[Entry] = field(default_factory=list)  # not handed to the store yet
+
+    def accept(self, group: int) -> SnapshotAccept:
+        return SnapshotAccept(group, self.term, self.meta.index, self.start_after)
 
     def matches(self, sender: int, part: SnapshotPart) -> bool:
         """Whether a part belongs to this transfer.

@@ -75,6 +75,11 @@ class Compactor:
         self._is_requested = True
         self._touch()
 
+    def checkpoints_due(self, applied: int) -> int:
+        """How many checkpoints the log since the newest one would be worth."""
+        by_bytes = (self.applied_bytes - self._checkpoint_at_bytes) // CHECKPOINT_BYTES
+        return max(by_bytes, (applied - self.checkpoint.index) // CHECKPOINT_ENTRIES)
+
     def check_idle(self, applied: int) -> None:
         """A group that has applied nothing since the last call gets a checkpoint, so a restart replays nothing."""
         self._is_idle = (

@@ -61,7 +61,7 @@ class SnapshotOffer(NamedTuple):
 
 
 class SnapshotAccept(NamedTuple):
-    """The member wants the offered state. It has applied all entries up to `applied`."""
+    """The member wants the offered state. It needs no entry up to `applied`. Repeated, this is a keepalive."""
 
     group: int
     term: int

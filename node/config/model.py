@@ -177,7 +177,9 @@ class Config(BaseSettings):
         description="seconds of silence after which a node is removed, if others can take its replicas; 0: never",
     )
     copy_bytes_per_s_max: SizeField = Field(
-        64 << 20, ge=64 << 10, description="rate limit of the snapshots that this node sends to other nodes"
+        64 << 20,
+        ge=64 << 10,
+        description="rate limit of the snapshots that this node sends, and of those that it receives",
     )
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")

@@ -34,6 +34,7 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
         dead_node_ms=config.dead_node_timeout_s * 1000,
         marks=dict(marks),
         version=NEWEST,
+        copy_bytes_per_s_max=config.copy_bytes_per_s_max,
     )
     rng = random.SystemRandom()
     return NodeCore(

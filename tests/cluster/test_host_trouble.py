@@ -7,7 +7,7 @@ from typing import Any
 from cluster.cluster_time import Clock, LogTime
 from cluster.host import Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
-from cluster.repair.snapshot_transfers import POSTPONE_MS_MAX
+from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, OriginStream
 from cluster.replication.state_machine import Meta, Row
@@ -270,13 +270,13 @@ def test_a_busy_leader_begins_no_checkpoint_before_a_member_that_lags_was_served
     one.begin()
     group = one.host.groups[1]
     group.compactor.is_writing = True
-    one.host._transfers.offer(group, 2)
+    one.host.senders.offer(group, 2)
     assert group.compactor.is_pinned
-    assert not one.host._transfers.is_sending
+    assert not one.host.senders.is_busy
     group.compactor.on_persisted()
-    one.host._transfers.offer(group, 2)
-    assert one.host._transfers.is_sending
-    one.host._transfers.drop_peer(2)
+    one.host.senders.offer(group, 2)
+    assert one.host.senders.is_busy
+    one.host.senders.drop_peer(2)
     assert not group.compactor.is_pinned
 
 
@@ -285,11 +285,11 @@ def test_a_member_that_does_not_ask_again_holds_up_no_checkpoint_for_long() -> N
     one.begin()
     group = one.host.groups[1]
     group.compactor.is_writing = True
-    one.host._transfers.offer(group, 2)
+    one.host.senders.offer(group, 2)
     group.compactor.on_persisted()
     one.host.clock.now_ms += POSTPONE_MS_MAX
-    one.host._transfers.drop_stalled()
+    one.host.senders.drop_stalled(is_low_on_disk=False)
     assert group.compactor.is_pinned
     one.host.clock.now_ms += 1
-    one.host._transfers.drop_stalled()
+    one.host.senders.drop_stalled(is_low_on_disk=False)
     assert not group.compactor.is_pinned

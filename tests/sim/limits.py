@@ -17,7 +17,7 @@ import cluster.raft.lazy_followers
 import cluster.raft.log
 import cluster.repair.consistency_check
 import cluster.repair.snapshot
-import cluster.repair.snapshot_transfers
+import cluster.repair.snapshot_senders
 import cluster.replication.compactor
 import cluster.replication.group
 import cluster.replication.origin
@@ -49,9 +49,9 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.transient_group, "RESEND_MS", (100, 1_000)),
     (cluster.repair.snapshot, "PART_BYTES_MAX", (1, 300, 1 << 20)),
     (cluster.repair.snapshot, "PARTS_IN_FLIGHT_MAX", (1, 4)),
-    (cluster.repair.snapshot_transfers, "STALLED_MS_MAX", (300, 10_000)),
-    (cluster.repair.snapshot_transfers, "POSTPONE_MS_MAX", (500, 3_000)),
-    (cluster.repair.snapshot_transfers, "SENDERS_MAX", (1, 2)),
+    (cluster.repair.snapshot_senders, "STALLED_MS_MAX", (300, 10_000)),
+    (cluster.repair.snapshot_senders, "POSTPONE_MS_MAX", (500, 3_000)),
+    (cluster.repair.snapshot_senders, "SENDERS_MAX", (1, 2)),
     (cluster.raft.log, "TAIL_BYTES_MAX", (0, 300, 4 << 20)),
     (node.broker.queues.commands, "NO_ACK_WINDOW", (1, 10, 2_000)),
     (node.broker.queues.engine, "ASSIGN_SLICES_MAX", (1, 4, 8_192)),

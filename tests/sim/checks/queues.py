@@ -25,6 +25,7 @@ class QueueChecks:
         self.model = model
         self._states: dict[tuple[int, int], int] = {}  # (group, applied): state
         self._applied: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): boot, applied
+        self._foremost: dict[int, tuple[int, set[int]]] = {}  # group: highest applied, the live entries there
         self._changes: dict[tuple[int, int], int] = {}
         self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
 
@@ -65,22 +66,17 @@ class QueueChecks:
             ):
                 raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
 
-    def _is_damaged_and_dead(self, group: Group, index: int) -> bool:
-        world = self.model.world
-        others: list[Any] = [sim.process.host.groups[group.id] for sim in world.nodes.values() if sim.process]  # type: ignore[attr-defined]
-        return (group.id, index) in world.damaged and any(
-            other.applied > group.applied and index not in other.machine.live() for other in others
-        )
-
     def _bodies(self, sim: SimNode, group: Group) -> None:
         """Every live message can be read.
 
-        A snapshot may name an entry that is dead by now. If the sender's row of it was damaged, no member has it any
-        more. The replica that got this state applies the entries after it before it gives anything to anybody.
+        A snapshot comes without the entries that are dead by now. The replica that got this state applies the entries
+        after it before it gives anything to anybody.
         """
+        live = group.machine.live().keys()
+        if group.applied >= self._foremost.get(group.id, (0, set()))[0]:
+            self._foremost[group.id] = (group.applied, set(live))
         image = sim.disk.images[group.id]
-        missing = group.machine.live().keys() - image.log.keys() - image.live.keys()
-        if missing and not all(self._is_damaged_and_dead(group, index) for index in missing):
+        if missing := (live & self._foremost[group.id][1]) - image.log.keys() - image.live.keys():
             raise Violation("body is missing", f"n{sim.id} g{group.id} entries {sorted(missing)[:5]}")
 
 

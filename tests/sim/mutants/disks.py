@@ -10,7 +10,7 @@ from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog
 from cluster.raft.rpc import AppendReply
-from cluster.repair.snapshot_transfers import SnapshotTransfers
+from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.replication.origin import HEADER
 from cluster.types import EntryKind
 from node.broker.effects import Slice
@@ -95,7 +95,7 @@ def quarantined_store_goes_at_once(patch: Patch) -> None:
 
 def full_disk_takes_any_snapshot(patch: Patch) -> None:
     """A member without space stores all that it has missed."""
-    patch.setattr(SnapshotTransfers, "is_too_large", lambda transfers, receiver: False)
+    patch.setattr(SnapshotReceivers, "is_too_large", lambda transfers, receiver: False)
 
 
 def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:

@@ -1,0 +1,179 @@
+"""The snapshots that a node receives: it stores their parts, sets their pace, and installs them.
+
+A sender has only a few parts in flight, so a receiver slows it down by holding back its replies: until the part is
+durable, and while the rate limit is exceeded. That bounds the sum over all senders, whatever release they run.
+"""
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from cluster.cluster_time import Clock
+from cluster.ports import DamagedRow, GroupWrite, LogStore
+from cluster.raft import catch_up_throttle
+from cluster.raft.rpc import InstallSnapshot
+from cluster.repair.rate_limit import RateLimit
+from cluster.repair.snapshot import SnapshotReceiver, part_bytes
+from cluster.replication.checkpoint import is_state
+from cluster.replication.envelope import (
+    Envelope,
+    Handler,
+    PeerProtocolError,
+    SnapshotAccept,
+    SnapshotOffer,
+    SnapshotPart,
+    SnapshotPartReply,
+)
+from cluster.replication.group import Group
+from cluster.replication.turn import GroupOutput
+from cluster.types import Entry
+
+KEEPALIVE_MS = 2_000
+"""How often a sender that waits for the rate limit gets the accept again, so that it does not give up."""
+
+
+@dataclass(slots=True)
+class _Answer:
+    """Args: turn: it leaves when this turn is durable; None: the open one."""
+
+    receiver: SnapshotReceiver
+    message: SnapshotAccept | SnapshotPartReply
+    turn: int | None
+
+
+class SnapshotReceivers:
+    """Attributes: can_resume: False after a recovery, which may have replaced entries that were committed."""
+
+    def __init__(
+        self,
+        groups: Mapping[int, Group],
+        store: LogStore,
+        clock: Clock,
+        *,
+        bytes_per_s_max: int,
+        envelope: Callable[[int], Envelope],
+        dispatch: Callable[[Group, GroupOutput], None],
+    ) -> None:
+        """`envelope` and `dispatch` are as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
+        self.can_resume = True
+        self._groups = groups
+        self._store = store
+        self._clock = clock
+        self._limit = RateLimit(bytes_per_s_max)
+        self._envelope = envelope
+        self._dispatch = dispatch
+        self._receivers: dict[int, SnapshotReceiver] = {}
+        self._unwritten: deque[_Answer] = deque()
+        self._throttled: list[_Answer] = []
+        self._keepalive_at_ms = 0
+
+    @property
+    def received_bytes(self) -> int:
+        """Of all snapshots, since this process began."""
+        return self._limit.total_bytes
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether answers wait. Any turn may then send one."""
+        return bool(self._unwritten or self._throttled)
+
+    def handlers(self) -> Mapping[type, Handler]:
+        return {SnapshotOffer: self._receive_offer, SnapshotPart: self._receive_part}
+
+    def _receive_offer(self, node: int, offer: SnapshotOffer) -> None:
+        group = self._groups[offer.group]
+        if offer.term < group.raft.term or group.installing:
+            return
+        receiver = SnapshotReceiver(node, offer.term, offer.meta, offer.transfer)
+        receiver.start_after = self._stored_until(group, offer.meta.index)
+        self._receivers[offer.group] = receiver
+        # It waits behind earlier parts. Else each new transfer would add to what a stuck disk has not written.
+        self._unwritten.append(_Answer(receiver, receiver.accept(offer.group), 0))
+
+    def _stored_until(self, group: Group, index_max: int) -> int:
+        """Up to which index this node has the live entries, in rows that an install keeps.
+
+        Every transfer stores its entries in ascending order, from what was applied then. So what an interrupted one has
+        left has no gaps, unless it builds on log rows that count as not applied since a restart.
+        """
+        if not self.can_resume or group.raft.last_index > group.applied:
+            return group.applied
+        return max(group.applied, max(self._store.stored_below(group.id, index_max), default=0))
+
+    def _receive_part(self, node: int, part: SnapshotPart) -> None:
+        group, receiver = self._groups[part.group], self._receivers.get(part.group)
+        reply = SnapshotPartReply(part.group, part.term, part.index, part.number, True, part.transfer)
+        if receiver is None or not receiver.matches(node, part) or not receiver.add(part):
+            self._envelope(node).rare.append(reply._replace(ok=False))
+            return
+        if self.is_too_large(receiver):
+            del self._receivers[part.group]
+            group.throttle.back_off()
+            self._envelope(node).rare.append(reply._replace(ok=False))
+            return
+        self._limit.charge(part_bytes(part), self._clock.now_ms)
+        has_written = self._write_entries(group, receiver)
+        self._unwritten.append(_Answer(receiver, reply, None if has_written else 0))
+        if receiver.complete:
+            del self._receivers[part.group]
+            self._install(group, receiver)
+
+    def is_too_large(self, receiver: SnapshotReceiver) -> bool:
+        """Whether a snapshot brings more than this node can take, because its disk is full."""
+        return (
+            self._store.is_full
+            and sum(len(entry.data) for entry in receiver.entries) > catch_up_throttle.SNAPSHOT_BYTES_MAX
+        )
+
+    def _write_entries(self, group: Group, receiver: SnapshotReceiver) -> bool:
+        """Returns whether the open turn writes any."""
+        if self._store.is_full and not receiver.complete:
+            return False
+        entries = [entry for entry in receiver.entries if not self._is_stored(group.id, entry)]
+        receiver.entries.clear()
+        if entries:
+            self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=entries)))
+        return bool(entries)
+
+    def _is_stored(self, gid: int, entry: Entry) -> bool:
+        """Whether a transfer that was given up has left this entry beside the log. A second copy would cost space."""
+        if entry.index <= self._store.view(gid).last_index():
+            return False  # a row of the log goes when the snapshot is installed
+        try:
+            return self._store.entry(gid, entry.index) == entry
+        except (KeyError, DamagedRow):
+            return False
+
+    def _install(self, group: Group, receiver: SnapshotReceiver) -> None:
+        """If Raft takes the position, its next Ready has the snapshot, and the group writes the rows."""
+        if not is_state(receiver.rows, receiver.meta, group.machine):
+            raise PeerProtocolError(f"a snapshot of group {group.id} that cannot be restored")
+        group.staged = receiver.rows
+        group.raft.step(InstallSnapshot(receiver.sender, group.node, receiver.term, receiver.meta))
+        group.touch()
+
+    def send(self, *, open_turn: int, durable_turn: int) -> None:
+        """Send the answers that may leave. Call this in each turn while `is_busy`."""
+        for answer in self._unwritten:
+            if answer.turn is None:
+                answer.turn = open_turn
+        while self._unwritten and (self._unwritten[0].turn or 0) <= durable_turn:
+            self._throttled.append(self._unwritten.popleft())
+        now_ms = self._clock.now_ms
+        is_exceeded = self._limit.is_exceeded(now_ms)
+        answers, self._throttled = self._throttled, []
+        for answer in answers:
+            if is_exceeded and self._can_wait(answer):
+                self._throttled.append(answer)
+            else:
+                self._envelope(answer.receiver.sender).rare.append(answer.message)
+        if self._throttled and now_ms >= self._keepalive_at_ms:
+            self._keepalive_at_ms = now_ms + KEEPALIVE_MS
+            for gid in sorted({answer.message.group for answer in self._throttled}):
+                receiver = self._receivers[gid]
+                self._envelope(receiver.sender).rare.append(receiver.accept(gid))
+
+    def _can_wait(self, answer: _Answer) -> bool:
+        """Only replies within a running transfer wait. So a small snapshot never waits for large ones."""
+        is_running = self._receivers.get(answer.message.group) is answer.receiver
+        return is_running and isinstance(answer.message, SnapshotPartReply)

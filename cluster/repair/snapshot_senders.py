@@ -1,0 +1,175 @@
+"""The snapshots that a node sends: to which members, how fast, what they pin, and when it gives up.
+
+A group is pinned from the offer until the member has caught up, so that the member finds the log after the snapshot.
+But a pinned log only grows. So the pin goes when the log is too long or the disk is low, and the transfer goes on
+without it. The member then needs another snapshot, which brings only the live entries after the first one.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+
+from cluster.cluster_time import Clock
+from cluster.ports import LogStore
+from cluster.raft import damaged_entries
+from cluster.repair.rate_limit import RateLimit
+from cluster.repair.snapshot import SnapshotSender, part_bytes
+from cluster.replication.envelope import Envelope, Handler, SnapshotAccept, SnapshotOffer, SnapshotPartReply
+from cluster.replication.group import Group
+from cluster.types import Entry
+
+SENDERS_MAX = 2
+"""Transfers from one node at the same time. Each reads from the disk that also serves clients."""
+STALLED_MS_MAX = 10_000
+POSTPONE_MS_MAX = 3_000
+"""A pin without a transfer lasts for this long after the member has last asked for a snapshot or gained on the log."""
+SKIPPED_CHECKPOINTS_MAX = 32
+"""How long a pinned log may grow: 256 MiB, or 640,000 entries."""
+
+Key = tuple[int, int]
+"""(group, member)"""
+
+
+@dataclass(slots=True)
+class _Pin:
+    moved_at_ms: int
+    match_index: int = 0
+
+
+class SnapshotSenders:
+    def __init__(
+        self,
+        groups: Mapping[int, Group],
+        store: LogStore,
+        clock: Clock,
+        *,
+        bytes_per_s_max: int,
+        entry: Callable[[int, int], Entry],
+        envelope: Callable[[int], Envelope],
+    ) -> None:
+        """`entry` and `envelope` are as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
+        self._groups = groups
+        self._store = store
+        self._clock = clock
+        self._limit = RateLimit(bytes_per_s_max)
+        self._entry = entry
+        self._envelope = envelope
+        self._senders: dict[Key, SnapshotSender] = {}
+        self._pins: dict[Key, _Pin] = {}
+        self._begun = 0
+
+    @property
+    def sent_bytes(self) -> int:
+        """Of all snapshots, since this process began."""
+        return self._limit.total_bytes
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether this node is sending a snapshot. Any turn may then have a further part."""
+        return bool(self._senders)
+
+    def handlers(self) -> Mapping[type, Handler]:
+        return {SnapshotAccept: self._receive_accept, SnapshotPartReply: self._receive_reply}
+
+    def offer(self, group: Group, peer: int) -> None:
+        """A member lags behind the log: offer it the newest checkpoint."""
+        key = (group.id, peer)
+        if key in self._senders:
+            return
+        if len(self._senders) >= SENDERS_MAX or group.compactor.is_writing:
+            if len(self._senders) < SENDERS_MAX:
+                # On a slow disk one checkpoint may follow the other, and then no slow member would ever get a state.
+                self._pin(key)
+            group.raft.report_snapshot(peer, ok=False)
+            return
+        meta, term = group.compactor.checkpoint, group.raft.term
+        self._begun += 1
+        self._senders[key] = SnapshotSender(group.id, peer, term, meta, self._begun, self._clock.now_ms)
+        self._pin(key)
+        self._envelope(peer).rare.append(SnapshotOffer(group.id, term, meta, self._begun))
+
+    def send(self) -> None:
+        now_ms = self._clock.now_ms
+        is_exceeded = self._limit.is_exceeded(now_ms)
+        for sender in self._senders.values():
+            if is_exceeded:
+                if sender.has_begun and sender.received == sender.sent:
+                    sender.moved_at_ms = now_ms  # it waits for this node alone
+                continue
+            for part in sender.next_parts():
+                self._limit.charge(part_bytes(part), now_ms)
+                self._envelope(sender.peer).rare.append(part)
+            if sender.lacks_entry:
+                damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
+
+    def _receive_accept(self, node: int, accept: SnapshotAccept) -> None:
+        sender = self._senders.get((accept.group, node))
+        if sender is None or (accept.term, accept.index) != (sender.term, sender.meta.index):
+            return
+        sender.moved_at_ms = self._clock.now_ms
+        sender.begin(self._store, self._live_entry, accept.applied)
+
+    def _live_entry(self, gid: int, index: int) -> Entry:
+        if index not in self._groups[gid].machine.live():
+            raise KeyError(index)
+        return self._entry(gid, index)
+
+    def _receive_reply(self, node: int, reply: SnapshotPartReply) -> None:
+        key = (reply.group, node)
+        sender = self._senders.get(key)
+        if sender is None or reply.transfer != sender.transfer or reply.number >= sender.sent:
+            return
+        if not reply.ok:
+            self._end(key, ok=False)
+            return
+        sender.received = max(sender.received, reply.number + 1)
+        sender.moved_at_ms = self._clock.now_ms
+        if sender.finished and sender.received == sender.sent:
+            self._end(key, ok=True)
+
+    def _end(self, key: Key, *, ok: bool) -> None:
+        del self._senders[key]
+        if ok and key in self._pins:
+            self._pin(key)
+        else:
+            self._unpin(key)
+        group = self._groups[key[0]]
+        group.raft.report_snapshot(key[1], ok=ok)
+        group.touch()
+
+    def drop_peer(self, node: int) -> None:
+        """A peer has a new process, or is removed: give up the transfers to it."""
+        for key in [key for key in self._senders if key[1] == node]:
+            self._end(key, ok=False)
+
+    def drop_stalled(self, *, is_low_on_disk: bool) -> None:
+        """Give up transfers that stand still or began in another term, and pins that are useless or cost too much."""
+        for key, sender in list(self._senders.items()):
+            raft = self._groups[sender.group].raft
+            is_stalled = self._clock.now_ms - sender.moved_at_ms > STALLED_MS_MAX
+            if is_stalled or raft.term != sender.term or not raft.is_leader:
+                self._end(key, ok=False)
+        for key in list(self._pins):
+            if not self._keeps_pin(key, is_low_on_disk=is_low_on_disk):
+                self._unpin(key)
+
+    def _keeps_pin(self, key: Key, *, is_low_on_disk: bool) -> bool:
+        group, sender = self._groups[key[0]], self._senders.get(key)
+        if sender is not None and not sender.has_begun:
+            return True  # it has yet to read the rows of the checkpoint that it offered
+        if is_low_on_disk or group.compactor.checkpoints_due(group.applied) > SKIPPED_CHECKPOINTS_MAX:
+            return False
+        pin, raft, peer = self._pins[key], group.raft, key[1]
+        progress = raft.progress.get(peer)
+        if progress is not None and progress.match_index > pin.match_index and not raft.keeps_up(peer):
+            pin.moved_at_ms, pin.match_index = self._clock.now_ms, progress.match_index
+        return sender is not None or self._clock.now_ms - pin.moved_at_ms <= POSTPONE_MS_MAX
+
+    def _pin(self, key: Key) -> None:
+        self._pins[key] = _Pin(self._clock.now_ms)
+        self._groups[key[0]].compactor.is_pinned = True
+
+    def _unpin(self, key: Key) -> None:
+        self._pins.pop(key, None)
+        group = self._groups[key[0]]
+        group.compactor.is_pinned = any(gid == group.id for gid, _ in self._pins)
+        group.touch()

@@ -1,0 +1,215 @@
+"""Whole hosts copy a backlog to a member: how fast, with how much in memory, and what an interruption costs."""
+
+import random
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+import pytest
+
+from cluster.host import Host, HostOptions
+from cluster.membership.placement import first_configuration
+from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX, part_bytes
+from cluster.repair.snapshot_senders import STALLED_MS_MAX
+from cluster.replication.envelope import Health, SnapshotOffer, SnapshotPart
+from cluster.replication.state_machine import Meta, Row
+from cluster.types import TRANSIENT_GROUP
+from tests.cluster.test_host_trouble import CountingMachine
+from tests.rosters import roster_of
+from tests.sim.world import SimNode, World
+
+SHARDS = (1, 2, 3)
+LATE = 3
+"""The node that is away while the backlog grows."""
+ENTRY_BYTES = 10_000
+KEEP, PASS = b"k" * ENTRY_BYTES, b"p" * ENTRY_BYTES
+"""An entry that stays live, and one that is dead at once."""
+RATE = 100_000
+
+
+class BacklogMachine(CountingMachine):
+    def __init__(self) -> None:
+        super().__init__()
+        self.kept: dict[int, int] = {}
+
+    def blank(self) -> "BacklogMachine":
+        return BacklogMachine()
+
+    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+        if data[offset:].startswith(b"k"):
+            self.kept[meta.index] = 1
+        return []
+
+    def live(self) -> Mapping[int, int]:
+        return self.kept
+
+    def checkpoint(self, *, full: bool) -> list[Row]:
+        return [(b"s", b" ".join(b"%d" % index for index in self.kept))]
+
+    def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        self.kept = dict.fromkeys(map(int, dict(rows).get(b"s", b"").split()), 1)
+
+
+class Copy:
+    """Nodes 1 and 2 have a backlog in some shards, and a compacted log. `rates` has the limits, by node."""
+
+    def __init__(self, rates: Mapping[int, int], shards: Iterable[int] = (1,), entries: int = 100) -> None:
+        self._rates = rates
+        self.hosts: dict[int, Host] = {}
+        self.world = World(1, 3, self._start)
+        self.shards = tuple(shards)
+        self.backlog_bytes = len(self.shards) * entries * ENTRY_BYTES
+        self.sent: list[tuple[int, Any]] = []  # (node, rare message)
+        for sim in self.world.nodes.values():
+            for group in (0, *SHARDS):
+                sim.disk.form(group, first_configuration(group, (1, 2, 3), 3))
+        self.world.on_send.append(lambda sim, envelope: self.sent.extend((sim.id, m) for m in envelope.rare))
+        self.world.start(1)
+        self.world.start(2)
+        self.run(3000)
+        for _ in range(entries):
+            self.write(KEEP)
+        self.run(1000)
+
+    def _start(self, world: World, sim: SimNode) -> Host:
+        machines: Any = {group: BacklogMachine() for group in (0, *SHARDS, TRANSIENT_GROUP + sim.id)}
+        rate = self._rates.get(sim.id, 0)
+        options = HostOptions(sim.id, roster_of(3, len(SHARDS)), sim.boot, 10, copy_bytes_per_s_max=rate)
+        self.hosts[sim.id] = Host(options, sim.disk, machines, random.Random(sim.id).randint, world.now_ms)
+        return self.hosts[sim.id]
+
+    def run(self, ms: int) -> None:
+        self.world.run(until_ms=self.world.now_ms + ms)
+
+    def write(self, data: bytes) -> None:
+        for shard in self.shards:
+            self.hosts[1].submit(shard, (data,))
+        self.world.wake(self.world.nodes[1])
+        self.run(20)
+
+    def finish(self, meanwhile: Callable[[], None] = lambda: None) -> float:
+        """Run until the late node has caught up and stores every live entry. Returns the seconds."""
+        began_ms = self.world.now_ms
+        while not all(map(self._has_caught_up, self.shards)):
+            assert self.world.now_ms - began_ms < 120_000, "the copy does not finish"
+            meanwhile()
+            self.run(20)
+        for shard in self.shards:
+            live = self.hosts[LATE].groups[shard].machine.live()
+            assert len(self.shards) * len(live) * ENTRY_BYTES >= self.backlog_bytes
+            assert all(KEEP in self.hosts[LATE].entry_data(shard, index) for index in live)
+        return (self.world.now_ms - began_ms) / 1000
+
+    def _has_caught_up(self, shard: int) -> bool:
+        return self.hosts[LATE].groups[shard].applied >= self.hosts[1].groups[shard].applied - 1
+
+    def leader(self) -> int:
+        return self.hosts[1].groups[1].raft.leader
+
+    def messages(self, kind: type) -> list[Any]:
+        return [message for _, message in self.sent if isinstance(message, kind)]
+
+    def copied_bytes(self) -> int:
+        return sum(map(part_bytes, self.messages(SnapshotPart)))
+
+
+@pytest.fixture(autouse=True)
+def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_BYTES", 3 * ENTRY_BYTES)
+    monkeypatch.setattr("cluster.repair.snapshot.PART_BYTES_MAX", ENTRY_BYTES)
+
+
+def test_a_receiver_limits_the_sum_of_its_senders() -> None:
+    copy = Copy({LATE: RATE}, SHARDS)
+    copy.world.start(LATE)
+    seconds = copy.finish()
+    assert len({node for node, message in copy.sent if isinstance(message, SnapshotPart)}) == 2
+    assert 0.9 < seconds * RATE / copy.backlog_bytes < 1.1
+    assert copy.hosts[LATE].receivers.received_bytes == copy.copied_bytes()
+    assert sum(host.senders.sent_bytes for host in copy.hosts.values()) == copy.copied_bytes()
+
+
+def test_a_sender_keeps_its_own_limit() -> None:
+    copy = Copy({1: RATE, 2: RATE})
+    copy.world.start(LATE)
+    assert 0.9 < copy.finish() * RATE / copy.backlog_bytes < 1.1
+
+
+@pytest.mark.parametrize("limited", [(1, 2), (LATE,)])
+def test_a_wait_for_the_rate_limit_is_no_stall(limited: tuple[int, ...]) -> None:
+    copy = Copy(dict.fromkeys(limited, ENTRY_BYTES * 1000 // STALLED_MS_MAX), entries=10)
+    copy.world.start(LATE)
+    assert copy.finish() > 2 * STALLED_MS_MAX / 1000
+    assert len([offer for offer in copy.messages(SnapshotOffer) if offer.group == 1]) == 1
+
+
+def test_a_stuck_disk_gets_no_more_than_one_window() -> None:
+    copy = Copy({LATE: RATE})
+    copy.world.start(LATE)
+    copy.run(2000)
+    late = copy.world.nodes[LATE]
+    late.sync_ms = (3 * STALLED_MS_MAX, 3 * STALLED_MS_MAX)
+    copy.run(3 * STALLED_MS_MAX - 1000)
+    waiting = [entry for _, writes in late.disk.in_flight for write in writes for entry in write.live_rows]
+    assert 0 < len(waiting) <= PARTS_IN_FLIGHT_MAX
+    late.sync_ms = (0, 5)
+    copy.finish()
+
+
+@pytest.mark.parametrize("victim", ["leader", "receiver"])
+def test_an_interrupted_copy_resumes(victim: str) -> None:
+    copy = Copy({LATE: RATE})
+    copy.world.start(LATE)
+    copy.run(6000)
+    assert copy.backlog_bytes / 2 < copy.copied_bytes() < copy.backlog_bytes * 0.8
+    node = copy.leader() if victim == "leader" else LATE
+    copy.world.crash(node)
+    copy.world.start(node)
+    copy.run(1000)
+    copy.finish()
+    assert len([offer for offer in copy.messages(SnapshotOffer) if offer.group == 1]) > 1
+    assert copy.copied_bytes() < copy.backlog_bytes * 1.1
+
+
+def test_a_copy_under_a_load_above_its_rate_finishes_and_pins_a_bounded_log() -> None:
+    copy = Copy({LATE: RATE}, entries=300)
+    copy.world.start(LATE)
+    lengths = []
+
+    def load() -> None:
+        copy.write(PASS)
+        view = copy.world.nodes[copy.leader()].disk.view(1)
+        lengths.append(view.last_index() - view.first_index())
+
+    copy.finish(load)
+    assert len(lengths) > 600
+    assert 90 < max(lengths) < 130  # 32 checkpoints of three entries, and those until the next look
+    assert copy.copied_bytes() < copy.backlog_bytes * 1.1
+
+
+def test_a_pin_lasts_while_the_member_gains_on_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster.repair.snapshot_senders.SKIPPED_CHECKPOINTS_MAX", 1000)
+    monkeypatch.setattr("cluster.raft.leader.window_bytes", lambda *_: 500_000)
+    copy = Copy({LATE: RATE}, entries=400)
+    copy.world.start(LATE)
+    copy.run(1000)
+    late = copy.hosts[LATE].groups[1]
+    while copy.hosts[LATE].receivers.received_bytes < copy.backlog_bytes - 3 * ENTRY_BYTES:
+        copy.write(PASS)
+    copy.world.nodes[LATE].sync_ms = (300, 300)
+    for _ in range(300):
+        copy.write(PASS)
+    copy.world.nodes[LATE].sync_ms = (0, 5)
+    copy.finish(lambda: copy.write(PASS))
+    assert late.installs == 1
+
+
+def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
+    copy = Copy({LATE: RATE})
+    copy.world.start(LATE)
+    copy.run(2000)
+    leader = copy.hosts[copy.leader()]
+    assert leader.groups[1].compactor.is_pinned
+    leader.shortage = Health.LOW_ON_DISK
+    copy.run(1000)
+    assert leader.senders.is_busy and not leader.groups[1].compactor.is_pinned
+    copy.finish(lambda: copy.write(PASS))
