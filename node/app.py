@@ -121,6 +121,7 @@ class Node:
             await self._serve()
             if self._failure is None:
                 await self._drain()
+                await self._administration.drain_watch.wait_until_answered()
         finally:
             await self._close()
         if isinstance(self._failure, DamagedStore | UnsupportedVersion):

@@ -40,6 +40,7 @@ class MembershipManager:
 
     Attributes:
         profile_refusal: why the roster does not have this node's profile; empty if nothing is in the way.
+        leaves_last: this node does not report itself drained yet, because an operator watches other drains through it.
     """
 
     def __init__(
@@ -59,6 +60,7 @@ class MembershipManager:
         self.requests = RosterRequests(self._metadata, envelope)
         self.lifecycle = Lifecycle(node, groups, peers, detector, dead_node_ms)
         self.profile_refusal = ""
+        self.leaves_last = False
         self._reconfiguration = Reconfiguration(node, groups, detector)
         self._idle_ticks = 0
         self.follow(roster)

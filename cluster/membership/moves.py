@@ -48,6 +48,7 @@ class Moves:
         self._names = membership.names
         self._lifecycle = membership.lifecycle
         self._is_enabled = membership.requests.is_enabled
+        self._leaving_last = membership.member if membership.leaves_last else None
         self._groups = groups
         self._unfit = membership.lifecycle.unfit()
 
@@ -89,7 +90,9 @@ class Moves:
         kind = MoveKind.DRAIN if member.departure is Departure.DRAINED else MoveKind.REPLACE
         holding = self._lifecycle.groups_holding(self._roster, member)
         obstacle = self._obstacle(holding)
-        if not obstacle and not holding and self._lifecycle.has_clients(member.id):
+        if not obstacle and not holding and member is self._leaving_last:
+            obstacle = f"{member.name} reports the other drains, and leaves last"
+        elif not obstacle and not holding and self._lifecycle.has_clients(member.id):
             obstacle = f"the clients of {member.name} are still closing"
         return Move(kind, member.id, len(self._groups) - len(holding), obstacle)
 

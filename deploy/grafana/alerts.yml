@@ -4,15 +4,26 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!="time"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} shows the alarm {{ $labels.alarm }}"
           description: "`warren status` says more."
 
+      - alert: WarrenMembersNeedAttention
+        expr: max by (job, alarm) (warren_alarm{job="warren", alarm=~"move_stuck|few_replicas|placement"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "the cluster shows the alarm {{ $labels.alarm }}"
+          description: "Queues work. `warren status` and `warren nodes` say more."
+
+      # A node that joins or leaves is not ready, as it should be.
       - alert: WarrenNodeAway
-        expr: up{job="warren"} == 0 or warren_ready{job="warren"} == 0
+        expr: >-
+          up{job="warren"} == 0 or (warren_ready{job="warren"} == 0
+          unless on (job, instance) warren_node_state{job="warren", state!="active"} == 1)
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -27,6 +38,15 @@ groups:
         annotations:
           summary: "other nodes do not reach {{ $labels.peer }}"
           description: "Start it, or repair its links. `warren status` says how many more failures the cluster survives."
+
+      # It expects a backup a day, and is silent until the first one.
+      - alert: WarrenBackupIsOld
+        expr: time() - max by (job) (warren_last_backup_timestamp_seconds{job="warren"}) > 2 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "the last backup is {{ $value | humanizeDuration }} old"
+          description: "Look at the log of the job that runs `warren backup`."
 
       - alert: WarrenConfirmsAreSlow
         expr: >-

@@ -82,12 +82,13 @@ def _list(status: Json, key: str) -> list[Json]:
 
 
 def _member(member: Json) -> list[str]:
+    state = member.get("state", "active")  # an older release does not report it
     rtt = "-" if member["rtt_ms"] is None else f"{member['rtt_ms']}"
     return [
         f"{member['name']}",
         f"{member['id']}",
         f"{member['address']}",
-        "up" if member["is_up"] else "DOWN",
+        ("up" if member["is_up"] else "DOWN") + ("" if state == "active" else f", {state}"),
         rtt,
     ]
 

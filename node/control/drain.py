@@ -28,4 +28,5 @@ def drain_clients(host: Host, frontend: Frontend) -> None:
     for session in islice((each for each in clients if not each.ended), CLOSES_MAX):
         frontend.close(session.conn, DRAINED)
     streams = [group.stream for group in host.groups.values()]
-    host.is_drained = not clients and all(stream.applied == stream.submitted for stream in streams)
+    is_idle = not clients and all(stream.applied == stream.submitted for stream in streams)
+    host.is_drained = is_idle and not host.membership.leaves_last

@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -21,6 +21,7 @@ from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed
+from node.management.drain_watch import DrainWatch
 from node.management.ports import Caller, UnansweredError
 from node.session.queue_creation import arguments_command
 from node.session.token_scopes import Identity
@@ -53,6 +54,7 @@ class Administration:
     def __init__(self, core: NodeCore, wake: Callable[[], None]) -> None:
         self._core = core
         self._wake = wake
+        self.drain_watch = DrainWatch(core.host)
 
     def caller(self, identity: Identity) -> Caller:
         user, grant = identity
@@ -207,6 +209,9 @@ class Administration:
         if isinstance(outcome := done.result(), ChangeRefused):
             raise outcome
         return outcome
+
+    def watch_drain(self, draining: Collection[int]) -> None:
+        self.drain_watch.note_poll(draining)
 
     async def catch_up(self) -> None:
         await self._request(METADATA_GROUP, lambda request_id: changes.close_session(request_id, NO_SESSION))

@@ -75,8 +75,9 @@ class Alarms:
     def _state_alarms(self) -> Iterator[AlarmStatus]:
         now = self._core.host.now_ms
         yield from self._health.alarms()
-        yield from self._leaderless_alarms(now)
-        yield from self._recovery_alarms(now)
+        if self._health.is_established:
+            yield from self._leaderless_alarms(now)
+            yield from self._recovery_alarms(now)
         for divergence in self._core.host.consistency_check.divergences:
             yield AlarmStatus("replicas_differ", self.format_divergence(divergence), divergence.since_ms)
         yield from self._corruption_alarms()
@@ -106,7 +107,7 @@ class Alarms:
             self._recovering_since_ms = 0
             return
         self._recovering_since_ms = self._recovering_since_ms or now_ms
-        unreachable = [self._names[node] for node, peer in peers.items() if not peer.up]
+        unreachable = [self._names[node] for node, peer in peers.items() if peer.is_active and not peer.up]
         text = f"{recovering} of {len(groups)} groups are recovering lost data from the peers"
         if unreachable:
             text += f"; start {', '.join(unreachable)}: without this node a majority must be up"

@@ -5,7 +5,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from cluster.host import Host
 from cluster.membership.availability import Readiness
 from cluster.replication.envelope import Health
+from cluster.roster import State
 from node.management.ports import AlarmStatus
+
+LINKING_MS_MAX = 30_000
+"""The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
 
 
 class ClusterHealth:
@@ -15,6 +19,12 @@ class ClusterHealth:
         self._host = host
         self._names = names
         self._short_since_ms: dict[Health, int] = {}
+
+    @property
+    def is_established(self) -> bool:
+        """False while this node joins, and once it is removed: then it lacks leaders and data as a matter of course."""
+        member = self._host.membership.member
+        return member is not None and member.state is not State.JOINING
 
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
@@ -38,7 +48,7 @@ class ClusterHealth:
         causes += [
             f"{self._names[node]} recovers its data"
             for node in host.failure_detector.contacts
-            if host.failure_detector.reports_health(node, Health.RECOVERING)
+            if host.failure_detector.reports_health(node, Health.RECOVERING) and not self._is_joining(node)
         ]
         text = f"{len(groups)} of {len(host.groups)} groups would have no majority without this node"
         return f"{text}: {', '.join(causes) or 'the others do not reach each other'}"
@@ -46,19 +56,21 @@ class ClusterHealth:
     def partitions(self) -> list[str]:
         """The nodes that are alive and that this one does not reach."""
         own = self._host.node
-        return [
-            self._names[a if b == own else b] for a, b in self._host.failure_detector.broken if own in (a, b)
-        ]
+        return [self._names[a if b == own else b] for a, b in self._broken_links() if own in (a, b)]
+
+    def _broken_links(self) -> dict[tuple[int, int], int]:
+        host = self._host
+        active = set(host.roster.ids(State.ACTIVE))
+        return {
+            pair: since_ms
+            for pair, since_ms in host.failure_detector.broken.items()
+            if active.issuperset(pair) or host.now_ms - since_ms > LINKING_MS_MAX
+        }
 
     def alarms(self) -> Iterator[AlarmStatus]:
-        host = self._host
-        availability, broken = host.availability, host.failure_detector.broken
-        text = f"this node {self.unready_reason()}; it disconnects its clients"
-        if availability.readiness is Readiness.NO_MAJORITY:
-            yield AlarmStatus("no_majority", text, availability.since_ms)
-        elif availability.readiness is Readiness.NO_LEADER:
-            yield AlarmStatus("cut_off", text, availability.since_ms)
-        if broken:
+        if self.is_established:
+            yield from self._readiness_alarms()
+        if broken := self._broken_links():
             links = ", ".join([f"{self._names[a]} and {self._names[b]}" for a, b in broken])
             text = f"nodes are alive but do not reach each other: {links}; check the network and DNS"
             yield AlarmStatus("partition", text, min(broken.values()))
@@ -66,6 +78,19 @@ class ClusterHealth:
             yield AlarmStatus("peer_disk", *short)
         if short := self._peers_low_on(Health.LOW_ON_MEMORY, "memory"):
             yield AlarmStatus("peer_memory", *short)
+
+    def _readiness_alarms(self) -> Iterator[AlarmStatus]:
+        availability = self._host.availability
+        text = f"this node {self.unready_reason()}; it disconnects its clients"
+        if availability.readiness is Readiness.NO_MAJORITY:
+            count = len(self._host.roster.members)
+            advice = (
+                f"start the nodes (on Kubernetes, scale back to {count} pods), or repair the network; "
+                "only if they are lost for good, see `warren recover`"
+            )
+            yield AlarmStatus("no_majority", f"{text}; {advice}", availability.since_ms)
+        elif availability.readiness is Readiness.NO_LEADER:
+            yield AlarmStatus("cut_off", text, availability.since_ms)
 
     def _peers_low_on(self, resource: Health, name: str) -> tuple[str, int] | None:
         """Text and start time of the alarm, if it is active."""
@@ -78,7 +103,11 @@ class ClusterHealth:
         return text, self._short_since_ms.setdefault(resource, self._host.now_ms)
 
     def _unreachable(self) -> list[int]:
-        return [node for node in self._host.peers if node not in self._host.failure_detector.contacts]
+        contacts = self._host.failure_detector.contacts
+        return [node for node in self._host.peers if node not in contacts and not self._is_joining(node)]
+
+    def _is_joining(self, node: int) -> bool:
+        return self._host.roster.members[node].state is State.JOINING
 
     def _join_names(self, nodes: Iterable[int]) -> str:
         return ", ".join([self._names[node] for node in nodes])

@@ -4,7 +4,7 @@ The dataclasses are the JSON of `/status`, field by field: adding a field is fre
 All calls come from the event loop and must not block.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal, NamedTuple, Protocol
 
@@ -137,6 +137,7 @@ class NodeStatus:
     failures_tolerated: int = 0
     replicas: int = 0
     moves: list[MoveStatus] = field(default_factory=list)
+    last_backup_ms: int | None = None
 
 
 @dataclass(slots=True, frozen=True)
@@ -222,6 +223,9 @@ class AdminPort(Protocol):
 
     async def change_roster(self, caller: Caller, text: str, change: Change) -> Roster:
         """Commit a change of the members, and return a roster that has it. Also raises ChangeRefused."""
+
+    def watch_drain(self, draining: Collection[int]) -> None:
+        """The caller waits for the removal of these members, and is told the present roster; see drain_watch.py."""
 
     async def catch_up(self) -> None:
         """Wait until this node has applied all metadata committed so far."""

@@ -20,6 +20,7 @@ from node.management.alarms import Alarms, LocalAlarm
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.health import ClusterHealth
 from node.management.members import Members
+from node.management.membership_alarms import MembershipAlarms
 from node.management.metrics.core import core_metrics
 from node.management.ports import (
     AlarmStatus,
@@ -65,6 +66,7 @@ class CoreStatus:
         self._members = Members(core.host, log_bytes)
         self._health = ClusterHealth(core.host, self._names)
         self._alarms = Alarms(core, self._names, self._health, local_alarms)
+        self._membership_alarms = MembershipAlarms(core.host, self._members)
         self.serving = False
 
     def status(self) -> NodeStatus:
@@ -122,7 +124,7 @@ class CoreStatus:
         return ReplicaStatus(name, "voter" if member in raft.configuration.voters else "learner", lag)
 
     def alarms(self) -> list[AlarmStatus]:
-        return self._alarms.active()
+        return [*self._alarms.active(), *self._membership_alarms.active()]
 
     def format_divergence(self, divergence: Divergence) -> str:
         return self._alarms.format_divergence(divergence)

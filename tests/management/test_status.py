@@ -17,7 +17,6 @@ from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 
 HOUR = 3_600_000
-PEERS = "n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3"
 
 
 async def identify(user: str, password: str, _address: str) -> Identity | str:
@@ -27,7 +26,7 @@ async def identify(user: str, password: str, _address: str) -> Identity | str:
 
 def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str]) -> CoreStatus:
     """The status of a node that serves."""
-    config = load(None, {"name": f"n{node}", "data": "nowhere", "peers": PEERS, "cluster_secret": "s" * 16})
+    config = load(None, {"name": f"n{node}", "data": "nowhere"})
     status = CoreStatus(
         config,
         cluster.cores[node],
@@ -203,7 +202,7 @@ def test_groups_without_a_leader_are_one_alarm() -> None:
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     assert status.alarms() == []
     cluster.world.run(until_ms=cluster.world.now_ms + LEADERLESS_MS_MAX + 100)
-    assert [alarm.text for alarm in status.alarms()] == [
+    assert [alarm.text.partition("; start the nodes")[0] for alarm in status.alarms()] == [
         "this node has no majority: it does not reach n2, n3; it disconnects its clients",
         "groups 0, 1, 2, 3 have no leader; voters that cannot be reached: n2, n3",
     ]

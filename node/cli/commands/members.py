@@ -45,6 +45,7 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
     header = ["NAME", "ID", "STATE", "UP", "HOST", "ZONE", "ADDRESS", "VOTES", "LEADS"]
     print(table(header, map(_row, cluster["members"])), end="\n\n")
     print_line(_tolerance(cluster))
+    print_line(f"last backup: {_age(cluster['last_backup_age_s'])}")
     for member in cluster["members"]:
         if member["note"]:
             print_line(f"{member['name']} {member['note']}")
@@ -64,6 +65,15 @@ def _row(member: Item) -> list[str]:
         share("votes"),
         share("leads"),
     ]
+
+
+def _age(age_s: int | None) -> str:
+    if age_s is None:
+        return "none"
+    for unit, unit_s in (("days", 86_400), ("hours", 3600), ("minutes", 60)):
+        if age_s >= 2 * unit_s:
+            return f"{age_s // unit_s} {unit} ago"
+    return f"{age_s} s ago"
 
 
 def _tolerance(cluster: Item) -> str:

@@ -9,7 +9,7 @@ from node.management.ports import Metric
 
 
 def core_metrics(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
-    groups = core.host.groups
+    host, groups = core.host, core.host.groups
     applied = [({"group": str(gid)}, float(group.applied)) for gid, group in groups.items()]
     installs = float(sum(group.installs for group in groups.values()))
     led = sum(1 for gid, group in groups.items() if gid != METADATA_GROUP and group.leads)
@@ -37,6 +37,13 @@ def core_metrics(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
         ),
         _gauge("shards_led", "Shards that this node leads.", led),
         Metric("snapshots_installed", "Snapshots installed from other nodes.", "counter", [({}, installs)]),
+        Metric(
+            "snapshot_received_bytes",
+            "Snapshot data received.",
+            "counter",
+            [({}, host.receivers.received_bytes)],
+        ),
+        Metric("snapshot_sent_bytes", "Snapshot data sent.", "counter", [({}, host.senders.sent_bytes)]),
         *_latencies(core, flushes_ms),
     ]
 

@@ -9,14 +9,18 @@ from prometheus_client.metrics_core import Metric as Family
 from prometheus_client.registry import Collector, CollectorRegistry
 from prometheus_client.utils import floatToGoString
 
+from cluster.membership.moves import MoveKind
 from cluster.replication.histogram import Histogram
+from cluster.roster import State
 from node.management.ports import Metric, NodeStatus, StatusSource
 from node.system.cooperative import map_cooperatively
 
 
 def node_families(source: StatusSource) -> Iterator[Family]:
     """Warren's own node-level metrics."""
-    yield from _families(source.status())
+    status = source.status()
+    yield from _families(status)
+    yield from _membership_families(status)
     yield from map(_family, source.metrics())
 
 
@@ -91,6 +95,29 @@ def _families(status: NodeStatus) -> list[Family]:
                ["shard", "member"],
                [([group, replica.node], replica.lag)
                 for group, shard in shards for replica in shard.replicas if replica.lag is not None]),
+    ]  # fmt: skip
+
+
+def _membership_families(status: NodeStatus) -> list[Family]:
+    states = [member.state for member in status.members]
+    own = [member.state for member in status.members if member.name == status.node]
+    kinds = [move.kind for move in status.moves]
+    return [
+        _gauge("members", "Members of the cluster, by state.", ["state"],
+               [([state], states.count(state)) for state in State]),
+        _gauge("node_state", "1 for the state of this node: joining, active or leaving.", ["state"],
+               [([state], own.count(state)) for state in State]),
+        _gauge("replicas", "Voters that each shard should have.", [], [([], status.replicas)]),
+        _gauge("moves", "Moves in flight, by kind: join, drain, replace or rebalance.", ["kind"],
+               [([kind], kinds.count(kind)) for kind in MoveKind]),
+        _gauge("moves_waiting", "Moves that wait for something; `warren nodes` says for what.", [],
+               [([], sum([bool(move.waits_for) for move in status.moves]))]),
+        _gauge("move_groups_left", "Groups that a move has yet to do. Of a join, only that node reports it.",
+               ["kind", "member"],
+               [([move.kind, move.node or ""], move.groups - move.groups_done)
+                for move in status.moves if move.groups_done is not None]),
+        _gauge("last_backup_timestamp_seconds", "Time of the last complete backup; absent before the first.", [],
+               [([], status.last_backup_ms / 1000)] if status.last_backup_ms else []),
     ]  # fmt: skip
 
 

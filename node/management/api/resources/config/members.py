@@ -1,5 +1,6 @@
 """`/api/cluster`: the members of the cluster, their moves, and the changes that operators make to them."""
 
+from collections.abc import Sequence
 from dataclasses import asdict, replace
 from functools import partial
 from typing import Annotated, Any
@@ -34,6 +35,24 @@ class NamesBody(Model):
     ]
 
 
+def _ids(value: str) -> list[int]:
+    words = value.split(",") if value else []
+    if not all(word.isascii() and word.isdigit() and len(word) < 6 for word in words):
+        raise ValueError("ids of members, separated by commas")
+    return list(map(int, words))
+
+
+class ClusterQuery(Model):
+    draining: Annotated[
+        Sequence[int],
+        PlainValidator(_ids),
+        WithJsonSchema({"type": "string"}),
+        Field(
+            description="Ids of members whose drain the caller waits for. If this node is one, it leaves last."
+        ),
+    ] = ()
+
+
 class ReplicasBody(Model):
     replicas: Annotated[int, Field(description=f"1 to {roster_changes.REPLICAS_MAX}.")]
 
@@ -41,9 +60,13 @@ class ReplicasBody(Model):
 class Cluster(Resource, path="cluster", read_tag=Tag.MONITORING):
     """Members, moves and replicas."""
 
+    @takes(query=ClusterQuery)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get all of it. `moves` is empty while the cluster is at rest; `is_current` is false without a quorum."""
-        return await _describe(request)
+        draining = request.params(ClusterQuery).draining
+        if draining:
+            request.require_tag(Tag.ADMINISTRATOR)
+        return await _describe(request, draining)
 
 
 class ClusterMembers(Resource, path="cluster/members", read_tag=Tag.MONITORING, write_tag=Tag.ADMINISTRATOR):
@@ -66,7 +89,7 @@ class ClusterMembers(Resource, path="cluster/members", read_tag=Tag.MONITORING, 
             return membership.drain(roster, _other_members(roster, names))
 
         roster = await _change(request, f"keep only the nodes {names}", keep)
-        return _draining(roster, _other_members(roster, names))
+        return _draining(request, roster, _other_members(roster, names))
 
 
 class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR):
@@ -76,7 +99,7 @@ class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR):
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Begin to drain all of them, or none. Returns the members that are `draining`."""
         names = request.body(NamesBody).names
-        return _draining(await _drain(request, names), names)
+        return _draining(request, await _drain(request, names), names)
 
 
 class DrainMember(Resource, path="cluster/members/{name}/drain", write_tag=Tag.ADMINISTRATOR):
@@ -113,8 +136,9 @@ def _other_members(roster: Roster, names: list[str]) -> list[str]:
     return [member.name for member in roster.members.values() if member.name not in names]
 
 
-def _draining(roster: Roster, names: list[str]) -> dict[str, Any]:
+def _draining(request: ApiRequest, roster: Roster, names: list[str]) -> dict[str, Any]:
     members = [member for member in roster.members.values() if member.name in names]
+    request.node.changes.watch_drain([member.id for member in members])
     return {"draining": [{"id": member.id, "name": member.name} for member in members]}
 
 
@@ -132,8 +156,9 @@ async def _change(request: ApiRequest, text: str, change: Change) -> Roster:
         raise errors.bad_request(str(refusal)) from None
 
 
-async def _describe(request: ApiRequest) -> dict[str, Any]:
+async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[str, Any]:
     is_current = await request.node.changes.read_barrier()
+    request.node.changes.watch_drain(draining)
     host = request.node.core.host
     status, roster = request.node.status.status(), host.roster
     moves = await _with_copy_progress(request, status.moves)
@@ -146,6 +171,8 @@ async def _describe(request: ApiRequest) -> dict[str, Any]:
         "can_change": host.membership.requests.is_enabled,
         "replicas": status.replicas,
         "failures_tolerated": status.failures_tolerated,
+        "last_backup_ms": status.last_backup_ms,
+        "last_backup_age_s": status.last_backup_ms and max(0, host.clock.ts - status.last_backup_ms) // 1000,
         "members": [
             asdict(member) | {"move": by_node.get(member.name, rebalance)} for member in status.members
         ],

@@ -6,6 +6,7 @@ from itertools import chain
 from typing import Any
 
 from cluster.replication.envelope import Health
+from cluster.roster import State
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.permissions import read_pattern
 from node.management.api import errors
@@ -148,7 +149,7 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if every group keeps its quorum without this node, and on a single-node cluster."""
         core = request.node.core
-        if not core.host.peers:
+        if set(core.host.roster.ids(State.JOINING)) >= core.host.peers.keys():
             return PASSED
         groups = [
             int(gid)

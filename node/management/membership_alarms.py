@@ -1,0 +1,108 @@
+"""Alarms about the members: several that are down, a move that is stuck, too few replicas, and a poor spread."""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from cluster.host import Host
+from cluster.roster import Departure, Member, State
+from node.management.members import Members
+from node.management.ports import AlarmStatus, MoveStatus
+
+DOWN_MS_MAX = 15_000
+"""Several members that are silent for so long are no restart."""
+WAITING_MS_MAX = 120_000
+"""For a move that waits for something."""
+STALLED_MS_MAX = 600_000
+"""For a move that waits for nothing known, and makes no progress."""
+DOMAINS_MIN = {"host": 2, "zone": 3}
+"""With fewer, sharing is intended: all nodes on one machine, or two zones, of which one has the majority anyway."""
+
+_NOUNS = {"join": "join", "drain": "drain", "replace": "replacement", "rebalance": "rebalance"}
+_MoveKey = tuple[str, str | None]
+
+
+class MembershipAlarms:
+    """Poll `active`: an alarm dates from the first call that sees its condition."""
+
+    def __init__(self, host: Host, members: Members) -> None:
+        self._host = host
+        self._members = members
+        self._progress: dict[_MoveKey, tuple[object, int]] = {}  # of each move, and since when it is that
+        self._few_since_ms = 0
+        self._crowded_since_ms = 0
+
+    def active(self) -> Iterator[AlarmStatus]:
+        moves, now_ms = self._members.moves(), self._host.now_ms
+        yield from self._nodes_down()
+        yield from self._stuck_moves(moves)
+        # A move may be the remedy.
+        few, crowded = ("", "") if moves else (self._few_replicas(), self._crowding())
+        self._few_since_ms = (self._few_since_ms or now_ms) if few else 0
+        self._crowded_since_ms = (self._crowded_since_ms or now_ms) if crowded else 0
+        if few:
+            yield AlarmStatus("few_replicas", few, self._few_since_ms)
+        if crowded:
+            yield AlarmStatus("placement", crowded, self._crowded_since_ms)
+
+    def _active_members(self) -> list[Member]:
+        return [member for member in self._host.roster.members.values() if member.state is State.ACTIVE]
+
+    def _nodes_down(self) -> Iterator[AlarmStatus]:
+        """Without a majority, the alarm `no_majority` has the advice."""
+        host, members = self._host, self._active_members()
+        silent_ms = {each.name: host.membership.lifecycle.silent_ms(each.id, host.now_ms) for each in members}
+        down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
+        if len(down) < 2 or not host.availability.has_majority:
+            return
+        text = (
+            f"{', '.join(down)} are down, but still members: start them (on Kubernetes, scale back to "
+            f"{len(members)} pods), or take them out with `warren drain {' '.join(down)}`"
+        )
+        yield AlarmStatus("nodes_down", text, host.now_ms - min([silent_ms[name] for name in down]))
+
+    def _stuck_moves(self, moves: list[MoveStatus]) -> Iterator[AlarmStatus]:
+        now_ms, previous, self._progress = self._host.now_ms, self._progress, {}
+        for move in moves:
+            key = (move.kind, move.node)
+            progress = (move.groups_done, bool(move.waits_for), None if move.waits_for else move.copied_bytes)
+            before, since_ms = previous.get(key, (progress, now_ms))
+            since_ms = since_ms if before == progress else now_ms
+            self._progress[key] = (progress, since_ms)
+            name = f"the {_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
+            if move.waits_for and now_ms - since_ms > WAITING_MS_MAX:
+                yield AlarmStatus("move_stuck", f"{name} waits because {move.waits_for}", since_ms)
+            elif move.groups_done is not None and now_ms - since_ms > STALLED_MS_MAX:
+                text = f"{name} makes no progress: {move.groups_done} of {move.groups} groups are done"
+                yield AlarmStatus("move_stuck", text, since_ms)
+
+    def _few_replicas(self) -> str:
+        """A cluster that was founded with fewer nodes than replicas is meant to be so."""
+        roster, nodes = self._host.roster, len(self._active_members())
+        has_lost_nodes = any(each.departure is Departure.LOST for each in roster.tombstones)
+        if nodes >= roster.replicas or not (has_lost_nodes or roster.replicas > roster.formation.replicas):
+            return ""
+        return (
+            f"the shards have {nodes} of the {roster.replicas} replicas that they should have: "
+            f"add nodes, or accept it with `warren replicas {nodes}`"
+        )
+
+    def _crowding(self) -> str:
+        """Name a host or zone whose failure would stop groups that could survive the failure of a node."""
+        members, placements = self._active_members(), self._host.roster.placements
+        for kind, count_min in DOMAINS_MIN.items():
+            domains: dict[int, str] = {each.id: getattr(each.profile, kind) for each in members}
+            if not all(domains.values()) or len(set(domains.values())) < count_min:
+                continue
+            critical = Counter(
+                domain
+                for voters, _ in placements
+                for domain, count in Counter([domains[node] for node in voters]).items()
+                if count > 1 and len(voters) > 2 and 2 * count >= len(voters)
+            )
+            for domain, groups in critical.most_common(1):
+                names = ", ".join([each.name for each in members if domains[each.id] == domain])
+                return (
+                    f"{names} share the {kind} {domain!r}, without which {groups} of {len(placements)} groups "
+                    f"have no majority: add a node on another {kind}"
+                )
+        return ""

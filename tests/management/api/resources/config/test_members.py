@@ -1,0 +1,66 @@
+"""`/api/cluster` on a single node: its shape, who may use it, and its refusals."""
+
+from typing import Any
+
+import pytest
+
+from tests.management.api.client import ApiDriver
+
+
+@pytest.fixture
+def api() -> ApiDriver:
+    driver = ApiDriver()
+    driver.use_real_status()
+    return driver
+
+
+def test_cluster_at_rest(api: ApiDriver) -> None:
+    cluster = api("GET", "cluster").json
+    assert (cluster["is_current"], cluster["moves"], cluster["last_backup_ms"]) == (True, [], None)
+    (member,) = api("GET", "cluster/members").json
+    assert [member[key] for key in ("name", "state", "votes", "leads", "move")] == [
+        "n1",
+        "active",
+        2,
+        2,
+        None,
+    ]
+    assert api("GET", "cluster/replicas").json == {"replicas": 3}
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "body", "status", "reason"),
+    [
+        ("PUT", "members/n1/drain", None, 400, "add a node first"),
+        ("PUT", "members/n9/drain", None, 404, "the cluster has no node 'n9'"),
+        ("DELETE", "members/n9/drain", None, 404, "the cluster has no node 'n9'"),
+        ("POST", "drain", {"names": []}, 400, "names must be a list of 1 to 128 names"),
+        ("PUT", "members", {"names": ["n2"]}, 400, "without n1"),
+        ("PUT", "replicas", {"replicas": 8}, 400, "replicas must be 1 to 7, not 8"),
+        ("PUT", "replicas", {"replicas": True}, 400, "replicas must be an integer"),
+    ],
+)
+def test_refusal(api: ApiDriver, method: str, path: str, body: Any, *, status: int, reason: str) -> None:
+    answer = api(method, f"cluster/{path}", body)
+    assert (answer.status, reason in answer.json["reason"]) == (status, True), answer.json
+
+
+def test_wanted_members_may_name_nodes_that_have_yet_to_join(api: ApiDriver) -> None:
+    assert api("PUT", "cluster/members", {"names": ["n1", "n2"]}).json == {"draining": []}
+
+
+@pytest.mark.parametrize(
+    ("method", "path"),
+    [
+        ("PUT", "cluster/members"),
+        ("POST", "cluster/drain"),
+        ("PUT", "cluster/members/n1/drain"),
+        ("DELETE", "cluster/members/n1/drain"),
+        ("PUT", "cluster/replicas"),
+        ("GET", "cluster?draining=1"),  # it delays a drain
+    ],
+)
+def test_monitor_sees_the_members_but_changes_nothing(api: ApiDriver, method: str, path: str) -> None:
+    api.add_user("anna", "monitoring")
+    assert api("GET", "cluster", user="anna").status == 200
+    assert api(method, path, user="anna").status == 401

@@ -1,0 +1,156 @@
+"""What a node reports of members that join, leave or are down: moves, their reasons, readiness and alarms."""
+
+from collections.abc import Callable
+from functools import partial
+
+import pytest
+
+from cluster.membership import roster_changes
+from cluster.roster import Profile
+from node.management import membership_alarms
+from node.management.ports import MoveStatus
+from tests.management.test_status import status_of
+from tests.sim.cluster import SimCluster
+from tests.sim.limits import Limits
+
+STEP_MS = 50
+
+
+class Watched:
+    """A simulated cluster, whose nodes are asked for their alarms as time passes."""
+
+    def __init__(self, nodes: int, limits: Limits | None = None) -> None:
+        self.cluster = SimCluster(1, nodes, shards=2, limits=limits)
+        self.statuses = {node: status_of(self.cluster, node, {}) for node in self.cluster.cores}
+        self.first = self.statuses[1]
+        self.seen_alarms: set[str] = set()
+        self.seen_unready: dict[int, set[str | None]] = {}
+        self.run_until(lambda: all(status.unready_reason() is None for status in self.statuses.values()))
+        self.run(2_000)
+
+    def run(self, duration_ms: int) -> None:
+        end_ms = self.cluster.world.now_ms + duration_ms
+        self.run_until(lambda: self.cluster.world.now_ms >= end_ms)
+
+    def run_until(self, condition: Callable[[], object]) -> None:
+        world = self.cluster.world
+        deadline_ms = world.now_ms + 60_000
+        while not condition():
+            assert world.now_ms < deadline_ms, self.moves()
+            world.run(until_ms=world.now_ms + STEP_MS)
+            for node in self.cluster.running():
+                status = self.statuses[node] = self.statuses.get(node) or status_of(self.cluster, node, {})
+                self.seen_alarms |= {alarm.name for alarm in status.alarms()}
+                self.seen_unready.setdefault(node, set()).add(status.unready_reason())
+
+    def moves(self) -> list[MoveStatus]:
+        return self.first.status().moves
+
+    def alarms(self) -> dict[str, str]:
+        return {alarm.name: alarm.text for alarm in self.first.alarms()}
+
+    def note(self, name: str) -> str:
+        return next(member.note for member in self.first.status().members if member.name == name)
+
+    def drain(self, *names: str) -> None:
+        self.cluster.request(1, partial(roster_changes.drain, names=names, unfit={}))
+        self.run_until(self.moves)
+
+    def settle(self) -> None:
+        self.run_until(lambda: not self.moves())
+
+
+def test_join_and_drain_show_as_moves_and_raise_no_alarm() -> None:
+    watched = Watched(3)
+    watched.cluster.join("n4")
+    watched.run_until(watched.moves)
+    assert [(move.kind, move.node) for move in watched.moves()] == [("join", "n4")]
+    watched.settle()
+    members = watched.first.status().members
+    assert [(each.state, each.votes) for each in members] == [
+        ("active", each.votes_wanted) for each in members
+    ]
+    assert "is joining the cluster: 0 of 3 groups and 0 MiB are copied" in watched.seen_unready[4]
+    watched.drain("n2")
+    assert [(move.kind, move.node, move.groups) for move in watched.moves()] == [("drain", "n2", 3)]
+    watched.settle()
+    watched.run(12_000)
+    assert [member.name for member in watched.first.status().members] == ["n1", "n3", "n4"]
+    assert "is leaving the cluster" in watched.seen_unready[2]
+    assert watched.seen_alarms == set()
+
+
+def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(membership_alarms, "WAITING_MS_MAX", 5_000)
+    watched = Watched(4)
+    watched.cluster.crash(2)
+    watched.drain("n4")
+    watched.run(3_000)
+    assert (watched.moves()[0].waits_for, watched.alarms()) == ("n2 is down", {})
+    watched.run_until(watched.alarms)
+    assert watched.alarms() == {"move_stuck": "the drain of n4 waits because n2 is down"}
+    watched.cluster.world.start(2)
+    watched.settle()
+    assert watched.alarms() == {}
+
+
+def test_change_of_replicas_is_a_move_from_its_first_moment() -> None:
+    """The planner follows one revision later."""
+    watched = Watched(5)
+    watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=5))
+    watched.run_until(lambda: watched.first.status().replicas == 5)
+    assert [move.kind for move in watched.moves()] == ["rebalance"]
+    watched.settle()
+    assert watched.first.status().failures_tolerated == 2
+    watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=7))
+    watched.run_until(watched.alarms)
+    assert watched.alarms()["few_replicas"].startswith("the shards have 5 of the 7 replicas")
+
+
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_small_cluster_has_no_alarm_about_its_replicas(nodes: int) -> None:
+    watched = Watched(nodes)
+    assert (watched.moves(), watched.seen_alarms) == ([], set())
+
+
+def test_silent_node_says_when_it_is_replaced_or_why_not() -> None:
+    watched = Watched(4, Limits(dead_node_ms=30_000))
+    watched.cluster.crash(4)
+    watched.run(5_500)
+    assert watched.note("n4") == "is replaced in 24 s unless it returns"
+    small = Watched(3, Limits(dead_node_ms=30_000))
+    small.cluster.crash(3)
+    small.run(3_000)
+    assert small.note("n3") == "is not replaced: no other node can take over its replicas"
+
+
+def test_alarms_say_how_to_go_back_after_nodes_were_taken_away() -> None:
+    watched = Watched(5)
+    watched.cluster.crash(4)
+    watched.cluster.crash(5)
+    watched.run_until(lambda: "nodes_down" in watched.alarms())
+    assert watched.alarms()["nodes_down"].endswith(
+        "scale back to 5 pods), or take them out with `warren drain n4 n5`"
+    )
+    watched.cluster.crash(3)
+    watched.run_until(lambda: "no_majority" in watched.alarms())
+    assert "nodes_down" not in watched.alarms()
+    assert "scale back to 5 pods" in watched.alarms()["no_majority"]
+
+
+@pytest.mark.parametrize(
+    ("hosts", "zones", "alarm"),
+    [
+        ("aaa", "", None),
+        ("abc", "xxy", None),
+        ("aab", "", "n1, n2 share the host 'a', without which 3 of 3 groups have no majority"),
+        ("aabc", "", None),  # the planner can avoid it
+    ],
+)
+def test_alarm_about_voters_that_fail_together(hosts: str, zones: str, alarm: str | None) -> None:
+    watched = Watched(len(hosts))
+    for node, host in enumerate(hosts, start=1):
+        watched.cluster.register(node, Profile(f"n{node}", host=host, zone=zones[node - 1 : node]))
+    watched.run(3_000)
+    watched.settle()
+    assert watched.alarms() == ({"placement": f"{alarm}: add a node on another host"} if alarm else {})
