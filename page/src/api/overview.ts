@@ -1,8 +1,9 @@
-/** The overview's data: `/api/overview`, and with the monitoring tag `/api/nodes` and `/api/status`. */
+/** The overview's data: `/api/overview`, and with the monitoring tag `/api/nodes`, `/api/status` and `/api/cluster`. */
 import { historyFor, type Row } from "../state/history";
 import { recordLeaders } from "../state/leader-changes";
 import { isMonitor } from "../state/session";
 import { request } from "./client";
+import type { Cluster } from "./cluster";
 import { rate, type MessageStats } from "./stats";
 
 export interface Overview {
@@ -50,6 +51,7 @@ export interface ClusterOverview extends Overview {
   /** null: the user may not see them. */
   nodes: NodeRow[] | null;
   status: Status | null;
+  cluster: Cluster | null;
 }
 
 export async function loadNodeNames(signal: AbortSignal): Promise<string[]> {
@@ -60,10 +62,11 @@ export const OVERVIEW = "overview";
 
 export async function loadOverview(signal: AbortSignal): Promise<ClusterOverview> {
   const history = historyFor(OVERVIEW);
-  const [overview, nodes, status, stored] = await Promise.all([
+  const [overview, nodes, status, cluster, stored] = await Promise.all([
     request<Overview>(["overview"], { signal }),
     isMonitor() ? request<NodeRow[]>(["nodes"], { signal }) : null,
     isMonitor() ? request<Status>(["status"], { signal }) : null,
+    isMonitor() ? request<Cluster>(["cluster"], { signal }) : null,
     // Without the signal, so that it is loaded once and not watched.
     isMonitor() && history.isOld() ? request<{ rows: Row[] }>(["history"]) : null,
   ]);
@@ -74,5 +77,5 @@ export async function loadOverview(signal: AbortSignal): Promise<ClusterOverview
     rate(stats, "publish"), rate(stats, "deliver_get"), rate(stats, "ack"),
     totals.messages_ready, totals.messages_unacknowledged,
   ]);
-  return { ...overview, nodes, status };
+  return { ...overview, nodes, status, cluster };
 }

@@ -3,6 +3,7 @@ import { admin } from "./admin/en";
 import { connection, select } from "./connections/en";
 import { bindings, exchanges, topology } from "./exchanges/en";
 import { log } from "./log/en";
+import { members } from "./members/en";
 
 export const en = {
   name: "English",
@@ -81,6 +82,7 @@ export const en = {
     unit: "Unit",
     units: { m: "minutes", h: "hours", d: "days" },
   },
+  members,
   nodes: {
     title: "Nodes",
     name: "Node",
@@ -255,6 +257,10 @@ export const en = {
       replicas_differ: "A diverged replica resyncs automatically. If none is named, keep the logs of all nodes, and report a bug.",
       damaged_messages: "Start the nodes that are down. One of them may have intact copies.",
       lost_messages: "Publish these messages again if you can, and check the disks of all nodes.",
+      nodes_down: "Start these nodes, or drain them if they are not to return.",
+      move_stuck: "Queues keep working. Remove the cause, and the move goes on by itself.",
+      few_replicas: "The cluster survives fewer failures than it should.",
+      placement: "Add a node elsewhere, and then drain one of these.",
       node_down: "Check its log, and restart it. The other nodes keep serving meanwhile.",
     } as Record<string, string>,
   },

@@ -4,6 +4,7 @@ import type { Texts } from "./en";
 import { connection, select } from "./connections/ko";
 import { bindings, exchanges, topology } from "./exchanges/ko";
 import { log } from "./log/ko";
+import { members } from "./members/ko";
 
 export const ko: Texts = {
   name: "한국어",
@@ -79,6 +80,7 @@ export const ko: Texts = {
     unit: "단위",
     units: { m: "분", h: "시간", d: "일" },
   },
+  members,
   nodes: {
     title: "노드",
     name: "노드",
@@ -252,6 +254,10 @@ export const ko: Texts = {
       replicas_differ: "잘못된 노드는 자동으로 새 복제본을 받습니다. 노드 이름이 표시되지 않으면 모든 노드의 로그를 보관하고 버그를 신고해 주십시오.",
       damaged_messages: "멈춘 노드를 시작하십시오. 그중 하나에 온전한 복제본이 있을 수 있습니다.",
       lost_messages: "가능하면 이 메시지를 다시 발행하고, 모든 노드의 디스크를 확인하십시오.",
+      nodes_down: "이 노드들을 시작하거나, 다시 사용하지 않을 노드라면 드레인하십시오.",
+      move_stuck: "큐는 계속 작동합니다. 원인을 해결하면 자동으로 계속됩니다.",
+      few_replicas: "클러스터가 견딜 수 있는 장애 수가 목표보다 적습니다.",
+      placement: "다른 곳에 노드를 추가한 뒤 이 노드 중 하나를 드레인하십시오.",
       node_down: "로그를 확인하고 노드를 다시 시작하십시오. 그동안 다른 노드가 계속 작동합니다.",
     },
   },

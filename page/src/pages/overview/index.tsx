@@ -13,11 +13,13 @@ import { MessageCharts } from "../../components/chart/message-charts";
 export function OverviewPage({ overview }: { overview: ClusterOverview | null }) {
   if (overview === null) return null;
   const texts = t.value.overview;
-  const { object_totals: totals, queue_totals: messages, nodes, status } = overview;
+  const { object_totals: totals, queue_totals: messages, nodes, status, cluster } = overview;
+  // A node that joins or leaves is unreachable for a moment.
+  const isExpected = (node: string) => cluster?.members.some(({ name, state }) => name === node && state === "active");
   return (
     <>
       <h1>{t.value.pages.overview}</h1>
-      {nodes !== null && <Alarms nodes={nodes} />}
+      {nodes !== null && <Alarms nodes={nodes.filter(({ name, running }) => running || isExpected(name))} />}
       <dl class="numbers card">
         <Stat name={texts.ready} value={messages.messages_ready} />
         <Stat name={texts.unacked} value={messages.messages_unacknowledged} />
@@ -27,7 +29,7 @@ export function OverviewPage({ overview }: { overview: ClusterOverview | null })
         <Stat name={texts.channels} value={totals.channels} />
       </dl>
       <MessageCharts history={historyFor(OVERVIEW)} isSeeded={isMonitor()} />
-      {nodes !== null && <Nodes nodes={nodes} shards={status?.shards ?? []} />}
+      {nodes !== null && cluster !== null && <Nodes cluster={cluster} nodes={nodes} shards={status?.shards ?? []} />}
       {status !== null && <Shards shards={status.shards} nodes={nodes ?? []} />}
     </>
   );

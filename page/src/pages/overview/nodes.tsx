@@ -1,43 +1,71 @@
-/** The table of nodes: state, resources and uptime. */
+/** The table of nodes: state, votes, resources and uptime; below it their moves. */
+import type { Cluster, Member } from "../../api/cluster";
 import type { NodeRow, Shard } from "../../api/overview";
 import { linkTo } from "../../state/router";
+import { isAdministrator } from "../../state/session";
 import { t } from "../../i18n";
-import { count, duration, size } from "../../i18n/format";
+import { count, duration, size, timestamp } from "../../i18n/format";
+import { DrainButton } from "./drain-button";
+import { Moves } from "./moves";
 
-export function Nodes({ nodes, shards }: { nodes: readonly NodeRow[]; shards: readonly Shard[] }) {
-  const texts = t.value.nodes;
+export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: readonly NodeRow[]; shards: readonly Shard[] }) {
+  const { nodes: texts, members: more } = t.value;
+  const { members, last_backup_ms: backupMs } = cluster;
+  const hasPlaces = members.some((member) => placeOf(member) !== "");
+  const mayDrain = isAdministrator() && members.length > 1;
   return (
     <section class="card" aria-labelledby="nodes">
       <div class="title">
         <h2 id="nodes">{texts.title}</h2>
         <a href={linkTo(["log"])}>{t.value.log.link}</a>
       </div>
+      <p class="hint">
+        {more.replicas(count(cluster.replicas))} {more.tolerated(count(cluster.failures_tolerated))}{" "}
+        {backupMs === null ? more.noBackup : more.lastBackup(timestamp(backupMs))}
+      </p>
       <div class="wide" tabIndex={0} role="group" aria-labelledby="nodes">
-        <table>
+        <table class="members">
           <thead>
             <tr>
-              <th>{texts.name}</th><th>{texts.state}</th><th class="n">{texts.leads}</th>
+              <th>{texts.name}</th><th>{texts.state}</th>{hasPlaces && <th>{more.place}</th>}
+              <th class="n">{more.votes}</th><th class="n">{texts.leads}</th>
               <th class="n">{texts.connections}</th><th class="n">{texts.memory}</th>
-              <th class="n">{texts.disk}</th><th class="n">{texts.uptime}</th>
+              <th class="n">{texts.disk}</th><th class="n">{texts.uptime}</th>{mayDrain && <th class="n">{more.actions}</th>}
             </tr>
           </thead>
           <tbody>
-            {nodes.map((node) => (
-              <tr key={node.name}>
-                <th scope="row"><a href={linkTo(["log"], { node: node.name })}>{node.name}</a></th>
-                <td><span class={node.running ? "up" : "down"}>{node.running ? texts.running : texts.down}</span></td>
-                <td class="n">{texts.shards(count(shards.filter((shard) => shard.leader === node.name).length))}</td>
-                <td class="n">{shown(node.sockets_used, count)}</td>
-                <td class="n">{shown(node.mem_used, size)}</td>
-                <td class="n">{shown(node.disk_free, size)}</td>
-                <td class="n">{shown(node.uptime, duration)}</td>
-              </tr>
-            ))}
+            {members.map((member) => {
+              const { name, state, votes, votes_wanted: wanted } = member;
+              const node = nodes.find((each) => each.name === name);
+              return (
+                <tr key={name}>
+                  <th scope="row"><a href={linkTo(["log"], { node: name })}>{name}</a></th>
+                  <td>
+                    <span class={node?.running ? "up" : "down"}>{node?.running ? texts.running : texts.down}</span>
+                    {state !== "active" && `, ${more.states[state]}`}
+                  </td>
+                  {hasPlaces && <td>{placeOf(member) || "–"}</td>}
+                  <td class="n">{count(votes)}{votes !== wanted && ` → ${count(wanted)}`}</td>
+                  <td class="n">{texts.shards(count(shards.filter((shard) => shard.leader === name).length))}</td>
+                  <td class="n">{shown(node?.sockets_used, count)}</td>
+                  <td class="n">{shown(node?.mem_used, size)}</td>
+                  <td class="n">{shown(node?.disk_free, size)}</td>
+                  <td class="n">{shown(node?.uptime, duration)}</td>
+                  {mayDrain && <td class="n"><DrainButton member={member} servesPage={name === cluster.node} /></td>}
+                </tr>
+              );
+            })}
           </tbody>
         </table>
       </div>
+      {members.filter(({ note }) => note !== "").map(({ name, note }) => <p key={name} class="hint">{name} {note}.</p>)}
+      <Moves moves={cluster.moves} />
     </section>
   );
+}
+
+function placeOf({ zone, host }: Member): string {
+  return [zone, host].filter(Boolean).join(", ");
 }
 
 /** A node that is down has no figures. */

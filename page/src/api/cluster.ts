@@ -1,0 +1,43 @@
+/** The members of the cluster, and their moves. */
+import { request } from "./client";
+
+export interface Member {
+  name: string;
+  state: "joining" | "active" | "leaving";
+  host: string;
+  zone: string;
+  /** In how many groups. */
+  votes: number;
+  votes_wanted: number;
+  /** Phrased to follow the name, or empty. */
+  note: string;
+  move: Move | null;
+}
+
+export interface Move {
+  kind: "join" | "drain" | "replace" | "rebalance";
+  node: string | null;
+  /** null: the node that joins does not answer. */
+  groups_done: number | null;
+  groups: number;
+  copied_bytes: number | null;
+  waits_for: string;
+}
+
+export interface Cluster {
+  /** The node that serves the page. */
+  node: string;
+  replicas: number;
+  failures_tolerated: number;
+  last_backup_ms: number | null;
+  members: Member[];
+  moves: Move[];
+}
+
+export function drain(name: string): Promise<void> {
+  return request(["cluster", "members", name, "drain"], { method: "PUT" });
+}
+
+export function undrain(name: string): Promise<void> {
+  return request(["cluster", "members", name, "drain"], { method: "DELETE" });
+}

@@ -1,0 +1,27 @@
+/** English texts of the members and their moves. */
+export const members = {
+  states: { joining: "joining", leaving: "leaving" },
+  place: "Zone and host",
+  votes: "Votes",
+  actions: "Actions",
+  replicas: (n: string) => `Replicas: ${n}.`,
+  tolerated: (n: string) => `Nodes that may still fail: ${n}.`,
+  lastBackup: (when: string) => `Last backup: ${when}.`,
+  noBackup: "No backup yet.",
+  drain: "Drain",
+  drainOf: (node: string) => `Drain ${node}`,
+  drainQuestion: (node: string) => `Take ${node} out of the cluster? Its votes and clients move to the other nodes, and then it stops.`,
+  servesPage: "It serves this page: go on at another node.",
+  cancel: "Cancel drain",
+  cancelOf: (node: string) => `Cancel drain of ${node}`,
+  moves: "Moves",
+  kinds: {
+    join: (node: string) => `${node} is joining`,
+    drain: (node: string) => `${node} is being drained`,
+    replace: (node: string) => `${node} is being replaced`,
+    rebalance: (_node: string): string => "Votes are being rebalanced",
+  },
+  progress: (done: string, all: string) => `${done} of ${all} groups`,
+  copied: (size: string) => `${size} copied`,
+  waits: (reason: string) => `Waiting because ${reason}.`,
+};

@@ -1,0 +1,25 @@
+/** The joins, drains and rebalances in flight, each with its progress and what it waits for. */
+import type { Move } from "../../api/cluster";
+import { t } from "../../i18n";
+import { count, size } from "../../i18n/format";
+
+export function Moves({ moves }: { moves: readonly Move[] }) {
+  const texts = t.value.members;
+  if (moves.length === 0) return null;
+  return (
+    <ul class="moves" aria-label={texts.moves}>
+      {moves.map(({ kind, node, groups_done: done, groups, copied_bytes: copied, waits_for: reason }) => {
+        const title = texts.kinds[kind](node ?? "");
+        return (
+          <li key={`${kind} ${node}`}>
+            <strong>{title}</strong>
+            {done !== null && <progress aria-label={title} value={done} max={groups} />}
+            {done !== null && <span class="hint">{texts.progress(count(done), count(groups))}</span>}
+            {copied !== null && <span class="hint">{texts.copied(size(copied))}</span>}
+            {reason !== "" && <p>{texts.waits(reason)}</p>}
+          </li>
+        );
+      })}
+    </ul>
+  );
+}
