@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from cluster.backup.manager import BackupManager
 from cluster.cluster_time import Clock, LogTime
 from cluster.membership.availability import Availability
 from cluster.membership.failure_detector import FailureDetector
@@ -140,11 +141,14 @@ class Host:
         self._session_expiry = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)
         callbacks: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
         self.repair = EntryRepair(self.node, self.groups, self.peers, store, self.clock, **callbacks)
+        self.backups = BackupManager(
+            self.node, self.groups, self.peers, store, self.clock, repair=self.repair, **callbacks
+        )
         shared: Any = {"bytes_per_s_max": options.copy_bytes_per_s_max, "envelope": self._envelope}
         self.senders = SnapshotSenders(self.groups, store, self.clock, entry=self.repair.entry, **shared)
         self.receivers = SnapshotReceivers(self.groups, store, self.clock, dispatch=self._dispatch, **shared)
         self._handlers: dict[type, Handler] = {HealthReport: self._receive_report}
-        for part in (self.consistency_check, self.repair, self.senders, self.receivers):
+        for part in (self.consistency_check, self.repair, self.senders, self.receivers, self.backups.freezer):
             self._handlers.update(part.handlers())
         # Heartbeat replies that can wait, by peer.
         self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}
@@ -298,6 +302,7 @@ class Host:
             if link.overdue(now_ms):
                 self._send_batches(link, link.resend(now_ms))
         self.repair.tick()
+        self.backups.tick(is_low_on_disk=Health.LOW_ON_DISK in self.shortage or self._store.is_full)
         self.upgrade.tick()
         self.membership.tick(self.now_ms)
         if self._ticks % TICK_TASKS == 0:
@@ -537,6 +542,8 @@ class Host:
             origins = self.groups[METADATA_GROUP].origins
             for link in self.links.values():
                 self._follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
+        if self.backups.running is not None:
+            self.backups.collect()
         if self.transient.dirty:
             self.active[self.transient.id] = self.transient
             effects, expects = self.transient.collect(self.transient.time.stamp())

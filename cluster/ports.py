@@ -129,6 +129,9 @@ class LogStore(Protocol):
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
         """The rows of a group's checkpoint, in key order."""
 
+    def rows_after(self, group: int, key: bytes, bytes_max: int) -> list[tuple[bytes, bytes]]:
+        """The next of these rows after `key`, about `bytes_max` of them; none only at the end. Raises DamagedRow."""
+
 
 class Stream(Protocol):
     """How far the commands of this node for a group have come.

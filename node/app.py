@@ -23,6 +23,7 @@ from node.core import TICK_MS
 from node.management.administration import Administration
 from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
+from node.management.backups import Backups
 from node.management.http.server import AdminServer, build, build_metrics
 from node.management.stats.cluster import ClusterStats, answer_peer
 from node.management.stats.local import LocalStats
@@ -217,6 +218,12 @@ class Node:
             self._listener.accept,
             _open_ports(config),
             self._cluster_stats,
+            Backups(
+                core.host.backups,
+                self._driver.wake,
+                cluster_id=self._resources.directory.identity.cluster_id,
+                cluster_name=config.cluster_name,
+            ),
             self._resources.tls.expiries,
         )
         self._http_server = AdminServer(build(self._status, managed))

@@ -25,9 +25,11 @@ from cluster.raft.rpc import (
 from cluster.replication import roster_register, version
 from cluster.replication.checksums import ChecksumReport, is_checksum_request
 from cluster.replication.envelope import (
+    FREEZE_MS_MAX,
     Batch,
     Envelope,
     Expect,
+    Freeze,
     HealthReport,
     PeerProtocolError,
     Rare,
@@ -83,6 +85,7 @@ class PeerValidator:
             RepairReply: self._repair_reply,
             HealthReport: _check_report,
             RosterProposal: _check_proposal,
+            Freeze: _check_freeze,
         }
 
     def check_process(self, envelope: Envelope) -> None:
@@ -227,6 +230,11 @@ def _is_change(data: bytes) -> bool:
 def _check_report(report: HealthReport) -> None:
     if not _are_nodes([*report.contacts, *(node for node, _ in report.shortages)]):
         raise PeerProtocolError("a report of nodes that no cluster has")
+
+
+def _check_freeze(freeze: Freeze) -> None:
+    if freeze.duration_ms > FREEZE_MS_MAX:
+        raise PeerProtocolError(f"no freeze lasts {freeze.duration_ms} ms")
 
 
 def _check_proposal(proposal: RosterProposal) -> None:

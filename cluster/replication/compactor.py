@@ -5,7 +5,9 @@ newest one, which leaves slow followers something to catch up from. The row of a
 no live message either.
 """
 
-from collections.abc import Callable
+from array import array
+from bisect import bisect_right
+from collections.abc import Callable, Mapping
 
 from cluster.ports import GroupWrite, LogStore
 from cluster.raft.core import Raft
@@ -33,6 +35,7 @@ class Compactor:
         checkpoint: the position of the newest checkpoint.
         applied_bytes: the group adds the size of each entry that it applies.
         is_pinned: a follower gets the checkpoint as a snapshot, or waits for it. Nothing may change under it.
+        is_checkpoint_held: a backup reads the rows of the checkpoint. This is independent of `is_pinned`.
         is_writing: a checkpoint is on its way to the disk.
     """
 
@@ -53,10 +56,13 @@ class Compactor:
         self._touch = touch
         self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
-        self.is_pinned = self.is_writing = False
+        self.is_pinned = self.is_checkpoint_held = self.is_writing = False
         self._is_requested = self._is_idle = False
         self._applied_before = 0  # at the last `check_idle`
         self._trims: list[int] = []
+        self._gathered: dict[bytes, bytes | None] = {}  # changed rows that the state has handed over already
+        self._held_index = 0  # a backup reads entries up to here, so their trims wait in `_held_trims`
+        self._held_trims = array("Q")
 
     def restore(self, meta: SnapshotMeta) -> None:
         """Load the state from the checkpoint in the store, and find the rows that were not trimmed yet."""
@@ -66,6 +72,7 @@ class Compactor:
         live = self._machine.live()
         stored = self._store.stored_below(self._group, self._first_index() - 1)
         self._trims = [index for index in stored if index not in live]
+        self._gathered, self._held_trims = {}, array("Q")
         self._machine.take_dead()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
         self._is_requested = False
@@ -80,6 +87,26 @@ class Compactor:
         by_bytes = (self.applied_bytes - self._checkpoint_at_bytes) // CHECKPOINT_BYTES
         return max(by_bytes, (applied - self.checkpoint.index) // CHECKPOINT_ENTRIES)
 
+    def gather(self) -> Mapping[bytes, bytes | None]:
+        """The rows in which the present state differs from the newest checkpoint. The next one follows soon."""
+        self._gathered.update(checkpoint.changed_rows(self._state))
+        self._touch()
+        return self._gathered
+
+    def hold(self, index: int) -> None:
+        """For a backup: write no checkpoint, and trim no entry up to `index`, until each is released."""
+        self.is_checkpoint_held, self._held_index = True, index
+
+    def release_checkpoint(self) -> None:
+        self.is_checkpoint_held = False
+        self._touch()
+
+    def release_entries(self) -> None:
+        if self._held_trims:
+            self._trims = sorted({*self._held_trims, *self._trims})
+            self._touch()
+        self._held_index, self._held_trims = 0, array("Q")
+
     def check_idle(self, applied: int) -> None:
         """A group that has applied nothing since the last call gets a checkpoint, so a restart replays nothing."""
         self._is_idle = (
@@ -91,7 +118,7 @@ class Compactor:
 
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
-        if self.is_pinned or self.is_writing:
+        if self.is_pinned or self.is_checkpoint_held or self.is_writing:
             return
         if (
             self._is_requested
@@ -99,14 +126,11 @@ class Compactor:
             or applied - self._compactable.index >= CHECKPOINT_ENTRIES
         ):
             self._compact(self._write_checkpoint(applied, term, ts, output))
-        elif self._is_idle or (self._machine.is_save_due and not self._trims):
+        elif self._is_idle or self._gathered or (self._machine.is_save_due and not self._trims):
             self._write_checkpoint(applied, term, ts, output)
             self._find_trims(self._first_index() - 1)
         elif self._trims:
-            output.open_write(self._group).trims = self._trims[:TRIMS_MAX]
-            del self._trims[:TRIMS_MAX]
-            if self._trims:
-                self._touch()
+            self._trim(output)
 
     def on_persisted(self) -> None:
         self.is_writing = False
@@ -115,12 +139,24 @@ class Compactor:
     def _first_index(self) -> int:
         return self._store.view(self._group).first_index()
 
+    def _trim(self, output: GroupOutput) -> None:
+        held = bisect_right(self._trims, self._held_index)
+        self._held_trims.extend(self._trims[:held])
+        if trims := self._trims[held : held + TRIMS_MAX]:
+            output.open_write(self._group).trims = trims
+        del self._trims[: held + TRIMS_MAX]
+        if self._trims:
+            self._touch()
+
     def _write_checkpoint(self, applied: int, term: int, ts: int, output: GroupOutput) -> GroupWrite:
         write = output.open_write(self._group)
         write.checkpoint = self.checkpoint = SnapshotMeta(
             applied, term, ts, self._raft.configuration, self._machine.version
         )
         write.checkpoint_rows = checkpoint.changed_rows(self._state)
+        if self._gathered:
+            write.checkpoint_rows = list((self._gathered | dict(write.checkpoint_rows)).items())
+            self._gathered = {}
         write.hard_state = self._raft.hard_state
         self.is_writing, self._is_idle = True, False
         self._checkpoint_at_bytes = self.applied_bytes

@@ -124,6 +124,15 @@ class RosterProposal(NamedTuple):
     roster: bytes
 
 
+FREEZE_MS_MAX = 1_600
+
+
+class Freeze(NamedTuple):
+    """The receiver's leaders should propose no batches for this long; 0: they may go on (backup/freeze.py)."""
+
+    duration_ms: int
+
+
 class Health(IntFlag):
     LOW_ON_DISK = 1
     LOW_ON_MEMORY = 2
@@ -158,6 +167,7 @@ Rare = (
     | RepairReply
     | ResyncVote
     | RosterProposal
+    | Freeze
     | HealthReport
 )
 """What few envelopes have. A `ChecksumReport` has the checksums of the sender's replica, for a comparison of states."""

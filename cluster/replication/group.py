@@ -19,8 +19,8 @@ from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.latencies import Latencies
-from cluster.replication.origin import GONE, HEADER, Intake, OriginStream
-from cluster.replication.read_barriers import ReadBarriers
+from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, Intake, OriginStream
+from cluster.replication.read_barriers import Barrier, ReadBarriers
 from cluster.replication.state_machine import Meta, StateMachine
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
@@ -73,6 +73,7 @@ class Group:
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._postponed: list[Entry] = []  # committed entries that the next turn applies
         self._refused: dict[int, int] = {}  # node -> bytes of its batch that the log did not take
+        self._frozen: list[tuple[int, int, int, bytes]] | None = None  # batches that wait for `thaw`
         self._requested_ms = 0
         self._expected: tuple[int, int, int, int] = (0, 0, 0, 0)  # the last Expect acted upon
         self._load()
@@ -108,6 +109,31 @@ class Group:
         self._barriers.add(request_id, self.applied)
         self.touch()
 
+    def read_index(self) -> Barrier:
+        """Request a ReadIndex, and catch up to it. Unlike `barrier`, this does not wait for this node's commands."""
+        barrier = Barrier(request_id=0, submitted=0, index=0)
+        self._barriers.waiting.append(barrier)
+        self.touch()
+        return barrier
+
+    def awaits(self, barrier: Barrier) -> bool:
+        return barrier in self._barriers.waiting
+
+    def cancel(self, barrier: Barrier) -> None:
+        if self.awaits(barrier):
+            self._barriers.waiting.remove(barrier)
+
+    def freeze(self) -> None:
+        """As the leader, keep batches back until `thaw`. To their origins that is like a slow link."""
+        self._frozen = []
+
+    def thaw(self, output: GroupOutput) -> None:
+        batches, self._frozen = self._frozen, None
+        if batches and self.leads:
+            for batch in batches:
+                self._take_batch(*batch, output)
+            self.touch()
+
     def receive_batch(self, node: int, data: bytes, output: GroupOutput) -> None:
         """Propose a batch of another node's stream if it is the next one. If one is missing, tell the node which."""
         sender, epoch, seq = HEADER.unpack_from(data)
@@ -116,6 +142,9 @@ class Group:
             self.touch()
 
     def _take_batch(self, node: int, epoch: int, seq: int, data: bytes, output: GroupOutput) -> None:
+        if self._frozen is not None:
+            self._frozen.append((node, epoch, seq, data))
+            return
         if self.intake.accepts(node, epoch, seq):
             index = self.raft.propose(EntryKind.BATCH, [data])
             if index is None:
@@ -355,6 +384,9 @@ class Group:
     def _begin_leading(self, output: GroupOutput) -> None:
         self._ready_term = self.raft.term
         self.intake.begin(self.origins)
+        for node, epoch in self.origins.alive():
+            if epoch == RESTORED_EPOCH:  # before any batch, so unacked messages return ahead of all consumers
+                self.propose_gone(node, epoch)
         for node in membership.members(self.raft.configuration):
             output.expects.append((node, self.expect_of(node)))
 

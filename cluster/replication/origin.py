@@ -39,6 +39,8 @@ BOOT_MAX = (1 << 63 - EPOCH_SHIFT) - 1
 """The highest boot epoch. No node starts so often, but a damaged node may claim it."""
 ENDED = 0
 """The next seq of an epoch that has ended. No batch has this number, so none is accepted."""
+RESTORED_EPOCH = 0
+"""In a restored group, the epoch of the origins of the cluster that was backed up. Every real epoch is higher."""
 
 
 @dataclass(slots=True)
@@ -220,6 +222,11 @@ class Origins:
             epoch, seq = _ROW.unpack(value)
             self._streams[int.from_bytes(key, "big")] = (epoch, seq)
         self._dirty.clear()
+
+
+def restored_row(value: bytes) -> bytes | None:
+    """What a row of `Origins` becomes in a restored group. None: its epoch has ended, and the row goes."""
+    return None if _ROW.unpack(value)[1] == ENDED else _ROW.pack(RESTORED_EPOCH, 1)
 
 
 class Intake:

@@ -10,9 +10,9 @@ BARRIER_RETRY_MS = 500
 """A ReadIndex without an answer by then may be lost with its leader. It is repeated under a new token."""
 
 
-@dataclass(slots=True)
-class _Barrier:
-    request_id: int
+@dataclass(slots=True, eq=False)
+class Barrier:
+    request_id: int  # 0: its owner watches `index`, and is not told when it passes
     submitted: int  # number of own commands that must be applied first
     index: int  # that must be applied; 0: not known yet
     first_token: int = 0  # of its first ReadIndex; the answer to this or a later one will do
@@ -28,7 +28,7 @@ class ReadBarriers:
     """
 
     def __init__(self, raft: Raft, stream: OriginStream) -> None:
-        self.waiting: list[_Barrier] = []
+        self.waiting: list[Barrier] = []
         self._raft = raft
         self._stream = stream
         self._next_token = 1
@@ -37,7 +37,7 @@ class ReadBarriers:
         # Gathered commands become an entry behind all that is committed now. Once that entry is applied, so is the
         # rest, and no ReadIndex is needed.
         index = applied if self._stream.has_gathered else 0
-        self.waiting.append(_Barrier(request_id, self._stream.submitted, index))
+        self.waiting.append(Barrier(request_id, self._stream.submitted, index))
         self._stream.hurry()
 
     def request_index(self, now_ms: int) -> None:
@@ -65,7 +65,8 @@ class ReadBarriers:
         passed, waiting = [], []
         for barrier in self.waiting:
             if 0 < barrier.index <= applied and barrier.submitted <= self._stream.applied:
-                passed.append(barrier.request_id)
+                if barrier.request_id:
+                    passed.append(barrier.request_id)
             else:
                 waiting.append(barrier)
         self.waiting = waiting

@@ -5,7 +5,7 @@ of the log. So a machine must be deterministic: it uses no clock, no randomness,
 something done outside of itself, it returns an effect.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, Protocol
 
 
@@ -36,6 +36,18 @@ Row = tuple[bytes, bytes | None]
 """A row of a checkpoint: key and value. The value is None if the row was deleted."""
 
 
+class LiveEntries:
+    """The live entries of a machine at one moment. This base class has none."""
+
+    def indexes(self) -> Iterator[int]:
+        """Ascending."""
+        return iter(())
+
+    def uses(self) -> Iterator[int]:
+        """Numbers whose sum is the number of uses of all entries."""
+        return iter(())
+
+
 class StateMachine(Protocol):
     """A replicated state machine. `apply` is total: no command of a client makes it raise."""
 
@@ -61,6 +73,9 @@ class StateMachine(Protocol):
 
     def live(self) -> Mapping[int, int]:
         """Every log entry whose data are still needed, by index, with the number of its uses."""
+
+    def live_snapshot(self) -> LiveEntries:
+        """`live()` as of now. It does not change when the machine goes on."""
 
     def take_dead(self) -> list[int]:
         """Indexes that left `live()`. If some are kept for the next call, `is_save_due` is true."""

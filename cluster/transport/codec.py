@@ -12,6 +12,7 @@ from cluster.replication.envelope import (
     Batch,
     Envelope,
     Expect,
+    Freeze,
     Health,
     HealthReport,
     Rare,
@@ -141,6 +142,7 @@ _PLAIN: dict[type, str] = {
     RepairRequest: "repair_request",
     ResyncVote: "resync_vote",
     RosterProposal: "roster_proposal",
+    Freeze: "freeze",
 }
 _PLAIN_BY_FIELD: dict[str, Any] = {name: kind for kind, name in _PLAIN.items()}
 

@@ -123,7 +123,7 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class Rare(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
@@ -133,6 +133,7 @@ class Rare(_message.Message):
     REPAIR_REPLY_FIELD_NUMBER: _ClassVar[int]
     RESYNC_VOTE_FIELD_NUMBER: _ClassVar[int]
     ROSTER_PROPOSAL_FIELD_NUMBER: _ClassVar[int]
+    FREEZE_FIELD_NUMBER: _ClassVar[int]
     offer: SnapshotOffer
     accept: SnapshotAccept
     part: SnapshotPart
@@ -142,7 +143,14 @@ class Rare(_message.Message):
     repair_reply: RepairReply
     resync_vote: ResyncVote
     roster_proposal: RosterProposal
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ...) -> None: ...
+    freeze: Freeze
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ...) -> None: ...
+
+class Freeze(_message.Message):
+    __slots__ = ("duration_ms",)
+    DURATION_MS_FIELD_NUMBER: _ClassVar[int]
+    duration_ms: int
+    def __init__(self, duration_ms: _Optional[int] = ...) -> None: ...
 
 class RosterProposal(_message.Message):
     __slots__ = ("roster",)

@@ -6,6 +6,7 @@ effect until it is flushed. Once it is settled, only the locations of its entrie
 """
 
 import heapq
+import sys
 from array import array
 from bisect import bisect_right
 from collections import deque
@@ -175,13 +176,21 @@ class GroupLog:
 
     def rows(self) -> Iterator[tuple[bytes, bytes]]:
         """The snapshot rows in key order, as of this call. Raises CorruptRow."""
-        rows = {} if self._installing else dict(self._read_rows())
-        for key, (_, value) in self._rows.items():
-            if value is None:
-                rows.pop(key, None)
-            else:
-                rows[key] = value
-        return iter(sorted(rows.items()))
+        return iter(self.rows_after(None, sys.maxsize))
+
+    def rows_after(self, key: bytes | None, bytes_max: int) -> list[tuple[bytes, bytes]]:
+        """A page of `rows`, after `key` or from the first. It is empty only at the end. Raises CorruptRow."""
+        while True:
+            stored, last = ({}, None) if self._installing else self._read_rows(key, bytes_max)
+            for changed, (_, value) in self._rows.items():
+                if (key is None or changed > key) and (last is None or changed <= last):
+                    if value is None:
+                        stored.pop(changed, None)
+                    else:
+                        stored[changed] = value
+            if stored or last is None:
+                return sorted(stored.items())
+            key = last
 
     # -- writes ------------------------------------------------------------------------------------------
 
@@ -346,14 +355,16 @@ class GroupLog:
                 self._group, index, [first, *_continuation_pieces(txn, table, key, count)]
             )
 
-    def _read_rows(self) -> Iterator[tuple[bytes, bytes]]:
+    def _read_rows(self, after: bytes | None, bytes_max: int) -> tuple[dict[bytes, bytes], bytes | None]:
+        """The rows in LMDB after a key, and the last key of this page; None if the page reaches the end."""
+        rows: dict[bytes, bytes] = {}
         prefix = schema.group_prefix(self._group)
         pieces = self._environment.tables[b"row_pieces"]
         with (
             self._environment.reading() as txn,
             txn.cursor(self._environment.tables[b"rows"]) as cursor,
         ):
-            more = cursor.set_range(prefix)
+            more = cursor.set_range(prefix if after is None else prefix + after + b"\0")
             while more and cursor.key()[: len(prefix)] == prefix:
                 key = bytes(cursor.key()[len(prefix) :])
                 first = cursor.value()
@@ -361,8 +372,12 @@ class GroupLog:
                 further = _continuation_pieces(
                     txn, pieces, partial(schema.row_piece_key, self._group, key), count
                 )
-                yield key, schema.decode_row(self._group, key, [first, *further])
+                rows[key] = schema.decode_row(self._group, key, [first, *further])
+                bytes_max -= len(key) + len(rows[key])
+                if bytes_max <= 0:
+                    return rows, key
                 more = cursor.next()
+        return rows, None
 
 
 def _later(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:

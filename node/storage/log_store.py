@@ -125,5 +125,9 @@ class LmdbStore:
         """The snapshot rows of a group, in key order."""
         return self._logs[group].rows()
 
+    def rows_after(self, group: int, key: bytes, bytes_max: int) -> list[tuple[bytes, bytes]]:
+        """The next of these rows after `key`, about `bytes_max` of them; none only at the end. Raises CorruptRow."""
+        return self._logs[group].rows_after(key, bytes_max)
+
     def _open(self, group: int) -> None:
         self._logs[group] = GroupLog(self.environment, group, self._cache, self._warm)

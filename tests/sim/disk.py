@@ -268,3 +268,6 @@ class Disk:
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
         return iter(sorted(self.images[group].rows.items()))
+
+    def rows_after(self, group: int, key: bytes, bytes_max: int) -> list[tuple[bytes, bytes]]:
+        return [row for row in self.rows(group) if row[0] > key][:3]

@@ -9,7 +9,7 @@ A new cluster starts with the vhost `/` and the user guest (password guest, all 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import LiveEntries, Meta, Row
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
@@ -152,6 +152,9 @@ class MetadataMachine:
     def live(self) -> Mapping[int, int]:
         """No entry's data is needed once it is applied."""
         return {}
+
+    def live_snapshot(self) -> LiveEntries:
+        return LiveEntries()
 
     def take_dead(self) -> list[int]:
         return []

@@ -33,7 +33,7 @@ from node.broker.queues.handlers import acks, admin, consuming, gets, internal, 
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
-from node.broker.queues.state.refcounts import live_counts
+from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
 from node.broker.version import NEWEST, Behaviour
 
 UNSAVED_RUNS_MAX = 65_536
@@ -196,6 +196,9 @@ class QueueMachine:
     def live(self) -> Mapping[int, int]:
         """Return log index -> number of live messages. A message in two queues counts twice. Do not change it."""
         return self._engine.refcounts
+
+    def live_snapshot(self) -> LiveSnapshot:
+        return LiveSnapshot(self._engine.refcounts)
 
     def take_dead(self) -> list[int]:
         refcounts = self._engine.refcounts

@@ -17,6 +17,7 @@ from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient
 from node.management.api.parsing.models import Model
+from node.management.backups import Backups
 from node.management.ports import AdminPort, Caller, StatusSource, UnansweredError
 from node.management.stats.cluster import ClusterStats
 
@@ -71,6 +72,7 @@ class ManagedNode:
     accept: Callable[[], asyncio.Protocol]
     ports: Sequence[OpenPort]
     stats: ClusterStats
+    backups: Backups
     expiries: Callable[[], Sequence[tuple[Path, dt.datetime]]] = tuple
 
 

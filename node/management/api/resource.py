@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, TypeAlias
 
 from node.management.api.request import Tag
+from node.management.api.responses.byte_stream import ByteStream
 from node.management.api.responses.pagination import Listing
 
 METHODS = ("GET", "PUT", "POST", "DELETE", "PATCH")
@@ -46,7 +47,16 @@ class EventStream:
 
 
 Result: TypeAlias = (
-    Listing[Any] | dict[str, Any] | list[Any] | LargeRows | Payload | EventStream | Created | Failed | None
+    Listing[Any]
+    | dict[str, Any]
+    | list[Any]
+    | LargeRows
+    | Payload
+    | EventStream
+    | ByteStream
+    | Created
+    | Failed
+    | None
 )
 """What a handler may return; None is 204."""
 

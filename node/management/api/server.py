@@ -29,6 +29,7 @@ from node.management.api.resource import (
     Result,
     find,
 )
+from node.management.api.responses.byte_stream import ByteStream, write_stream
 from node.management.api.responses.csv_export import make_csv
 from node.management.api.responses.json_writer import encode_json, stream_json
 from node.management.api.responses.pagination import Listing, columns_of
@@ -99,6 +100,9 @@ class Api:
             result = await _call_handler(resource, request.method, request)
             if isinstance(result, EventStream):
                 return await stream_events(http, partial(self._poll, http, request, result.paths))
+            if isinstance(result, ByteStream):
+                http.app.get(UNTIMED, lambda _request: None)(http)
+                return await write_stream(http, result)
             response = await _to_response(result, http.query)
             if resource.is_long:
                 # Write under the lock, so that a slow reader pins one such response, not one per request.

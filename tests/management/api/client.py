@@ -19,6 +19,7 @@ from node.broker.version import NEWEST
 from node.config.settings import load
 from node.management.administration import Administration
 from node.management.api.request import ManagedNode, OpenPort
+from node.management.backups import Backups
 from node.management.http.server import build
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.local import LocalStats
@@ -125,6 +126,7 @@ class ApiDriver:
             self.alone.listener.accept,
             [OpenPort("amqp", "h", 5672)],
             stats,
+            Backups(self.core.host.backups, self.alone.turn, cluster_id="c1", cluster_name="warren"),
             lambda: [(Path("n1.pem"), dt.datetime.now(dt.UTC) + dt.timedelta(days=40))],
         )
 

@@ -21,7 +21,12 @@ class Parameters:
         self._parameters: dict[tuple[str, str, str], Parameter] = {}  # by vhost, component, name
 
     def in_vhost(self, vhost: str) -> list[Parameter]:
-        return [parameter for parameter in self._parameters.values() if parameter.vhost == vhost]
+        """Without the broker's own records, which have a component but no vhost."""
+        return [
+            each
+            for each in self._parameters.values()
+            if each.vhost == vhost and (vhost or not each.component)
+        ]
 
     def get(self, vhost: str, component: str, name: str) -> Parameter | None:
         return self._parameters.get((vhost, component, name))

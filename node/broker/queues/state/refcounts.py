@@ -5,10 +5,13 @@ So only the entries that changed since the last checkpoint are sure to be in a d
 of consecutive indexes, with 4 bytes for each.
 """
 
+import heapq
 from array import array
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, compress
 
+from cluster.replication.state_machine import LiveEntries
 from node.broker.queues.state import packed
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run, size_of
@@ -145,6 +148,26 @@ class EntryRefCounts(Mapping[int, int]):
     def _count(self, index: int) -> int:
         page = self.recent.pages.get(index >> PAGE_SHIFT)
         return self.recent.get(index) or (page[index & _SLOT_MASK] if page is not None else 0)
+
+
+class LiveSnapshot(LiveEntries):
+    """The counts at one moment. Making it copies whole pages, and looks at no packed entry."""
+
+    def __init__(self, counts: EntryRefCounts) -> None:
+        self._loose = array("Q", sorted(counts.recent))
+        self._loose_uses = sum(counts.recent.values())
+        self._pages = {number: page[:] for number, page in counts.recent.pages.items()}
+
+    def indexes(self) -> Iterator[int]:
+        return heapq.merge(self._loose, self._packed())
+
+    def uses(self) -> Iterator[int]:
+        return chain([self._loose_uses], *self._pages.values())
+
+    def _packed(self) -> Iterator[int]:
+        for number in sorted(self._pages):
+            first = number << PAGE_SHIFT
+            yield from compress(range(first, first + len(_EMPTY_PAGE)), self._pages[number])
 
 
 def live_counts(queues: Iterable[Queue]) -> EntryRefCounts:

@@ -10,6 +10,7 @@ from node.management.api.parsing.models import INPUTS, Inputs, Model
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import METHODS, Created, EventStream, Failed, LargeRows, Payload, Resource
 from node.management.api.resources.monitoring.health import UNIT_DAYS
+from node.management.api.responses.byte_stream import ByteStream
 from node.management.api.responses.pagination import FORMATS, PAGE_SIZE_MAX, Listing
 from node.system.cooperative import map_cooperatively
 
@@ -188,7 +189,7 @@ def _responses(kinds: list[Any]) -> Iterator[tuple[str, Any]]:
             yield "200", _json("An object.", OBJECT)
         elif kind in (list, LargeRows):
             yield "200", _json("A list.", OBJECTS)
-        elif kind is Payload:
+        elif kind in (Payload, ByteStream):
             yield "200", {"description": "Bytes.", "content": {"application/octet-stream": {}}}
         elif kind is EventStream:
             yield ("200", {"description": "Server-sent events.", "content": {"text/event-stream": {}}})

@@ -1,0 +1,207 @@
+"""Keeps a cut readable while the groups go on, and reads it as the records of a stream.
+
+The rows of a group at the cut are its stored checkpoint and the rows that have changed since. So the group writes no
+checkpoint until its rows are read, and its log grows meanwhile. That is why all rows go first. Afterwards the groups
+only keep the entries up to the cut, which costs at most the disk space that they had at the cut.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from enum import Enum, auto
+from itertools import islice
+from typing import NamedTuple
+
+from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Position, Record, Rows
+from cluster.cluster_time import Clock
+from cluster.ports import DamagedRow, LogStore, RepairPending
+from cluster.repair.entry_repair import EntryRepair
+from cluster.replication.group import Group
+from cluster.types import Entry
+
+RECORD_BYTES_MAX = 256 * 1024
+"""The last row or entry of a record may exceed it. Clients wait while a record is read."""
+ENTRIES_MAX = 256
+"""In one record, for the same reason."""
+INDEXES_MAX = 16_384
+"""Listed or counted in one step."""
+REPAIR_MS_MAX = 30_000
+"""How long a backup waits for another node's copy of a damaged entry."""
+
+
+class Pause(Enum):
+    """In the place of a record."""
+
+    YIELD = auto()  # some work was done: let others run, then ask again
+    WAIT = auto()  # ask again after a tick
+
+
+class Base(NamedTuple):
+    """The backup on which an increment builds: `lineage` and `time_ms` of its header, and each group's index."""
+
+    lineage: str
+    time_ms: int
+    indexes: Mapping[int, int]
+
+
+class GroupCut:
+    """One replica as it is now. It stays readable until `release`."""
+
+    def __init__(self, group: Group, store: LogStore) -> None:
+        self.group = group
+        self.position = Position(group.applied, group.applied_term, group.last_ts, group.machine.version)
+        self.live = group.machine.live_snapshot()
+        self._store = store
+        self._changed = dict(group.compactor.gather())
+        self._installs = group.installs
+        self._applied_bytes = group.compactor.applied_bytes
+        group.compactor.hold(group.applied)
+
+    @property
+    def is_replaced(self) -> bool:
+        """Whether a snapshot has replaced the replica, and with it the rows of the cut."""
+        return self.group.installing or self.group.installs != self._installs
+
+    @property
+    def pinned_bytes(self) -> int:
+        """By how much the log has grown, and cannot be compacted because the rows are not read yet."""
+        compactor = self.group.compactor
+        return compactor.applied_bytes - self._applied_bytes if compactor.is_checkpoint_held else 0
+
+    def rows(self) -> Iterator[list[tuple[bytes, bytes]]]:
+        """The rows in key order, in pages. Once they are read, the group may write checkpoints again."""
+        changed = sorted(self._changed.items(), reverse=True)
+        after = b""
+        while stored := self._store.rows_after(self.group.id, after, RECORD_BYTES_MAX):
+            after = stored[-1][0]
+            page: dict[bytes, bytes | None] = dict(stored)
+            while changed and changed[-1][0] <= after:
+                page.update([changed.pop()])
+            yield from _paginate(sorted(page.items()))
+        yield from _paginate(reversed(changed))
+        self._changed = {}
+        self.group.compactor.release_checkpoint()
+
+    def release(self) -> None:
+        self.group.compactor.release_checkpoint()
+        self.group.compactor.release_entries()
+
+
+def _paginate(rows: Iterable[tuple[bytes, bytes | None]]) -> Iterator[list[tuple[bytes, bytes]]]:
+    """Leave out the deleted rows, and cut the others into records."""
+    page: list[tuple[bytes, bytes]] = []
+    size = 0
+    for key, value in rows:
+        if value is not None:
+            page.append((key, value))
+            size += len(key) + len(value)
+            if size >= RECORD_BYTES_MAX:
+                yield page
+                page, size = [], 0
+    if page:
+        yield page
+
+
+class Export:
+    """The cut of all groups. Make it at the moment at which `CutSearch.step` has found one."""
+
+    def __init__(
+        self, groups: Mapping[int, Group], store: LogStore, repair: EntryRepair, clock: Clock
+    ) -> None:
+        self.cuts = [GroupCut(groups[gid], store) for gid in sorted(groups)]
+        self.time_ms = max(clock.ts, *[cut.position.ts for cut in self.cuts])
+        self._store = store
+        self._repair = repair
+        self._clock = clock
+
+    def release(self) -> None:
+        for cut in self.cuts:
+            cut.release()
+
+    def records(self, header: Header, base: Base | None) -> Iterator[Record | Pause]:
+        """The whole stream but its end. `header` lacks what only the cut knows. Raises BackupFailed."""
+        since = base.indexes if base is not None and self._may_extend(base, header.lineage) else {}
+        positions: list[Position] = []
+        for cut in self.cuts:
+            live = old = newest_old = messages = 0
+            for indexes in _chunks(cut.live.indexes()):
+                kept = [index for index in indexes if index <= since.get(cut.group.id, 0)]
+                live, old, newest_old = live + len(indexes), old + len(kept), max([newest_old, *kept[-1:]])
+                yield Pause.YIELD
+            for uses in _chunks(cut.live.uses()):
+                messages += sum(uses)
+                yield Pause.YIELD
+            positions.append(cut.position._replace(live=live, entries=live - old, messages=messages))
+            if base is not None and newest_old and not self._existed(cut.group.id, newest_old, base.time_ms):
+                yield from self.records(header, None)
+                return
+        yield header._replace(time_ms=self.time_ms, is_incremental=bool(since), groups=tuple(positions))
+        for cut in self.cuts:
+            yield from self._state(cut)
+        for cut in self.cuts:
+            yield from self._entries(cut, since.get(cut.group.id, 0))
+            cut.release()
+
+    def _may_extend(self, base: Base, lineage: str) -> bool:
+        return (
+            base.lineage == lineage
+            and sorted(base.indexes) == [cut.group.id for cut in self.cuts]
+            and all(base.indexes[cut.group.id] <= cut.position.index for cut in self.cuts)
+        )
+
+    def _existed(self, gid: int, index: int, time_ms: int) -> bool:
+        """Whether an entry was there at that time. If all disks were rolled back since, its index has a new entry."""
+        try:
+            return self._store.entry(gid, index).ts <= time_ms
+        except (KeyError, DamagedRow):
+            return False
+
+    def _state(self, cut: GroupCut) -> Iterator[Record]:
+        gid = cut.group.id
+        try:
+            for rows in cut.rows():
+                yield Rows(gid, rows)
+        except DamagedRow as error:
+            raise BackupFailed(
+                f"this node's checkpoint of group {gid} is damaged: use another node"
+            ) from error
+        for indexes in _chunks(cut.live.indexes()):
+            yield Live(gid, indexes)
+
+    def _entries(self, cut: GroupCut, since: int) -> Iterator[Record | Pause]:
+        gid = cut.group.id
+        entries: list[Entry] = []
+        size = 0
+        for indexes in _chunks(cut.live.indexes()):
+            for index in [index for index in indexes if index > since]:
+                missed_ms = self._clock.now_ms
+                while (entry := self._read(gid, index, missed_ms)) is None:
+                    yield Pause.WAIT
+                if isinstance(entry, Lost):
+                    yield entry
+                    continue
+                entries.append(entry)
+                size += len(entry.data)
+                if size >= RECORD_BYTES_MAX or len(entries) >= ENTRIES_MAX:
+                    yield Entries(gid, entries)
+                    entries, size = [], 0
+            yield Pause.YIELD
+        if entries:
+            yield Entries(gid, entries)
+
+    def _read(self, gid: int, index: int, missed_ms: int) -> Entry | Lost | None:
+        """None: the row is damaged, and the entry is on its way from another node."""
+        damage = f"entry {index} of group {gid} is damaged on this node"
+        try:
+            return self._repair.entry(gid, index)
+        except RepairPending:
+            if self._clock.now_ms - missed_ms > REPAIR_MS_MAX:
+                raise BackupFailed(f"{damage}, and no other node has sent it: start all nodes") from None
+            return None
+        except KeyError:
+            if (gid, index) in self._repair.lost:
+                return Lost(gid, index)
+            raise BackupFailed(f"{damage}, and its messages have gone since the cut: try again") from None
+
+
+def _chunks(remaining: Iterator[int]) -> Iterator[list[int]]:
+    while chunk := list(islice(remaining, INDEXES_MAX)):
+        yield chunk

@@ -1,0 +1,38 @@
+"""Turns a group of a backup into the first state of a group of a new cluster, whose only founder has the id 1.
+
+Log indexes and terms stay, because messages and queues are named by them. What names the old nodes goes.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from cluster.backup.stream import Position
+from cluster.replication import origin
+from cluster.replication.checkpoint import ORIGIN_ROWS, ROSTER_ROW
+from cluster.types import Configuration, Entry, SnapshotMeta
+
+FOUNDER = 1
+
+
+class RestoredGroup(NamedTuple):
+    """A group of a backup. `entries` are its live ones, ascending. Each iterable is read once."""
+
+    position: Position
+    rows: Iterable[tuple[bytes, bytes]]
+    entries: Iterable[Entry]
+
+
+def first_snapshot(position: Position) -> SnapshotMeta:
+    return SnapshotMeta(
+        position.index, position.term, position.ts, Configuration((FOUNDER,)), position.version
+    )
+
+
+def first_rows(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    """The rows without the roster. The origins that were alive get `RESTORED_EPOCH`, so the first leader ends them."""
+    for key, value in rows:
+        if key.startswith(ORIGIN_ROWS):
+            if (restored := origin.restored_row(value)) is not None:
+                yield key, restored
+        elif key != ROSTER_ROW:
+            yield key, value

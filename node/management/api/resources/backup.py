@@ -1,0 +1,86 @@
+"""`/api/backup`: a consistent copy of all messages and definitions, as `warren backup` reads it."""
+
+from typing import Any
+
+from pydantic import Field
+
+from cluster.backup.export import Base
+from cluster.backup.manager import STALLED_MS_MAX, BackupBusy
+from cluster.backup.stream import BackupFailed
+from cluster.cluster_time import CLOSE_MS
+from node.broker.metadata.last_backup import last_backup_ms, set_last_backup
+from node.broker.version import Behaviour
+from node.management.api import errors
+from node.management.api.parsing.models import Count, Model, Object, takes
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Resource
+from node.management.api.responses.byte_stream import ByteStream
+
+ADMINISTRATOR = Tag.ADMINISTRATOR
+
+
+class BackupBody(Model):
+    lineage: str = Field("", description="For an increment: from the header of the previous backup.")
+    time_ms: Count = Field(0, description="For an increment: from the same header.")
+    since: Object = Field(
+        default_factory=dict,
+        description="For an increment: by group, the index up to which entries are not sent.",
+    )
+
+
+class CompletedBody(Model):
+    lineage: str = Field(description="From the header of the backup.")
+    time_ms: Count = Field(description="From the same header.")
+
+
+class Backup(Resource, path="backup", write_tag=ADMINISTRATOR):
+    """A backup of the whole cluster."""
+
+    @takes(BackupBody)
+    async def post(self, request: ApiRequest) -> ByteStream:
+        """Take a consistent cut over all groups, and stream it. The format is internal: use `warren backup`.
+
+        A node serves one backup at a time, and answers a second one with 409.
+        """
+        base = _base(request.body(BackupBody))
+        await request.require(Behaviour.ROSTER)
+        frames = request.node.backups.stream(request.caller.name, base)
+        try:
+            return ByteStream(await anext(frames), frames, STALLED_MS_MAX / 1000)
+        except BackupBusy as error:
+            raise errors.ApiError(409, "conflict", str(error)) from None
+        except BackupFailed as error:
+            raise errors.ApiError(503, "unanswered", str(error)) from None
+
+
+class LastBackup(Resource, path="backup/last", read_tag=Tag.MONITORING, write_tag=ADMINISTRATOR):
+    """The newest complete backup."""
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get `time_ms`, the time of its cut; null if there was none."""
+        return {"time_ms": last_backup_ms(request.metadata)}
+
+    @takes(CompletedBody)
+    async def put(self, request: ApiRequest) -> None:
+        """Record that a backup is complete and stored. A newer one stays on record."""
+        body = request.body(CompletedBody)
+        if body.lineage.partition("/")[0] != request.node.backups.cluster_id:
+            raise errors.bad_request("this backup is of another cluster")
+        await request.require(Behaviour.ROSTER)
+        host = request.node.core.host
+        now_ms = max(map(host.log_time, host.groups)) + CLOSE_MS
+        time_ms = min(body.time_ms, now_ms)
+        if not time_ms <= (last_backup_ms(request.metadata) or 0) <= now_ms:
+            await request.change(
+                "a backup is complete", lambda request_id: set_last_backup(request_id, time_ms)
+            )
+
+
+def _base(body: BackupBody) -> Base | None:
+    if not all(
+        group.isascii() and group.isdigit() and len(group) < 10 and type(index) is int and index >= 0
+        for group, index in body.since.items()
+    ):
+        raise errors.bad_request("since must be an object of group numbers and log indexes")
+    indexes = {int(group): index for group, index in body.since.items()}
+    return Base(body.lineage, body.time_ms, indexes) if indexes else None

@@ -1,0 +1,73 @@
+"""Serves a backup to an HTTP client: paces the pure export (cluster/backup/), and logs how it ends."""
+
+import asyncio
+import logging
+from collections.abc import AsyncGenerator, Callable
+
+from cluster.backup.export import Base, Pause
+from cluster.backup.manager import Backup, BackupManager
+from cluster.backup.stream import Aborted, BackupFailed, End, Header, Lost, Record, encode
+from node.core import TICK_MS
+from node.system.cooperative import yield_if_due
+
+logger = logging.getLogger(__name__)
+
+
+class Backups:
+    """`wake` makes the driver take a turn."""
+
+    def __init__(
+        self, manager: BackupManager, wake: Callable[[], None], *, cluster_id: str, cluster_name: str
+    ) -> None:
+        self._manager = manager
+        self._wake = wake
+        self._cluster_name = cluster_name
+        self.cluster_id = cluster_id
+
+    async def stream(self, user: str, base: Base | None) -> AsyncGenerator[bytes, None]:
+        """The frames of a backup. Close the generator to release it.
+
+        Raises:
+            BackupFailed: only before the first frame. A later failure is the last frame.
+        """
+        backup = self._manager.begin(cluster_id=self.cluster_id, cluster_name=self._cluster_name, base=base)
+        sent_bytes, failure = 0, "its client has gone"
+        try:
+            while (record := await self._read(backup)) is not None:
+                _log(user, record)
+                frame = encode(record)
+                sent_bytes += len(frame)
+                yield frame
+            failure = ""
+        except BackupFailed as error:
+            failure = str(error)
+            if not sent_bytes:
+                raise
+        finally:
+            self._manager.end(backup, failure)
+            self._wake()
+            if failure:
+                logger.warning("the backup of user %r has failed: %s", user, backup.failure)
+            else:
+                logger.info("the backup of user %r is sent: %d bytes", user, sent_bytes)
+        yield encode(Aborted(failure) if failure else End())
+
+    async def _read(self, backup: Backup) -> Record | None:
+        while True:
+            await yield_if_due()
+            record = self._manager.read(backup)
+            if not isinstance(record, Pause):
+                return record
+            if record is Pause.WAIT:
+                self._wake()
+                await asyncio.sleep(TICK_MS / 1000)
+
+
+def _log(user: str, record: Record) -> None:
+    if isinstance(record, Header):
+        kind = "an incremental" if record.is_incremental else "a full"
+        logger.info(
+            "user %r takes %s backup; its cut paused publishers for %d ms", user, kind, record.pause_ms
+        )
+    elif isinstance(record, Lost):
+        logger.warning("the backup lacks entry %d of group %d: no node has it", record.index, record.group)

@@ -1,0 +1,78 @@
+"""Fills a new store with groups, straight into LMDB. It is not atomic: use the store only once all are loaded."""
+
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import lmdb
+
+from cluster.types import Entry, HardState, SnapshotMeta
+from node.storage.checksum import Buffer
+from node.storage.environment import Environment
+from node.storage.errors import StoreError, described
+from node.storage.lmdb import schema
+
+TRANSACTION_BYTES_MAX = 8 << 20
+"""LMDB keeps the pages of a transaction in memory."""
+
+_Put = tuple[Any, bytes, Buffer]
+"""Table, key and value."""
+
+
+def load_group(
+    environment: Environment,
+    group: int,
+    meta: SnapshotMeta,
+    rows: Iterable[tuple[bytes, bytes]],
+    entries: Iterable[Entry],
+) -> None:
+    """Create a group from a snapshot and its live entries, ascending. Its log begins after them. Raises StoreError."""
+    try:
+        environment.form(group, meta.configuration)
+        _put_all(environment, _row_puts(environment, group, rows))
+        _put_all(environment, _entry_puts(environment, group, meta, entries), is_ascending=True)
+        _put_all(environment, _position_puts(environment, group, meta))
+    except lmdb.Error as error:
+        raise described(error, environment.path) from error
+
+
+def _put_all(environment: Environment, puts: Iterator[_Put], *, is_ascending: bool = False) -> None:
+    """Appending ascending keys fills the pages, while inserting would split them in half."""
+    size = TRANSACTION_BYTES_MAX
+    while size >= TRANSACTION_BYTES_MAX:
+        size = 0
+        with environment.lmdb.begin(write=True) as txn:
+            for table, key, value in puts:
+                txn.put(key, value, db=table, append=is_ascending)
+                size += len(key) + len(value)
+                if size >= TRANSACTION_BYTES_MAX:
+                    break
+
+
+def _row_puts(environment: Environment, group: int, rows: Iterable[tuple[bytes, bytes]]) -> Iterator[_Put]:
+    for key, value in rows:
+        first, further = schema.encode_row(group, key, value)
+        yield environment.tables[b"rows"], schema.row_key(group, key), first
+        for number, piece in enumerate(further, 1):
+            yield environment.tables[b"row_pieces"], schema.row_piece_key(group, key, number), piece
+
+
+def _entry_puts(
+    environment: Environment, group: int, meta: SnapshotMeta, entries: Iterable[Entry]
+) -> Iterator[_Put]:
+    log, previous = environment.log(group), 0
+    for entry in entries:
+        if not previous < entry.index <= meta.index:
+            raise StoreError(f"entry {entry.index} of group {group} is out of order")
+        previous = entry.index
+        for number, piece in enumerate(schema.split(b"".join(schema.encode_entry(group, entry)))):
+            yield log, schema.log_key(entry.index, number), piece
+
+
+def _position_puts(environment: Environment, group: int, meta: SnapshotMeta) -> Iterator[_Put]:
+    rows = {
+        schema.SNAPSHOT: schema.encode_snapshot(group, meta),
+        schema.HARD: schema.encode_hard_state(group, HardState(meta.term, 0, meta.index)),
+        schema.COMPACTED: schema.encode_compacted(group, meta.index, meta.term),
+    }
+    for kind, row in rows.items():
+        yield environment.tables[b"groups"], schema.group_key(group, kind), row

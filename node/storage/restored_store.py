@@ -1,0 +1,54 @@
+"""The store that `warren restore` leaves in a data directory, until the node founds a cluster with it."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from node.storage.fsync import sync_directory
+
+RESTORED = "store.restored"
+PARTIAL = "warren.restoring"
+"""Not named like a store: a directory with only this counts as blank for the next restore."""
+
+
+@contextmanager
+def writing(data: Path) -> Iterator[Path]:
+    """Where to write the store. It becomes `RESTORED` only if the block ends without an error. Raises OSError."""
+    partial = data / PARTIAL
+    _remove(partial)
+    partial.mkdir()
+    try:
+        yield partial
+    except BaseException:
+        shutil.rmtree(partial, ignore_errors=True)
+        raise
+    sync_directory(partial)
+    partial.rename(data / RESTORED)
+    sync_directory(data)
+
+
+def activate(data: Path, store: Path) -> None:
+    """Put the restored store in the place of an empty one. Raises OSError."""
+    _discard(data, store)
+    (data / RESTORED).rename(store)
+    sync_directory(data)
+
+
+def discard(data: Path) -> None:
+    """Delete the restored store. Raises OSError."""
+    _discard(data, data / RESTORED)
+
+
+def _discard(data: Path, store: Path) -> None:
+    """A crash must not leave half a store under a store's name."""
+    trash = data / "warren.discarded"
+    _remove(trash)
+    store.rename(trash)
+    sync_directory(data)
+    _remove(trash)
+
+
+def _remove(directory: Path) -> None:
+    if directory.exists():
+        shutil.rmtree(directory)
