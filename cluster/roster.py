@@ -55,13 +55,17 @@ class Profile:
 
 @dataclass(slots=True, frozen=True)
 class Member:
-    """Args: since: the revision at which it entered its state. departure: set while it is leaving."""
+    """Args: since: the revision at which it entered its state. departure: set while it is leaving.
+
+    former_addresses: those that it has left, newest last. The `peers` of other nodes may still name them.
+    """
 
     id: int
     profile: Profile
     state: State = State.ACTIVE
     since: int = 0
     departure: Departure | None = None
+    former_addresses: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -188,8 +192,9 @@ def _read_roster(document: Any) -> Roster:
 def _read_member(item: Any) -> Member:
     profile = Profile(*[_typed(item["profile"][each.name], str) for each in fields(Profile)])
     departure = item["departure"] and Departure(item["departure"])
+    former = tuple([_typed(address, str) for address in item["former_addresses"]])
     return Member(
-        _typed(item["id"], int), profile, State(item["state"]), _typed(item["since"], int), departure
+        _typed(item["id"], int), profile, State(item["state"]), _typed(item["since"], int), departure, former
     )
 
 

@@ -5,6 +5,7 @@ import contextlib
 import logging
 import signal
 from collections.abc import Coroutine, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
 import uvloop
@@ -13,9 +14,11 @@ from cluster.driver import Driver, ProcessClock
 from cluster.ports import GroupWrite
 from cluster.replication.envelope import Envelope
 from cluster.replication.version import UnsupportedVersion
+from cluster.roster import Departure, Roster
 from cluster.transport.hello import TransportError
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
+from cluster.transport.seeds import Seeds
 from node import __version__
 from node.auth.authenticator import Authenticator
 from node.config.settings import Config, ConfigError
@@ -40,9 +43,11 @@ from node.runtime.housekeeping import Housekeeping
 from node.runtime.load_definitions import begin_load
 from node.runtime.monitor import ClusterMonitor
 from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
-from node.runtime.recovery import resync
+from node.runtime.recovery import restart, resync
+from node.runtime.removal import CAUSES
 from node.runtime.resource_alarms import ResourceAlarms
-from node.runtime.startup import Resources, claim_resources, with_actual_members
+from node.runtime.roster_follower import RosterFollower, admit
+from node.runtime.startup import Resources, claim_resources
 from node.session.ports import CheckLogin, Output
 from node.session.token_scopes import Identity
 from node.storage.data_directory import StartupError
@@ -58,7 +63,7 @@ LEADERSHIP_TRANSFER_S = 3.0
 
 
 def run(config: Config) -> int:
-    """Run a node until SIGTERM or SIGINT; returns the exit code.
+    """Run a node until SIGTERM or SIGINT, or until it is drained; returns the exit code.
 
     Raises:
         StartupError: the node cannot start.
@@ -66,17 +71,20 @@ def run(config: Config) -> int:
     """
     resources = claim_resources(config)
     publish_addresses(config)
-    config = with_actual_members(config, resources.directory.identity.nodes)
+    node = Node(config, resources)
     try:
-        return uvloop.run(Node(config, resources).main())
+        uvloop.run(node.main())
+        if node.must_restart:
+            restart()
     except DamagedStore as damage:
-        resync(config, damage)
+        resync(config, damage, is_alone=node.is_alone)
     except (StoreError, TransportError) as error:
         raise StartupError(str(error)) from error
     except UnsupportedVersion as error:
         raise ConfigError(str(error)) from error
     finally:
         resources.directory.close()
+    return 0
 
 
 def _spawn(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
@@ -107,16 +115,21 @@ class Node:
         self._stop = asyncio.Event()
         self._creating_user: asyncio.Task[None] | None = None
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
+        self._bootstrap = Bootstrap(config, resources.directory, resources.tls, self._clock.now_ms())
+        self.must_restart = False  # it was removed against its will, and the next process deals with that
 
-    async def main(self) -> int:
+    @property
+    def is_alone(self) -> bool:
+        return len(self._bootstrap.local.roster.members) == 1
+
+    async def main(self) -> None:
         if not codec.COMPILED:
             logger.warning("the compiled codec is missing: the slower reference codec is used")
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
         resources = self._resources
-        self._bootstrap = Bootstrap(self._config, resources.directory, resources.tls, self._clock.now_ms())
         if not await self._bootstrap.join(resources.http, resources.https, self._stop):
-            return 0
+            return
         self._build()
         try:
             await self._serve()
@@ -130,10 +143,10 @@ class Node:
         if self._failure is not None:
             raise StartupError(str(self._failure)) from self._failure
         logger.info("node %s has stopped", self._config.name)
-        return 0
 
     def _on_signal(self, number: signal.Signals) -> None:
         logger.info("node %s stops: %s", self._config.name, number.name)
+        self.must_restart = False
         self._stop.set()
 
     def _build(self) -> None:
@@ -142,7 +155,14 @@ class Node:
         bootstrap = self._bootstrap
         environment = self._environment = bootstrap.environment
         store = self._store = bootstrap.store
-        core = self._core = make_core(config, store, environment.boot, bootstrap.marks, self._clock.now_ms())
+        core = self._core = make_core(
+            config,
+            bootstrap.local,
+            store,
+            boot=environment.boot,
+            marks=bootstrap.marks,
+            now_ms=self._clock.now_ms(),
+        )
         self._recovery = bootstrap.attach(core.host)
         self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
         self._authenticator = Authenticator(lambda: core.metadata, self._resources.tokens)
@@ -157,6 +177,7 @@ class Node:
             on_divergence=lambda divergence: logger.error("%s", self._status.format_divergence(divergence)),
             resync=self._on_resync,
             on_sessions_expired=self._monitor.sessions_ended,
+            on_roster=lambda _: self._follower.follow(),
         )
         self._listener = Listener(
             core.frontend,
@@ -169,16 +190,7 @@ class Node:
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._alarms = ResourceAlarms(config, core.host, environment, self._writer)
         local_stats = self._build_local_stats()
-        events = LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer)
-        addresses = {node: peer.address for node, peer in bootstrap.peers.items()}
-        self._network = Network(
-            bootstrap.identity(),
-            bootstrap.endpoint,
-            addresses,
-            driver.receive,
-            events,
-            on_query=partial(answer_peer, local_stats),
-        )
+        self._build_network(local_stats)
         self._build_management(local_stats)
         self._housekeeping = Housekeeping(
             core,
@@ -189,6 +201,28 @@ class Node:
             self._monitor,
             self._status,
             driver.wake,
+        )
+
+    def _build_network(self, local_stats: LocalStats) -> None:
+        bootstrap, driver, host = self._bootstrap, self._driver, self._core.host
+        identity = replace(
+            bootstrap.identity(),
+            roster=lambda: host.roster,
+            on_roster=self._on_peer_roster,
+            on_address=self._on_peer_address,
+        )
+        self._seeds = Seeds(identity)
+        self._network = Network(
+            identity,
+            self._config.cluster,
+            {},
+            driver.receive,
+            LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer),
+            on_query=partial(answer_peer, local_stats),
+            admit=partial(admit, host),
+        )
+        self._follower = RosterFollower(
+            bootstrap.local, host, self._network, adopt=driver.adopt_roster, on_change=self._on_roster
         )
 
     def _build_management(self, local_stats: LocalStats) -> None:
@@ -253,7 +287,7 @@ class Node:
     async def _serve(self) -> None:
         """Start the cluster port, then HTTP, then AMQP, and wait for the stop signal."""
         config = self._config
-        await self._network.start()
+        await self._start_network()
         self._alarms.start()
         self._driver.start()
         resources = self._resources
@@ -284,6 +318,28 @@ class Node:
         announce_start(config)
         await self._stop.wait()
 
+    async def _start_network(self) -> None:
+        """A single node can do without its cluster port. Raises TransportError or StartupError for any other."""
+        config, local = self._config, self._bootstrap.local
+        self._follower.follow()
+        for note in local.notes():
+            logger.warning("%s", note)
+        self._core.host.membership.register(self._bootstrap.profile)
+        self._tasks.append(_spawn(self._follower.run(self._seeds)))
+        if not config.cluster_secret:
+            if not self.is_alone:
+                raise StartupError(
+                    "this node has peers, but no cluster_secret: give it the one that they have"
+                )
+            logger.info("no node can join this one: for that, give all of them the same cluster_secret")
+            return
+        try:
+            await self._network.start()
+        except TransportError as error:
+            if not self.is_alone:
+                raise
+            logger.warning("no node can join this one: %s", error)
+
     async def _close(self) -> None:
         """Stop the client ports first and the store last. Writes that were submitted still complete."""
         self._status.serving = False
@@ -295,6 +351,7 @@ class Node:
         self._resources.tls.close()
         self._driver.stop()
         await self._network.close()
+        await self._follower.close()
         await self._http_server.close()
         await self._metrics_server.close()
         self._authenticator.close()
@@ -324,10 +381,25 @@ class Node:
         if self._creating_user is not None:
             self._creating_user.cancel()
 
+    def _on_peer_roster(self, roster: Roster) -> None:
+        self._follower.adopt(roster)
+
+    def _on_peer_address(self, node: int, address: str) -> None:
+        self._follower.announce(node, address)
+
+    def _on_roster(self, roster: Roster) -> None:
+        node = self._core.node_id
+        if roster.has_removed(node) and not self._stop.is_set():
+            tombstone = roster.tombstone(node)
+            departure = tombstone.departure if tombstone is not None else Departure.DEAD
+            logger.info("node %s %s, and is no member any more", self._config.name, CAUSES[departure])
+            self.must_restart = departure is not Departure.DRAINED
+            self._stop.set()
+
     def _on_rejected_by_peer(self, node: int, mark: int) -> None:
         """A peer that has seen a higher mark of this store than it has now proves that the store is stale."""
         if mark > self._store.mark:
-            self._fail(stale_store_error(self._config.members[node - 1].name))
+            self._fail(stale_store_error(self._core.names[node]))
 
     def _on_resync(self, reason: str) -> None:
         """The other nodes have agreed that this one discards its store."""

@@ -40,12 +40,14 @@ class DiscoveryReply(NamedTuple):
         record: of the cluster to which it belongs; None: its store is empty.
         mark: the highest high-water mark of the querying node's store that this node remembers.
         boot: the highest boot epoch of the querying node that this node remembers.
+        revision: of its roster.
     """
 
     store: str
     record: BootstrapRecord | None
     mark: int = 0
     boot: int = 0
+    revision: int = 0
 
 
 def offered_store(store: str, member_of: str | None) -> str:

@@ -12,6 +12,7 @@ from cluster.roster import NODE_ID_MAX, Departure, Member, Profile, Roster, Stat
 MEMBERS_MAX = 64
 """Each node has four streams to every other one."""
 REPLICAS_MAX = 7
+FORMER_ADDRESSES_MAX = 4
 TOMBSTONES_MAX = 256
 """A node whose tombstone has gone counts as one that was dead: it may join again."""
 
@@ -37,7 +38,7 @@ def admit(roster: Roster, profile: Profile, running: Collection[int]) -> Roster:
         if member.id in running:
             raise ChangeRefused(f"another node of the name {profile.name!r} is running: choose another name")
         if member.state is not State.JOINING:
-            return roster.with_member(replace(member, profile=profile))
+            return roster.with_member(_with_profile(member, profile))
         # Two new nodes of one name must never share an id. This member has never voted, so nothing depends on it.
         roster = remove(roster, member.id, Departure.DEAD)
     if len(roster.members) >= MEMBERS_MAX:
@@ -55,7 +56,16 @@ def set_profile(roster: Roster, node: int, profile: Profile) -> Roster:
         return roster
     if namesake is not None and namesake.id != node:
         raise ChangeRefused(f"another member has the name {profile.name!r}: this node stays {member.name!r}")
-    return roster.with_member(replace(member, profile=profile))
+    return roster.with_member(_with_profile(member, profile))
+
+
+def _with_profile(member: Member, profile: Profile) -> Member:
+    old, former = member.profile, member.former_addresses
+    # A founder's first profile has no store. Its address is from the `peers` of another node, and was never its own.
+    if old.store and old.address != profile.address and old.address not in former:
+        # The first address stays, because that is the one which settings name.
+        former = (*former[:1], *former[1:][2 - FORMER_ADDRESSES_MAX :], old.address)
+    return replace(member, profile=profile, former_addresses=former)
 
 
 def drain(roster: Roster, names: Collection[str], unfit: dict[int, str]) -> Roster:

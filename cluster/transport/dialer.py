@@ -66,7 +66,7 @@ class Dialer:
     """All addresses that the peer `node` may have.
 
     Args:
-        host, port: as `peers` has them.
+        host, port: as `peers` or the roster has them.
         on_refused: is called when the peer's address refuses connections, which means that its process has ended.
     """
 
@@ -84,6 +84,15 @@ class Dialer:
         self._wrong: set[str] = set()  # those of the three above at which somebody else answers
         self._attempt: _Attempt | None = None
         self._logged_error = ""
+
+    def move(self, host: str, port: int) -> None:
+        """The peer has another address from now on."""
+        self.host, self.port = host, port
+        self._resolver = Resolver(host, self._resolved)
+        self._wrong.clear()
+        if self._attempt is not None:
+            self._attempt.failures.clear()
+            self._resolver.refresh()
 
     def called_from(self, address: str) -> bool:
         """The peer has called this node from an IP address. Returns whether the address is new."""

@@ -21,7 +21,7 @@ from cluster.transport.authentication import (
     verify_answer,
 )
 from cluster.transport.channels import tls_failure
-from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity, hello_frame
+from cluster.transport.hello import ANYBODY, EXCHANGE, SERVICE, PeerIdentity, adopt_roster_in, hello_frame
 from cluster.wire import peer_pb2 as pb
 
 Call = grpc.aio.StreamStreamCall[bytes, pb.HelloReply]
@@ -65,34 +65,47 @@ async def handshake(
     Raises:
         RefusedError, ConnectionError, grpc.aio.AioRpcError
     """
-    exchange: Exchange = channel.stream_stream(
-        f"/{SERVICE}/{EXCHANGE}", request_serializer=None, response_deserializer=pb.HelloReply.FromString
-    )
-    call = await _authenticate(identity, node, exchange, lane)
+    call = await authenticate(identity, channel, node=identity.node, peer=node, lane=lane)
     for other, address in decode_hints(_header(await call.initial_metadata(), HINTS_KEY)).items():
         on_hint(other, address)
     await call.write(hello_frame(identity, node, lane).SerializeToString())
     reply = await call.read()
     if not isinstance(reply, pb.HelloReply):
         raise ConnectionResetError("the stream ended before the answer")
+    try:
+        adopt_roster_in(identity, reply)
+    except ValueError as error:
+        raise RefusedError(f"answers with {error}") from error
+    check_reply(identity, reply)
+    return call, reply
+
+
+def check_reply(identity: PeerIdentity, reply: pb.HelloReply) -> None:
+    """Raises RefusedError."""
     if max(reply.boot, reply.remembered_boot) > BOOT_MAX or reply.remembered_mark > MARK_MAX:
         raise RefusedError("answers with impossible numbers: its disk or its memory may be damaged")
     if reply.rejection:
         raise RefusedError(f"refuses this node: {reply.rejection}", reply.remembered_mark)
     if reason := incompatibility(reply.version, identity.reached()):
         raise RefusedError(f"can take no part: {reason}")
-    return call, reply
 
 
-async def _authenticate(identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane) -> Call:
+async def authenticate(
+    identity: PeerIdentity, channel: grpc.aio.Channel, *, node: int, peer: int, lane: pb.Lane
+) -> Call:
+    """Open a stream as `node`, on which both ends have proved to know the secret. `peer` may be `ANYBODY`."""
+    exchange: Exchange = channel.stream_stream(
+        f"/{SERVICE}/{EXCHANGE}", request_serializer=None, response_deserializer=pb.HelloReply.FromString
+    )
     for secret in identity.secrets:
-        if (call := await _authenticate_with(secret, identity, peer, exchange, lane)) is not None:
+        claim = make_claim(node, peer, lane)
+        if (call := await _authenticate_with(secret, identity, peer, exchange, claim)) is not None:
             return call
     raise NotThePeerError("has another cluster_secret than this node: give the same one to every node")
 
 
 async def _authenticate_with(
-    secret: bytes, identity: PeerIdentity, peer: int, exchange: Exchange, lane: pb.Lane
+    secret: bytes, identity: PeerIdentity, peer: int, exchange: Exchange, claim: bytes
 ) -> Call | None:
     """None: the peer does not know this secret."""
     first_call = exchange()
@@ -107,7 +120,6 @@ async def _authenticate_with(
         if (reason := tls_failure(await first_call.details() or "")) and identity.certificate is not None:
             raise NotThePeerError(reason)
         raise ConnectionResetError(f"no challenge but {await first_call.code()}")
-    claim = make_claim(identity.node, peer, lane)
     proof = prove_call(secret, challenge, claim)
     call: Call = exchange(metadata=((CLAIM_KEY, claim), (PROOF_KEY, proof)))
     headers = await call.initial_metadata()
@@ -117,7 +129,9 @@ async def _authenticate_with(
     node = verify_answer(secret, challenge, claim, answer, proof)
     if node is None:
         return None
-    if node != peer:
+    if peer not in (node, ANYBODY):
+        if node == ANYBODY:
+            raise ConnectionResetError("the node has not been admitted yet")
         raise NotThePeerError(f"is node {node}: correct the addresses in peers")
     return call
 

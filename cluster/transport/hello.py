@@ -3,11 +3,12 @@
 With the hello, two authenticated nodes (authentication.py) check that they are compatible members of one cluster.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
 from cluster.replication.version import FIRST, incompatibility
+from cluster.roster import Roster
 from cluster.transport.certificate import PeerCertificate
 from cluster.wire import peer_pb2 as pb
 
@@ -23,6 +24,10 @@ CONTROL: pb.Lane = pb.LANE_CONTROL
 BULK: pb.Lane = pb.LANE_BULK
 DISCOVERY: pb.Lane = pb.LANE_UNSPECIFIED
 """Not a lane: the stream ends with the reply to the hello."""
+JOIN: pb.Lane = pb.LANE_JOIN
+"""Not a lane either: see join.py."""
+ANYBODY = 0
+"""In place of the id of a node that has none, or whose id is not known."""
 
 KEEPALIVE_MS = 1_000
 KEEPALIVE_TIMEOUT_MS = 3_000
@@ -86,6 +91,11 @@ class PeerIdentity:
         certificate: of this node, if the nodes speak TLS with each other.
         secret: authenticates the nodes to each other.
         former_secret: the same secret as earlier releases read it from its file, if that differs; also accepted.
+        cluster_name: the name alone.
+        address: host:port at which this node wants to be reached; empty if it does not say.
+        roster: returns the newest roster of this node, if it has one.
+        on_roster: gets a newer roster that a node of the same cluster has shown.
+        on_address: gets the id and the `address` of a peer that this node has accepted.
     """
 
     cluster: str
@@ -98,6 +108,16 @@ class PeerIdentity:
     certificate: PeerCertificate | None = None
     secret: bytes = field(repr=False, kw_only=True)
     former_secret: bytes = field(default=b"", repr=False, kw_only=True)
+    cluster_name: str = ""
+    address: str = ""
+    roster: Callable[[], Roster | None] = lambda: None
+    on_roster: Callable[[Roster], None] = lambda _: None
+    on_address: Callable[[int, str], None] = lambda _node, _address: None
+
+    @property
+    def revision(self) -> int:
+        roster = self.roster()
+        return roster.revision if roster is not None else 0
 
     @property
     def secrets(self) -> tuple[bytes, ...]:
@@ -114,16 +134,38 @@ def hello_frame(identity: PeerIdentity, target: int, lane: pb.Lane) -> pb.Frame:
     frame.hello.mark, frame.hello.version = identity.mark(), identity.version
     record = identity.discovery_reply(target).record
     frame.hello.cluster_id = record.cluster if record is not None else ""
+    frame.hello.revision, frame.hello.address = identity.revision, identity.address
+    if record is not None and (roster := identity.roster()) is not None and roster.revision:
+        frame.hello.roster = roster.encode()
     return frame
 
 
-def reply_to_hello(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> pb.HelloReply:
-    """The reply has a rejection if this node does not accept the caller."""
-    own = identity.discovery_reply(hello.node)
+def adopt_roster_in(identity: PeerIdentity, message: pb.Hello | pb.HelloReply) -> None:
+    """Pass on the roster in a hello or a reply, if it is of this cluster and newer. Raises ValueError."""
+    record = identity.discovery_reply(ANYBODY).record
+    is_of_this_cluster = record is not None and record.cluster == message.cluster_id
+    if is_of_this_cluster and message.roster and message.revision > identity.revision:
+        roster, own = Roster.decode(message.roster), identity.roster()
+        if own is not None and own.formation == roster.formation:
+            identity.on_roster(roster)
+
+
+def describe_self(identity: PeerIdentity, own: DiscoveryReply) -> pb.HelloReply:
+    """The part of a reply that is the same for every caller."""
     reply = pb.HelloReply(node=identity.node, boot=identity.boot, store=own.store, version=identity.version)
     if own.record is not None:
         reply.cluster_id = own.record.cluster
         reply.bootstrap_stores.extend(own.record.stores)
+        reply.revision, reply.address = identity.revision, identity.address
+    return reply
+
+
+def reply_to_hello(identity: PeerIdentity, peers: Container[int], hello: pb.Hello) -> pb.HelloReply:
+    """The reply has a rejection if this node does not accept the caller."""
+    own, roster = identity.discovery_reply(hello.node), identity.roster()
+    reply = describe_self(identity, own)
+    if roster is not None and hello.cluster_id == reply.cluster_id and hello.revision < reply.revision:
+        reply.roster = roster.encode()
     reply.rejection = _check_caller(identity, peers, hello)
     if not reply.rejection:
         reply.remembered_mark, reply.remembered_boot = own.mark, own.boot
@@ -131,7 +173,7 @@ def reply_to_hello(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hell
     return reply
 
 
-def _check_caller(identity: PeerIdentity, peers: frozenset[int], hello: pb.Hello) -> str:
+def _check_caller(identity: PeerIdentity, peers: Container[int], hello: pb.Hello) -> str:
     """Why the caller is rejected even for discovery; empty if it is not."""
     if hello.cluster != identity.cluster:
         return f"it is of cluster {hello.cluster!r}, this is {identity.cluster!r}"
@@ -155,4 +197,4 @@ def _check_store(reply: pb.HelloReply, hello: pb.Hello) -> str:
 
 def discovery_reply_in(reply: pb.HelloReply) -> DiscoveryReply:
     record = BootstrapRecord(reply.cluster_id, tuple(reply.bootstrap_stores)) if reply.cluster_id else None
-    return DiscoveryReply(reply.store, record, reply.remembered_mark, reply.remembered_boot)
+    return DiscoveryReply(reply.store, record, reply.remembered_mark, reply.remembered_boot, reply.revision)

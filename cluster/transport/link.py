@@ -89,11 +89,15 @@ class Link:
     def start(self) -> None:
         self._task = asyncio.create_task(self._run(), name=f"link to node {self.node}")
 
-    async def close(self) -> None:
-        """Close the link. No event follows."""
-        self._closing = True
-        if self._task is not None:
+    def cancel(self) -> None:
+        """Begin to close the link. No event follows."""
+        if not self._closing and self._task is not None:
             self._task.cancel()
+        self._closing = True
+
+    async def close(self) -> None:
+        self.cancel()
+        if self._task is not None:
             with contextlib.suppress(asyncio.CancelledError):
                 await self._task
 
@@ -135,7 +139,7 @@ class Link:
 
     async def _run(self) -> None:
         backoff_ms, loop = BACKOFF_MS_MIN, asyncio.get_running_loop()
-        while True:
+        while not self._closing:
             self._retry_now.clear()
             began_s = loop.time()
             if (streams := await self._dial()) is not None:
@@ -160,6 +164,8 @@ class Link:
         except UnreachableError:
             self.refusal = ""
         except RefusedError as error:
+            if self._closing:  # by the roster in this very reply
+                raise asyncio.CancelledError from error
             self.refusal = str(error)
             self._warn(f"node {self.node} at {target_of(self.dialer.host, self.dialer.port)} {error}")
             self._events.refused(self.node, error.mark)

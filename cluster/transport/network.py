@@ -1,9 +1,11 @@
 """All connections of a node to its peers: a link to each peer, and the server that the links of the peers lead to."""
 
+import asyncio
 from collections.abc import Callable, Mapping
 
 from cluster.replication.envelope import Envelope
 from cluster.transport.hello import PeerIdentity
+from cluster.transport.join import Admit, admit_nobody
 from cluster.transport.link import Link, LinkEvents
 from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.server import Endpoint, PeerServer
@@ -21,15 +23,16 @@ class Network:
         events: LinkEvents,
         *,
         on_query: QueryHandler = ignore_query,
+        admit: Admit = admit_nobody,
     ) -> None:
         self._listen = listen
         self._events = events
-        own_events = LinkEvents(events.up, self._link_down, events.refused)
-        self.links = {
-            node: Link(identity, node, *peers[node], own_events, on_hint=self._on_hint)
-            for node in sorted(peers)
-        }
-        self._server = PeerServer(identity, frozenset(peers), receive, self._dial, on_query)
+        self._identity = identity
+        self._is_started = False
+        self._closing: set[asyncio.Task[None]] = set()
+        self.links: dict[int, Link] = {}
+        self._server = PeerServer(identity, self.links, receive, self._dial, on_query=on_query, admit=admit)
+        self.set_peers(peers)
 
     @property
     def port(self) -> int:
@@ -37,28 +40,49 @@ class Network:
         return self._server.port
 
     async def start(self) -> None:
-        """Serve, then connect. A node without peers does neither. Raises TransportError if the port cannot be bound."""
-        if not self.links:
+        """Serve, then connect. A node without a secret does neither. Raises TransportError."""
+        if not self._identity.secret:
             return
         await self._server.start(*self._listen)
+        self._is_started = True
         for link in self.links.values():
             link.start()
 
+    def set_peers(self, peers: Mapping[int, Endpoint]) -> None:
+        """Have links to exactly these nodes, and accept only their streams. A link that is up stays so if it moves."""
+        for node in self.links.keys() - peers.keys():
+            link = self.links.pop(node)
+            link.cancel()
+            closing = asyncio.create_task(link.close())
+            self._closing.add(closing)
+            closing.add_done_callback(self._closing.discard)
+        events = LinkEvents(self._events.up, self._link_down, self._events.refused)
+        for node, (host, port) in sorted(peers.items()):
+            if node not in self.links:
+                self.links[node] = Link(self._identity, node, host, port, events, on_hint=self._on_hint)
+                if self._is_started:
+                    self.links[node].start()
+            elif (dialer := self.links[node].dialer).host != host or dialer.port != port:
+                dialer.move(host, port)
+                self.links[node].retry_now()
+
     def send(self, node: int, envelope: Envelope) -> bool:
         """Send to a peer without waiting. False: the envelope is lost, or a part of it."""
-        return self.links[node].send(envelope)
+        link = self.links.get(node)
+        return link is not None and link.send(envelope)
 
     async def query(self, node: int, request: bytes) -> list[bytes] | None:
         """Returns the parts of a peer's response; None: it is down, too slow, or of an older release."""
-        return await self.links[node].query(request)
+        link = self.links.get(node)
+        return await link.query(request) if link is not None else None
 
     def refusals(self) -> dict[int, str]:
         """The peers that reject this node, and why. An operator has to change something."""
         return {node: link.refusal for node, link in self.links.items() if link.refusal}
 
     async def close(self) -> None:
-        for link in self.links.values():
-            await link.close()
+        self._is_started = False
+        await asyncio.gather(*[link.close() for link in self.links.values()], *self._closing)
         await self._server.close()
 
     def _link_down(self, node: int, refused: bool) -> None:

@@ -41,7 +41,8 @@ class Resolver:
         is_busy: a look-up is running.
     """
 
-    def __init__(self, host: str, on_answer: Callable[[], None]) -> None:
+    def __init__(self, host: str, on_answer: Callable[[], None], addresses_max: int = ADDRESSES_MAX) -> None:
+        self._addresses_max = addresses_max
         self._host = host
         self._on_answer = on_answer
         self._is_name = not is_ip_address(host)
@@ -67,6 +68,6 @@ class Resolver:
             loop.call_soon_threadsafe(self._set_result, addresses, error)
 
     def _set_result(self, addresses: list[str], error: str) -> None:
-        self.addresses = addresses[:ADDRESSES_MAX]
+        self.addresses = addresses[: self._addresses_max]
         self.error, self.is_busy = error, False
         self._on_answer()

@@ -2,13 +2,14 @@
 
 import contextlib
 import resource
-from collections.abc import Callable
+from collections.abc import Callable, Container
 
 import grpc
 
 from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_port
 from cluster.transport.hello import EXCHANGE, QUERY_METHOD, SERVER_OPTIONS, SERVICE, PeerIdentity
+from cluster.transport.join import Admit, admit_nobody
 from cluster.transport.query import QueryHandler, ignore_query
 from cluster.transport.servicer import PeerServicer
 from cluster.wire import peer_pb2 as pb
@@ -32,17 +33,21 @@ class PeerServer:
     def __init__(
         self,
         identity: PeerIdentity,
-        peers: frozenset[int],
+        peers: Container[int],
         receive: Callable[[Envelope], None],
         on_peer_activity: Callable[[int, str], None],
+        *,
         on_query: QueryHandler = ignore_query,
+        admit: Admit = admit_nobody,
     ) -> None:
         self.port = 0
         self._identity = identity
         connections = incoming_connections_max(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
         options = [*SERVER_OPTIONS, ("grpc.max_allowed_incoming_connections", connections)]
         self._server = grpc.aio.server(options=options)
-        self._servicer = PeerServicer(identity, peers, receive, on_peer_activity, on_query)
+        self._servicer = PeerServicer(
+            identity, peers, receive, on_peer_activity, on_query=on_query, admit=admit
+        )
         exchange: grpc.RpcMethodHandler[bytes, pb.HelloReply] = grpc.stream_stream_rpc_method_handler(
             self._servicer.exchange,
             request_deserializer=None,

@@ -6,7 +6,7 @@ Anybody can reach the port. A caller that does not know the secret of the cluste
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from urllib.parse import unquote
 
 import grpc
@@ -24,7 +24,8 @@ from cluster.transport.authentication import (
 )
 from cluster.transport.codec import from_bytes
 from cluster.transport.frames import split
-from cluster.transport.hello import DISCOVERY, PeerIdentity, reply_to_hello
+from cluster.transport.hello import ANYBODY, DISCOVERY, JOIN, PeerIdentity, adopt_roster_in, reply_to_hello
+from cluster.transport.join import Admit, reply_to_join
 from cluster.transport.query import QueryHandler
 from cluster.wire import peer_pb2 as pb
 
@@ -43,6 +44,7 @@ class PeerServicer:
     """Serves `Exchange` for all peers. It gets each request as bytes.
 
     Args:
+        peers: the ids of the other members. It may change; the streams of a node that leaves it end.
         receive: takes each envelope, and must not block. It raises a ValueError if no correct peer would send the
             envelope.
         on_peer_activity: gets the number and the IP address of a peer that has just sent a hello, even if it is
@@ -52,11 +54,14 @@ class PeerServicer:
     def __init__(
         self,
         identity: PeerIdentity,
-        peers: frozenset[int],
+        peers: Container[int],
         receive: Callable[[Envelope], None],
         on_peer_activity: Callable[[int, str], None],
+        *,
         on_query: QueryHandler,
+        admit: Admit,
     ) -> None:
+        self._admit = admit
         self._identity = identity
         self._peers = peers
         self._receive = receive
@@ -85,18 +90,33 @@ class PeerServicer:
             hello = split(raw)[0].hello
             if (hello.node, hello.target, hello.lane) != claim[:3]:
                 raise ValueError("a hello of another node than the one that proved to know the secret")
+            adopt_roster_in(self._identity, hello)
         except ValueError as error:
             self._warn(f"ended a stream at {context.peer()}", str(error))
             return
+        if hello.lane == JOIN:
+            await self._serve_join(hello, context)
+        else:
+            await self._serve_peer(hello, context)
+
+    async def _serve_join(self, hello: pb.Hello, context: Context) -> None:
+        reply = await reply_to_join(self._identity, hello, self._admit)
+        await context.write(reply)
+        if reply.rejection:
+            name = f"node {hello.profile.name!r}" if hello.HasField("profile") else "a node"
+            self._warn(f"did not admit {name} at {_ip_address(context.peer())}", reply.rejection)
+
+    async def _serve_peer(self, hello: pb.Hello, context: Context) -> None:
         reply = reply_to_hello(self._identity, self._peers, hello)
         if reply.rejection or hello.lane == DISCOVERY or not reply.cluster_id:
             self._on_peer_activity(hello.node, _ip_address(context.peer()))
             if hello.lane != DISCOVERY and not reply.cluster_id:
                 return  # this node has not found its cluster yet; the caller will try again
             await context.write(reply)
-            if reply.rejection:
+            if reply.rejection and not self._is_removed(hello):
                 self._warn(f"refused node {hello.node} at {context.peer()}", reply.rejection)
             return
+        self._identity.on_address(hello.node, hello.address)
         self._streams[hello.node] = self._streams.get(hello.node, 0) + 1
         self._authenticated[context.peer()] = hello.node  # before the reply: the peer may query at once
         try:
@@ -110,11 +130,18 @@ class PeerServicer:
             if not self.has_stream_from(hello.node):
                 self._on_peer_activity(hello.node, "")
 
+    def _is_removed(self, hello: pb.Hello) -> bool:
+        """Such a caller is no cause for a warning: it learns of its removal from the reply, and stops calling."""
+        roster = self._identity.roster()
+        return (
+            roster is not None and hello.cluster == self._identity.cluster and roster.has_removed(hello.node)
+        )
+
     async def query(
         self, _requests: object, context: "grpc.aio.ServicerContext[pb.QueryRequest, pb.QueryResponse]"
     ) -> None:
         """Serve one query. It is read only if its connection carries an authenticated stream."""
-        if context.peer() not in self._authenticated:
+        if self._authenticated.get(context.peer(), ANYBODY) not in self._peers:
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return
         request: object = await context.read()
@@ -130,6 +157,8 @@ class PeerServicer:
         raw: object
         sender, boot, receiver = hello.node, hello.boot, self._identity.node
         while isinstance(raw := await context.read(), bytes):
+            if sender not in self._peers:
+                return
             try:
                 self._receive(from_bytes(raw, sender=sender, boot=boot, receiver=receiver))
             except ValueError as error:
@@ -155,14 +184,19 @@ class PeerServicer:
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return None
         proved = ((ANSWER_KEY, admission.answer), (PROOF_KEY, admission.proof))
-        node, target = admission.claim[:2]
+        node, target, lane = admission.claim[:3]
+        if (node, target, lane) == (ANYBODY, ANYBODY, JOIN):
+            await context.send_initial_metadata(proved)
+            return admission.claim
         if target != self._identity.node:
             await context.send_initial_metadata(proved)
             # Perhaps an attacker relays the call of a peer to this node. It must get no more.
-            self._warn(f"ended a call of node {node} at {connection}", f"it looks for node {target}")
+            if self._identity.node != ANYBODY:
+                self._warn(f"ended a call of node {node} at {connection}", f"it looks for node {target}")
             return None
         if node in self._peers:
             self._callers[node] = _ip_address(connection)
+        self._callers = {peer: address for peer, address in self._callers.items() if peer in self._peers}
         others = {peer: address for peer, address in self._callers.items() if peer != node}
         hints = ((HINTS_KEY, encode_hints(others)),) if others else ()
         await context.send_initial_metadata((*proved, *hints))

@@ -12,9 +12,11 @@ class Lane(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     LANE_UNSPECIFIED: _ClassVar[Lane]
     LANE_CONTROL: _ClassVar[Lane]
     LANE_BULK: _ClassVar[Lane]
+    LANE_JOIN: _ClassVar[Lane]
 LANE_UNSPECIFIED: Lane
 LANE_CONTROL: Lane
 LANE_BULK: Lane
+LANE_JOIN: Lane
 
 class QueryRequest(_message.Message):
     __slots__ = ("content",)
@@ -39,7 +41,7 @@ class Frame(_message.Message):
     def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Hello(_message.Message):
-    __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "cluster_id", "version")
+    __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "cluster_id", "version", "revision", "roster", "address", "profile")
     CLUSTER_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_FIELD_NUMBER: _ClassVar[int]
     NODE_FIELD_NUMBER: _ClassVar[int]
@@ -49,6 +51,10 @@ class Hello(_message.Message):
     MARK_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    ROSTER_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    PROFILE_FIELD_NUMBER: _ClassVar[int]
     cluster: str
     protocol: int
     node: int
@@ -58,10 +64,28 @@ class Hello(_message.Message):
     mark: int
     cluster_id: str
     version: int
-    def __init__(self, cluster: _Optional[str] = ..., protocol: _Optional[int] = ..., node: _Optional[int] = ..., boot: _Optional[int] = ..., target: _Optional[int] = ..., lane: _Optional[_Union[Lane, str]] = ..., mark: _Optional[int] = ..., cluster_id: _Optional[str] = ..., version: _Optional[int] = ...) -> None: ...
+    revision: int
+    roster: bytes
+    address: str
+    profile: Profile
+    def __init__(self, cluster: _Optional[str] = ..., protocol: _Optional[int] = ..., node: _Optional[int] = ..., boot: _Optional[int] = ..., target: _Optional[int] = ..., lane: _Optional[_Union[Lane, str]] = ..., mark: _Optional[int] = ..., cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., profile: _Optional[_Union[Profile, _Mapping]] = ...) -> None: ...
+
+class Profile(_message.Message):
+    __slots__ = ("name", "address", "host", "zone", "store")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    ZONE_FIELD_NUMBER: _ClassVar[int]
+    STORE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    address: str
+    host: str
+    zone: str
+    store: str
+    def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., host: _Optional[str] = ..., zone: _Optional[str] = ..., store: _Optional[str] = ...) -> None: ...
 
 class HelloReply(_message.Message):
-    __slots__ = ("node", "boot", "rejection", "remembered_mark", "remembered_boot", "store", "cluster_id", "bootstrap_stores", "version")
+    __slots__ = ("node", "boot", "rejection", "remembered_mark", "remembered_boot", "store", "cluster_id", "bootstrap_stores", "version", "revision", "roster", "address", "admitted")
     NODE_FIELD_NUMBER: _ClassVar[int]
     BOOT_FIELD_NUMBER: _ClassVar[int]
     REJECTION_FIELD_NUMBER: _ClassVar[int]
@@ -71,6 +95,10 @@ class HelloReply(_message.Message):
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     BOOTSTRAP_STORES_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
+    REVISION_FIELD_NUMBER: _ClassVar[int]
+    ROSTER_FIELD_NUMBER: _ClassVar[int]
+    ADDRESS_FIELD_NUMBER: _ClassVar[int]
+    ADMITTED_FIELD_NUMBER: _ClassVar[int]
     node: int
     boot: int
     rejection: str
@@ -80,7 +108,11 @@ class HelloReply(_message.Message):
     cluster_id: str
     bootstrap_stores: _containers.RepeatedScalarFieldContainer[str]
     version: int
-    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ...) -> None: ...
+    revision: int
+    roster: bytes
+    address: str
+    admitted: int
+    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., admitted: _Optional[int] = ...) -> None: ...
 
 class Envelope(_message.Message):
     __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "rare", "reports")

@@ -354,7 +354,7 @@ class Config(BaseSettings):
 
     @model_validator(mode="after")
     def _check_together(self) -> "Config":
-        if self.peers and self.name not in [peer.name for peer in self.peers]:
+        if self.peers and not self.seeds and self.name not in [peer.name for peer in self.peers]:
             raise ValueError(
                 f"peers: the name of this node, {self.name!r}, is missing: add it, or correct the setting name"
             )
@@ -417,17 +417,15 @@ class Config(BaseSettings):
 
     @property
     def members(self) -> tuple[Member, ...]:
-        """All nodes in the order of their ids (1, 2, ...): by name. A node without peers is alone."""
+        """The founders of a new cluster in the order of their ids (1, 2, ...): by name. A node without peers is
+        alone.
+        """
         return self.peers or (Member(self.name, self.cluster),)
 
-    def with_members(self, names: Collection[str]) -> "Config":
-        """The same settings for a cluster that has only these of the configured nodes."""
-        return self.model_copy(update={"peers": tuple(peer for peer in self.members if peer.name in names)})
-
     @property
-    def node_id(self) -> int:
-        """The id of this node, from 1."""
-        return [peer.name for peer in self.members].index(self.name) + 1
+    def may_bootstrap(self) -> bool:
+        """Whether this node may be a founder of a new cluster. With seeds it must be named in `peers` for that."""
+        return not self.seeds or any(peer.name == self.name for peer in self.peers)
 
     @classmethod
     def settings_customise_sources(

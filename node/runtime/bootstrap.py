@@ -5,22 +5,39 @@ import contextlib
 import logging
 import socket
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from cluster.host import Host
 from cluster.membership.bootstrap import DiscoveryReply, offered_store
 from cluster.membership.peer import Peer
-from cluster.membership.placement import first_configuration
+from cluster.membership.placement import first_configurations
+from cluster.roster import Formation, Profile, State
+from cluster.transport.discovery import Discovery
 from cluster.transport.hello import PeerIdentity
+from cluster.transport.join import JoinReply
+from cluster.transport.seeds import Seeds
+from cluster.types import METADATA_GROUP
 from node.broker.version import NEWEST
+from node.config.addresses import Address
 from node.config.settings import Config
 from node.management.http.server import AdminServer, build
 from node.net.tls.contexts import TlsContexts
+from node.runtime.address_book import advertised_address
 from node.runtime.bootstrap_status import BootstrapStatus
-from node.runtime.discovery import ConfiguredPeer, Discoverer, DiscoveryResult
+from node.runtime.discovery import (
+    Discoverer,
+    DiscoveryResult,
+    describe_answers,
+    own_profile,
+    pause,
+    stale_store_error,
+)
+from node.runtime.local_roster import LocalRoster
 from node.runtime.recovery import TRUST, Recovery, history_of
+from node.runtime.removal import set_store_aside, wait_until_welcome
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import FAULTS
-from node.storage.data_directory import DataDirectory
+from node.storage.data_directory import DataDirectory, StartupError
 from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
 from node.storage.errors import DiskFull
@@ -36,10 +53,11 @@ REOPEN_S = 2.0
 
 
 class Bootstrap:
-    """The open store of a node, and the identity that it presents to its peers.
+    """The open store of a node, its place in the cluster, and the identity that it presents to its peers.
 
     Attributes:
         environment, store: open once `join` has returned True.
+        local: the node's id and roster.
         peer_states: the last known mark and boot of each peer.
         is_new: the cluster was formed by this start.
     """
@@ -51,25 +69,36 @@ class Bootstrap:
         self._now_ms = now_ms
         self._path = config.data / "store"
         self._history = history_of(directory)
+        self.local = LocalRoster(config, directory)
+        if self._history.member_of:
+            self.local.recall(self._history.member_of, 0)
         self.peer_states: Mapping[int, Peer] = {}
         self.is_new = False
+        self._address: Address | None = None
         self._reached: Callable[[], int] = lambda: 0  # highest version that a group has reached
 
     async def join(self, http: list[socket.socket], https: list[socket.socket], stop: asyncio.Event) -> bool:
-        """Open the store and run discovery, while health checks are served. False: the node was stopped."""
+        """Open the store and find the cluster, while health checks are served. False: the node was stopped.
+
+        Raises:
+            DamagedStore: another node remembers more of this store than it holds.
+            StartupError, StoreError, TransportError
+        """
         status = BootstrapStatus(self._config)
         admin = AdminServer(build(status))
         await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
         try:
-            if not await self._open_when_there_is_space(status.set_reason, stop):
-                return False
-            result = await Discoverer(
-                self.identity(), self.endpoint, self.peers, status.set_reason, stop, history=self._history
-            ).find()
+            while (result := await self._find_cluster(status.set_reason, stop)) and self.local.is_removed:
+                seeds, has_data = Seeds(self.identity()), self._has_metadata
+                if not await wait_until_welcome(
+                    self.local, seeds, status.set_reason, stop, has_data=has_data
+                ):
+                    return False
+                self._leave()
         finally:
             await admin.close()
         if result is not None:
-            self._apply_discovery(result)
+            await self._apply_discovery(result)
         return result is not None
 
     def attach(self, host: Host) -> Recovery:
@@ -79,18 +108,88 @@ class Bootstrap:
         return Recovery(host, self.store, self._records)
 
     def identity(self) -> PeerIdentity:
+        config, local = self._config, self.local
         return PeerIdentity(
-            _formation(self._config),
-            self._config.node_id,
+            _formation_text(config.cluster_name, local.roster.formation),
+            local.node,
             self.environment.boot,
             lambda: self.store.mark,
             self._discovery_reply,
             NEWEST,
             self._reached,
             self._tls.for_peers,
-            secret=self._config.cluster_secret.encode(),
-            former_secret=self._config.former_cluster_secret.encode(),
+            secret=config.cluster_secret.encode(),
+            former_secret=config.former_cluster_secret.encode(),
+            cluster_name=config.cluster_name,
+            address=str(self._address or ""),
+            roster=lambda: local.roster,
+            on_roster=local.adopt,
         )
+
+    @property
+    def profile(self) -> Profile:
+        assert self._address is not None
+        return own_profile(self._config, self._address, self.environment.uuid)
+
+    async def _find_cluster(
+        self, set_reason: Callable[[str], None], stop: asyncio.Event
+    ) -> DiscoveryResult | None:
+        if not await self._open_when_there_is_space(set_reason, stop):
+            return None
+        if (record := self._records.bootstrap_record) is not None:
+            return DiscoveryResult(record, await self._query_members())
+        result = await Discoverer(
+            self._config,
+            self.identity(),
+            self.local,
+            store=self.environment.uuid,
+            set_reason=set_reason,
+            history=self._history,
+        ).find(stop)
+        if result is None or result.is_complete:
+            return result
+        return replace(result, replies=result.replies + await self._query_members())
+
+    async def _query_members(self) -> list[DiscoveryReply]:
+        """Ask the members what they remember of this node. If none answers, the seeds may know why."""
+        local = self.local
+        replies = {} if local.is_removed else await self._query(local.peers)
+        if not replies and not local.is_removed and (seeds := local.addresses.seeds(local.roster)):
+            answers = await Seeds(self.identity()).inquire(seeds)
+            if local.learn(answers):
+                replies = await self._query(local.peers)
+            elif foreign := {
+                s: each for s, each in answers.items() if isinstance(each, JoinReply) and each.cluster
+            }:
+                logger.warning(
+                    "%s: this node stays in its own; it joins only with an empty data directory",
+                    describe_answers(dict(foreign)),
+                )
+        if (
+            self._records.bootstrap_record is not None
+            and not self._history.is_trusted
+            and not local.is_removed
+        ):
+            for node, reply in replies.items():
+                if reply.mark > self.store.mark:
+                    raise stale_store_error(local.name_of(node))
+        return list(replies.values())
+
+    async def _query(self, peers: Mapping[int, Address]) -> dict[int, DiscoveryReply]:
+        replies = await Discovery(self.identity(), peers).query()
+        return {node: reply for node, reply in replies.items() if isinstance(reply, DiscoveryReply)}
+
+    @property
+    def _has_metadata(self) -> bool:
+        groups = self.environment.groups()
+        return METADATA_GROUP in groups and not self.store.view(METADATA_GROUP).initial_state()[0].recovering
+
+    def _leave(self) -> None:
+        """Give up the store and the id of a removed member."""
+        self.environment.close()
+        set_store_aside(self._path, self.local, is_empty=self._records.bootstrap_record is None)
+        self._history = replace(history_of(self._directory), member_of=self.local.cluster, is_trusted=False)
+        self.local.give_up_id()
 
     def _discovery_reply(self, node: int) -> DiscoveryReply:
         peer = self.peer_states.get(node, Peer())
@@ -104,19 +203,6 @@ class Bootstrap:
         """The high-water mark of each peer's store, as this node last saw it."""
         return {node: peer.mark for node, peer in self.peer_states.items()}
 
-    @property
-    def endpoint(self) -> tuple[str, int]:
-        return self._config.cluster.host, self._config.cluster.port
-
-    @property
-    def peers(self) -> dict[int, ConfiguredPeer]:
-        members = enumerate(self._config.members, start=1)
-        return {
-            node: ConfiguredPeer(member.name, (member.address.host, member.address.port))
-            for node, member in members
-            if node != self._config.node_id
-        }
-
     async def _open_when_there_is_space(self, set_reason: Callable[[str], None], stop: asyncio.Event) -> bool:
         """Open the store. A member waits for disk space, because another process would fare no better."""
         while not stop.is_set():
@@ -126,8 +212,7 @@ class Bootstrap:
                 if self._history.member_of is None:
                     raise
                 set_reason(f"waits for disk space: {error}")
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(stop.wait(), REOPEN_S)
+                await pause(stop, REOPEN_S)
             else:
                 return True
         return False
@@ -144,45 +229,57 @@ class Bootstrap:
         self.environment = self.store.environment
         self._records = ClusterRecords(self.environment)
         self.peer_states = {node: Peer(mark=mark) for node, mark in self._records.marks().items()}
+        if (record := self._records.bootstrap_record) is not None:
+            self.local.recall(record.cluster, self._records.node)
+            self.local.has_id = True
+            if not self.local.node:
+                raise StartupError(
+                    f"{self._path} has data of a member: start it with its former name and peers"
+                )
 
     def _open_store(self) -> LmdbStore:
         config = self._config
         environment = Environment(
             self._path,
             cluster=config.cluster_name,
-            node=config.name,
+            node=self._directory.identity.store_name,
             map_bytes=config.store_size_bytes_max,
             now_ms=self._now_ms,
         )
         return LmdbStore(environment, config.cache_bytes_max)
 
-    def _apply_discovery(self, result: DiscoveryResult) -> None:
+    async def _apply_discovery(self, result: DiscoveryResult) -> None:
         """Continue above the boot and mark that peers remember, and create the groups that the store lacks."""
-        config, environment = self._config, self.environment
-        environment.begin_above(result.boot)
-        is_initial_member = result.record.is_founder(config.node_id, environment.uuid)
+        environment, local = self.environment, self.local
+        local.enter(result.record.cluster, local.node, local.roster)
+        local.check_name()
+        self._address = result.address or await advertised_address(self._config, local.hosts)
+        environment.begin_above(max((reply.boot for reply in result.replies), default=0))
+        mark = max((reply.mark for reply in result.replies), default=0)
+        is_initial_member = result.record.is_founder(local.node, environment.uuid)
         if self._history.is_trusted:
-            skip_sequence(environment, result.mark)
+            skip_sequence(environment, mark)
             (self._path / TRUST).unlink()
             sync_directory(self._path)
+        local.save()  # first, so that a store never belongs to a cluster of which the directory knows nothing
         if self._records.bootstrap_record is None:
             # A former member's empty store may be a copy of its initial store, from before all that it promised.
             is_initial_member = is_initial_member and self._history.member_of is None
-            skip_sequence(environment, result.mark)
-            self._records.set_bootstrap_record(result.record)
+            skip_sequence(environment, mark)
+            self._records.set_bootstrap_record(result.record, local.node)
             self.is_new = is_initial_member
-            if not is_initial_member:
+            if local.node in local.roster.ids(State.JOINING):
+                logger.info("node %s joins the cluster with the id %d", self._config.name, local.node)
+            elif not is_initial_member:
                 logger.warning(
                     "the store is empty, but the cluster is not new: this node resyncs from the others"
                 )
-        self._directory.keep_identity(result.record.cluster)
-        nodes = tuple(range(1, len(config.members) + 1))
-        for group in range(config.shards + 1):
-            configuration = first_configuration(group, nodes, config.replicas)
+        self._directory.keep_identity(result.record.cluster, local.roster.formation)
+        for group, configuration in enumerate(first_configurations(local.roster.formation)):
             self.store.form(group, configuration, recovering=not is_initial_member)
 
 
-def _formation(config: Config) -> str:
-    """What all nodes must agree on; nodes that differ reject each other and log both texts."""
-    names = ",".join(member.name for member in config.members)
-    return f"{config.cluster_name} of {names}, {config.shards} shards, {config.replicas} replicas"
+def _formation_text(cluster_name: str, formation: Formation) -> str:
+    """What all nodes must agree on; nodes that differ reject each other and log both texts. Releases compare it."""
+    names = ",".join(formation.founders)
+    return f"{cluster_name} of {names}, {formation.shards} shards, {formation.replicas} replicas"

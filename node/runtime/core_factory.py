@@ -7,9 +7,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from cluster.host import HostOptions
-from cluster.membership.placement import first_roster
 from cluster.ports import LogStore
-from cluster.roster import Profile
 from node import __version__
 from node.broker.version import NEWEST
 from node.config.settings import Config
@@ -17,16 +15,18 @@ from node.core import TICK_MS, NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
+from node.runtime.local_roster import LocalRoster
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes
 
 
-def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, int], now_ms: int) -> NodeCore:
+def make_core(
+    config: Config, local: LocalRoster, store: LogStore, *, boot: int, marks: Mapping[int, int], now_ms: int
+) -> NodeCore:
     """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
-    founders = [Profile(member.name, str(member.address)) for member in config.members]
     host = HostOptions(
-        node=config.node_id,
-        roster=first_roster(founders, shards=config.shards, replicas=config.replicas),
+        node=local.node,
+        roster=local.roster,
         boot=boot,
         election_ticks=max(2, config.election_timeout_ms // TICK_MS),
         heartbeat_ticks=max(1, config.raft_heartbeat_ms // TICK_MS),
@@ -40,7 +40,7 @@ def make_core(config: Config, store: LogStore, boot: int, marks: Mapping[int, in
     return NodeCore(
         host,
         _session_options(config),
-        config.shards,
+        local.roster.formation.shards,
         store,
         draw=rng.randint,
         draw_bytes=secrets.token_bytes,

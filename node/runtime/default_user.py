@@ -43,7 +43,7 @@ class DefaultUser:
         config = self._config
         is_named = bool({"default_user", "default_password"} & config.model_fields_set)
         is_replaced = config.definitions_replace_guest and bool(imported_users) and not is_named
-        is_alone = len(config.members) == 1
+        is_alone = not self._core.host.peers
         if config.default_vhost != "/":
             self._administration.send(changes.add_vhost(0, config.default_vhost))
         if (config.default_user, config.default_password) != ("guest", "guest"):
@@ -90,7 +90,7 @@ class DefaultUser:
 
     @property
     def _is_open_to_guest(self) -> bool:
-        return len(self._config.members) == 1 and "guest" not in self._config.loopback_users
+        return not self._core.host.peers and "guest" not in self._config.loopback_users
 
     async def _catch_up(self) -> None:
         """Wait for a majority of the nodes, however long that takes: without one, nobody knows the stored password."""

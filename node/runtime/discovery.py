@@ -1,116 +1,185 @@
-"""Discovery: how a node finds its cluster before it serves clients.
+"""Discovery: how a node with an empty store finds its cluster.
 
-The node queries all peers. If one has seen a higher mark of this node's store than the store has, the store is an
-old copy or has lost writes. If the store is empty, the replies show whether the cluster is new or this node has lost
-its disk. This module does the IO; cluster/membership/bootstrap.py decides.
+It inquires at its peers and seeds, and asks one that has a cluster for admission. Otherwise it queries its peers as a
+founder, which older releases understand too. Their replies show whether the cluster is new, or this node has lost its
+disk. This module does the IO; cluster/membership/bootstrap.py decides on a bootstrap.
 """
 
 import asyncio
 import contextlib
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import NamedTuple
 
 from cluster.membership.bootstrap import NO_STORE, BootstrapRecord, DiscoveryReply, decide
+from cluster.roster import Profile
 from cluster.transport.discovery import Discovery
-from cluster.transport.hello import PeerIdentity
-from cluster.transport.server import Endpoint
+from cluster.transport.hello import ANYBODY, PeerIdentity
+from cluster.transport.join import NO_JOIN_CALL, JoinReply
+from cluster.transport.seeds import NO_ANSWER, Answers, Seed, Seeds
+from node.config.addresses import Address
+from node.config.settings import Config
+from node.runtime.address_book import advertised_address, is_loopback, source_ip
+from node.runtime.local_roster import LocalRoster
 from node.storage.data_directory import DirectoryHistory
 from node.storage.errors import DamagedStore
 
 RETRY_S = 0.3
+NAMED_MAX = 8
+"""Seeds that one line of the log names."""
 
 Replies = dict[int, DiscoveryReply | str]
 
 
-class ConfiguredPeer(NamedTuple):
-    name: str
-    address: Endpoint
-
-
 @dataclass(slots=True, frozen=True)
 class DiscoveryResult:
-    """`boot` and `mark` are the highest that any peer remembers of this node. It must continue above them."""
+    """Args:
+    replies: of the members, which may remember a boot and a mark that this node must continue above.
+    is_complete: all members were queried.
+    address: under which the node was admitted, if it was.
+    """
 
     record: BootstrapRecord
-    boot: int
-    mark: int
+    replies: list[DiscoveryReply]
+    address: Address | None = None
+    is_complete: bool = False
 
 
 class Discoverer:
-    """One run of discovery.
+    """One run of discovery. It leaves the node's id and roster in `local`.
 
     Args:
+        store: identity of the empty store.
         set_reason: receives what the node waits for.
         history: what the data directory shows of earlier memberships.
     """
 
     def __init__(
         self,
+        config: Config,
         identity: PeerIdentity,
-        listen: Endpoint,
-        peers: Mapping[int, ConfiguredPeer],
-        set_reason: Callable[[str], None],
-        stop: asyncio.Event,
+        local: LocalRoster,
         *,
+        store: str,
+        set_reason: Callable[[str], None],
         history: DirectoryHistory,
     ) -> None:
+        self._config = config
         self._identity = identity
-        self._listen = listen
-        self._peers = peers
+        self._local = local
+        self._store = store
         self._set_reason = set_reason
-        self._stop = stop
         self._history = history
-        self._discovery = Discovery(identity, {node: peer.address for node, peer in peers.items()})
+        self._peers = local.peers if local.node else {}
+        self._names = {node: local.name_of(node) for node in self._peers}
+        self._discovery = Discovery(identity, self._peers)
+        self._seeds = Seeds(identity)
 
-    async def find(self) -> DiscoveryResult | None:
-        """None: the node was stopped first.
-
-        Raises:
-            DamagedStore: another node remembers more of this store than it holds.
-            TransportError: the cluster's port cannot be bound.
-        """
-        replies = await self._discovery.query()
-        own = self._identity.discovery_reply(0)
-        if own.record is not None:
-            if not self._history.is_trusted:
-                self._check_not_stale(replies)
-            return _result(own.record, replies)
-        if replies:
-            await self._discovery.listen(*self._listen)
+    async def find(self, stop: asyncio.Event) -> DiscoveryResult | None:
+        """None: the node was stopped first. Raises TransportError if the cluster's port cannot be bound."""
         try:
-            while not self._stop.is_set():
-                received = {
-                    node: reply if isinstance(reply, DiscoveryReply) else None
-                    for node, reply in replies.items()
-                }
-                record = decide(
-                    self._identity.node,
-                    own.store,
-                    received,
-                    lambda: str(uuid.uuid4()),
-                    self._history.member_of,
-                )
-                if record is not None:
-                    return _result(record, replies)
-                self._set_reason(self._waiting_reason(replies))
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._stop.wait(), RETRY_S)
-                replies = await self._discovery.query()
+            if self._peers or self._config.seeds:
+                await self._discovery.listen(*self._config.cluster)
+            while not stop.is_set():
+                outcome = await self._try()
+                if isinstance(outcome, DiscoveryResult):
+                    return outcome
+                self._set_reason(outcome)
+                await pause(stop, RETRY_S)
         finally:
             await self._discovery.close()
         return None
 
-    def _check_not_stale(self, replies: Replies) -> None:
-        for node, reply in replies.items():
-            if isinstance(reply, DiscoveryReply) and reply.mark > self._identity.mark():
-                raise stale_store_error(self._peers[node].name)
+    async def _try(self) -> DiscoveryResult | str:
+        """One round. Returns what the node waits for, unless it has a cluster now."""
+        local = self._local
+        answers = await self._inquire()
+        members = self._members_among(answers)
+        if any(reply.discovery.revision for reply in members.values()):
+            return await self._join(members)
+        replies = await self._discovery.query()
+        received = [reply for reply in replies.values() if isinstance(reply, DiscoveryReply)]
+        record = self._decide(replies)
+        is_existing = any(reply.record is not None for reply in received)
+        if members and (record is None or not is_existing):
+            return await self._join(members)
+        # After a change of the roster, the place of a name in `peers` may no longer be its id.
+        if record is None or any(reply.revision > local.roster.revision for reply in received):
+            return self._waiting_reason(replies, answers)
+        if not is_existing and (doubtful := self._doubtful(answers)):
+            return f"bootstraps no cluster while a seed may have one: {describe_answers(doubtful)}"
+        local.enter(record.cluster, local.node, local.roster)
+        return DiscoveryResult(record, received, is_complete=True)
 
-    def _waiting_reason(self, replies: Replies) -> str:
+    def _decide(self, replies: Replies) -> BootstrapRecord | None:
+        received = {
+            node: each if isinstance(each, DiscoveryReply) else None for node, each in replies.items()
+        }
+        return decide(
+            self._local.node, self._store, received, lambda: str(uuid.uuid4()), self._history.member_of
+        )
+
+    async def _inquire(self) -> Answers:
+        config, local = self._config, self._local
+        # Its own entry in `peers` matters only to tell this node from others among the addresses of a seed.
+        peers = [peer.address for peer in config.peers if peer.name != config.name or config.seeds]
+        return await self._seeds.inquire([*peers, *local.peers.values(), *config.seeds])
+
+    def _members_among(self, answers: Answers) -> dict[Seed, JoinReply]:
+        """The seeds of a cluster that this node may join, those with the newest roster first."""
+        wanted = self._history.member_of
+        members = [
+            (seed, reply)
+            for seed, reply in answers.items()
+            if isinstance(reply, JoinReply) and reply.cluster and wanted in (None, "", reply.cluster)
+        ]
+        return dict(sorted(members, key=lambda each: -each[1].discovery.revision))
+
+    async def _join(self, members: dict[Seed, JoinReply]) -> DiscoveryResult | str:
+        if len({reply.cluster for reply in members.values()}) > 1:
+            found = ", ".join(
+                str(seed) for seed in {r.cluster: s for s, r in sorted(members.items())}.values()
+            )
+            return f"cannot join: {found} belong to different clusters of one name: correct seeds or peers"
+        local, newest = self._local, next(iter(members.values()))
+        assert newest.discovery.record is not None and newest.roster is not None
+        if local.has_id and local.cluster == newest.cluster:
+            local.learn(dict(members))
+            return DiscoveryResult(newest.discovery.record, [])
+        refusals: Answers = {}
+        for seed in members:
+            address = await advertised_address(self._config, [seed.ip])
+            if is_loopback(address.host) and not is_loopback(seed.ip) and source_ip(seed.ip) != seed.ip:
+                return f"cannot join: {seed} could not reach it at {address}: correct the setting cluster or advertise"
+            profile = own_profile(self._config, address, self._store)
+            reply = await self._seeds.request_admission(seed, profile, newest.cluster)
+            if isinstance(reply, JoinReply) and reply.roster is not None:
+                local.enter(reply.cluster, reply.admitted, reply.roster)
+                local.learn(dict(members))
+                return DiscoveryResult(newest.discovery.record, [reply.discovery], address)
+            refusals[seed] = reply
+        return f"cannot join: {describe_answers(refusals)}"
+
+    def _doubtful(self, answers: Answers) -> Answers:
+        """The seeds, apart from the peers, that may have the data of a cluster. A name without addresses has none."""
+        peers = {tuple(peer.address) for peer in self._config.peers}
+        cleared = {
+            (seed.ip, seed.port)
+            for seed, reply in answers.items()
+            if (seed.host, seed.port) in peers
+            or (isinstance(reply, JoinReply) and reply.discovery.store != NO_STORE)
+        }
+        return {
+            seed: reply
+            for seed, reply in answers.items()
+            if (seed.host, seed.port) not in peers
+            and ((seed.ip, seed.port) not in cleared if seed.ip else self._seeds.is_resolving(seed.host))
+        }
+
+    def _waiting_reason(self, replies: Replies, answers: Answers) -> str:
         silent, former, foreign = [], [], []
         for node, reply in replies.items():
-            name = self._peers[node].name
+            name = self._names[node]
             if isinstance(reply, str):
                 silent.append(f"{name} {reply}")
             elif reply.record is not None:
@@ -118,28 +187,59 @@ class Discoverer:
             elif reply.store == NO_STORE:
                 former.append(f"{name} has been a member of a cluster and has lost its store")
         if self._history.member_of is not None:
-            others = "; ".join(silent + foreign + former) or "no other node has them"
+            others = (
+                "; ".join(silent + foreign + former) or describe_answers(answers) or "no other node has them"
+            )
             return (
                 "has been a member of a cluster, bootstraps no new one, "
                 f"and waits for a node with its data ({others}): {self._history.advice}"
             )
-        if silent:
+        if self._identity.node == ANYBODY:
+            hint = "; a single node opens its cluster port only if it has a cluster_secret"
+            is_silent = all(answer == NO_ANSWER for answer in answers.values())
             return (
-                f"waits for all nodes, to bootstrap the cluster or to join it: {'; '.join(silent + former)}"
+                f"waits for a seed that has a cluster: {describe_answers(answers)}{hint if is_silent else ''}"
             )
+        if silent:
+            older: Answers = {seed: answer for seed, answer in answers.items() if answer == NO_JOIN_CALL}
+            causes = filter(None, [*silent, *former, describe_answers(older)])
+            return f"waits for all nodes, to bootstrap the cluster or to join it: {'; '.join(causes)}"
         if former:
             return f"bootstraps no new cluster: {'; '.join(former)}; the log of that node says what to do"
-        return f"waits for {self._peers[1].name} to bootstrap the cluster"
+        return f"waits for {self._local.name_of(1)} to bootstrap the cluster"
+
+
+def own_profile(config: Config, address: Address, store: str) -> Profile:
+    return Profile(config.name, str(address), config.host_label, config.zone, store)
+
+
+def describe_answers(answers: Answers) -> str:
+    """One clause for each kind of answer, with the seeds that gave it."""
+    seeds: dict[str, list[str]] = {}
+    for seed in sorted(answers):
+        seeds.setdefault(_predicate(answers[seed]), []).append(str(seed))
+    return "; ".join(
+        f"{'each of ' if len(names) > 1 else ''}{', '.join(names[:NAMED_MAX])}"
+        f"{' ...' if len(names) > NAMED_MAX else ''} {text}"
+        for text, names in seeds.items()
+    )
+
+
+def _predicate(answer: JoinReply | str) -> str:
+    if isinstance(answer, str):
+        return answer
+    if answer.cluster:
+        return "belongs to another cluster of the same name"
+    if answer.discovery.store == NO_STORE:
+        return "has been a member of a cluster and has lost its store"
+    return "has no cluster yet"
+
+
+async def pause(stop: asyncio.Event, time_s: float) -> None:
+    """Wait for some time, or until the node is stopped."""
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(stop.wait(), time_s)
 
 
 def stale_store_error(peer: str) -> DamagedStore:
     return DamagedStore(f"the data of this node are older than what it has acknowledged to {peer}")
-
-
-def _result(record: BootstrapRecord, replies: Replies) -> DiscoveryResult:
-    received = [reply for reply in replies.values() if isinstance(reply, DiscoveryReply)]
-    return DiscoveryResult(
-        record,
-        max((reply.boot for reply in received), default=0),
-        max((reply.mark for reply in received), default=0),
-    )

@@ -122,13 +122,13 @@ def history_of(directory: DataDirectory) -> DirectoryHistory:
     return DirectoryHistory(member_of, advice, is_trusted=(store / TRUST).exists())
 
 
-def resync(config: Config, damage: DamagedStore) -> NoReturn:
+def resync(config: Config, damage: DamagedStore, *, is_alone: bool) -> NoReturn:
     """Quarantine the store, and re-execute this program.
 
     Raises:
         StartupError: there is no other node that could help, the last time was a moment ago, or the disk refuses.
     """
-    if len(config.members) == 1:
+    if is_alone:
         raise StartupError(
             f"{damage}; no other node has a copy: restore the data directory from a backup"
         ) from damage
@@ -143,5 +143,10 @@ def resync(config: Config, damage: DamagedStore) -> NoReturn:
     except (OSError, StoreError) as error:
         raise StartupError(f"{damage}; {error}") from error
     logger.warning("%s; this node resyncs from the other nodes, and keeps %s until then", damage, directory)
+    restart()
+
+
+def restart() -> NoReturn:
+    """Re-execute this program."""
     logging.shutdown()
     os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - the very same command

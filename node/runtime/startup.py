@@ -61,22 +61,9 @@ def claim_resources(config: Config) -> Resources:
     amqps = listen(config.amqps, "amqps") if config.amqps else []
     https = listen(config.https, "https") if config.https else []
     metrics = listen(config.metrics, "metrics") if config.metrics else []
-    if len(config.members) > 1:
+    if len(config.members) > 1 or not config.may_bootstrap:
         for probe in listen(config.cluster, "cluster"):
             probe.close()  # gRPC binds the port itself, but its errors are less clear
     return Resources(
         claim(config), amqp, http, amqps, https, metrics, tls, tokens, definitions, levels, lines
     )
-
-
-def with_actual_members(config: Config, names: list[str]) -> Config:
-    """Leave out nodes that the configuration names, but that the cluster does not have."""
-    others = [member.name for member in config.members if member.name not in names]
-    if others:
-        logger.error(
-            "the configuration names %s, but this cluster was bootstrapped with %s, and members cannot be added yet: "
-            "this node continues with the existing members",
-            ", ".join(others),
-            ", ".join(names),
-        )
-    return config.with_members(names)

@@ -1,4 +1,4 @@
-"""Rows of the meta table about the cluster: its bootstrap record, and the high-water marks of the peers' stores."""
+"""Rows of the meta table about the cluster: its bootstrap record, the node's id, and the marks of the peers' stores."""
 
 from collections.abc import Mapping
 
@@ -6,6 +6,7 @@ from cluster.membership.bootstrap import BootstrapRecord
 from node.storage.environment import Environment
 
 _BOOTSTRAP_KEY = b"founding"
+_NODE_KEY = b"node_id"
 _MARKS_KEY = b"marks"
 
 
@@ -16,6 +17,7 @@ class ClusterRecords:
         """Raises DamagedStore."""
         self._meta = environment.meta
         self.bootstrap_record: BootstrapRecord | None = None
+        self.node = int(self._meta.get(_NODE_KEY) or 0)  # 0 in a store that an older release has formed
         stored = self._meta.get(_BOOTSTRAP_KEY)
         if stored is not None:
             cluster, *stores = stored.split("\n")
@@ -24,9 +26,9 @@ class ClusterRecords:
             # Written by a release without bootstrap records. So are all members' stores, and all derive this record.
             self.bootstrap_record = BootstrapRecord(self._meta.require(b"cluster"), ())
 
-    def set_bootstrap_record(self, record: BootstrapRecord) -> None:
-        self._meta.put({_BOOTSTRAP_KEY: "\n".join((record.cluster, *record.stores))})
-        self.bootstrap_record = record
+    def set_bootstrap_record(self, record: BootstrapRecord, node: int) -> None:
+        self._meta.put({_BOOTSTRAP_KEY: "\n".join((record.cluster, *record.stores)), _NODE_KEY: str(node)})
+        self.bootstrap_record, self.node = record, node
 
     def marks(self) -> dict[int, int]:
         """The last high-water mark seen of each peer's store, by node id. Raises DamagedStore."""

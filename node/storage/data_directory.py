@@ -15,6 +15,7 @@ from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from typing import Self
 
+from cluster.roster import Formation
 from node.config.settings import Config
 from node.storage.fsync import sync_directory
 
@@ -33,9 +34,11 @@ class StartupError(Exception):
 
 @dataclass(slots=True, frozen=True)
 class DirectoryIdentity:
-    """Whose data a directory holds. Fixed at the cluster's bootstrap.
+    """Whose data a directory holds.
 
     Args:
+        nodes, shards, replicas: as at the cluster's bootstrap.
+        first_name: of a node that was renamed. Its store keeps that name.
         cluster_id: random, from the bootstrap. Empty until the node has joined its cluster, and in files of older
             releases.
     """
@@ -47,6 +50,11 @@ class DirectoryIdentity:
     replicas: int
     format: int = FORMAT
     cluster_id: str = ""
+    first_name: str = ""
+
+    @property
+    def store_name(self) -> str:
+        return self.first_name or self.name
 
     @classmethod
     def of(cls, config: Config) -> Self:
@@ -82,15 +90,22 @@ class DataDirectory:
         """Whether a node has been a member of a cluster with this directory. A damaged file proves that, too."""
         return (self.path / IDENTITY).exists()
 
-    def keep_identity(self, cluster_id: str) -> None:
+    def keep_identity(self, cluster_id: str, formation: Formation) -> None:
         """From now on the directory belongs to this node of this cluster.
 
         Raises:
             StartupError: the write failed. If the disk is only full, an older file will do until the next start.
         """
-        self.identity = replace(self.identity, cluster_id=cluster_id)
+        self.identity = replace(
+            self.identity,
+            cluster_id=cluster_id,
+            nodes=list(formation.founders),
+            shards=formation.shards,
+            replicas=formation.replicas,
+        )
+        fields_set = {key: value for key, value in asdict(self.identity).items() if value != ""}
         try:
-            write_file(self.path / IDENTITY, json.dumps(asdict(self.identity), indent=1) + "\n")
+            write_file(self.path / IDENTITY, json.dumps(fields_set, indent=1) + "\n")
         except OSError as error:
             if error.errno not in NO_SPACE or not self.has_identity:
                 raise StartupError(f"data directory {self.path}: {describe(error)}") from error
@@ -110,7 +125,7 @@ def claim(config: Config) -> DataDirectory:
     path = config.data
     lock = lock_directory(path)
     try:
-        identity = _verify_identity(path, DirectoryIdentity.of(config))
+        identity = _verify_identity(path, config)
         write_pid(path, is_needed=not (path / IDENTITY).exists())
         _check_disk(path, config.disk_free_bytes_min)
     except OSError as error:
@@ -169,28 +184,25 @@ def _check_disk(path: Path, free_bytes_min: int) -> None:
         )
 
 
-def _verify_identity(path: Path, expected: DirectoryIdentity) -> DirectoryIdentity:
-    """Verify the configured identity against the stored one. Returns it with the cluster's real members."""
+def _verify_identity(path: Path, config: Config) -> DirectoryIdentity:
+    """The stored identity under the configured name, or the configured identity if none is stored.
+
+    A rename must be asked for: otherwise it could not be told from a volume that is mounted at the wrong node.
+    """
     stored = _stored_identity(path)
     if stored is None:
-        return expected
-    if (stored.cluster_name, stored.name) != (expected.cluster_name, expected.name):
+        has_store = (path / "store").exists() and (path / IDENTITY).exists()
+        return replace(DirectoryIdentity.of(config), first_name=config.former_name if has_store else "")
+    if stored.cluster_name != config.cluster_name or stored.name not in (config.name, config.former_name):
+        rename = f"; to rename the node, set former_name to {stored.name}"
         raise StartupError(
             f"data directory {path} belongs to node {stored.name!r} of cluster {stored.cluster_name!r}, "
-            f"not to node {expected.name!r} of cluster {expected.cluster_name!r}: "
-            "correct the setting data, name or cluster_name"
+            f"not to node {config.name!r} of cluster {config.cluster_name!r}: correct the setting data, name "
+            f"or cluster_name{rename if stored.cluster_name == config.cluster_name else ''}"
         )
-    if set(stored.nodes) < set(expected.nodes):
-        # A cluster whose configuration names more nodes continues with those that it has: its data must not be missing.
-        expected = replace(expected, nodes=stored.nodes)
-    expected = replace(expected, cluster_id=stored.cluster_id)
-    for key, value in asdict(expected).items():
-        if getattr(stored, key) != value:
-            raise StartupError(
-                f"data directory {path} was created with {key} = {getattr(stored, key)}, "
-                f"but the configuration says {value}: set it back, because {key} cannot change"
-            )
-    return expected
+    if stored.name == config.name:
+        return stored
+    return replace(stored, name=config.name, first_name=stored.store_name)
 
 
 def _stored_identity(path: Path) -> DirectoryIdentity | None:

@@ -42,6 +42,17 @@ def quarantine(store: Path, cluster: str) -> Path:
     return target
 
 
+def keep_for_ever(store: Path, node: int) -> Path:
+    """Move a store of the removed member `node` to where nothing deletes it. Returns that place. Raises StoreError."""
+    target = store.with_name(f"{store.name}.removed.{node}")
+    try:
+        store.rename(target)  # fails rather than replace a directory that has files
+        sync_directory(store.parent)
+    except OSError as error:
+        raise StoreError(f"store {store} cannot be moved to {target}: {error}") from error
+    return target
+
+
 def quarantined(store: Path) -> list[Path]:
     """The stores that were moved away from this path and are still kept."""
     return [target for target in _quarantine_paths(store) if target.exists()]

@@ -39,7 +39,7 @@ def test_defaults_are_a_node_that_is_alone() -> None:
     config = load(None, {})
     assert config.amqp == Address("127.0.0.1", 5672)
     assert [("n1", Address("127.0.0.1", 7672))] == list(config.members)
-    assert config.node_id == 1
+    assert config.may_bootstrap
     assert config.message_size_bytes_max == 16 << 20
     assert config.loopback_users == ("guest",)
 
@@ -60,7 +60,6 @@ def test_flag_goes_before_variable_and_variable_before_file(
 def test_peers_are_numbered_by_name(tmp_path: Path, text: str) -> None:
     config = load(write(tmp_path, text), {"name": "b", "cluster_secret": SECRET})
     assert [peer.name for peer in config.members] == ["a", "b"]
-    assert config.node_id == 2
 
 
 SIZES = [name for name in Config.model_fields if "_bytes_" in name]

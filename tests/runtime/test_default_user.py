@@ -1,6 +1,7 @@
 """The configured user: the first one of a new cluster, and later a way back in."""
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from node.management.administration import Administration
 from node.runtime.default_user import DefaultUser
 from node.storage.data_directory import OPEN_TO_GUEST
 from tests.node.single_node import SingleNode
+from tests.rosters import roster_of
 
 
 def start(alone: SingleNode, settings: dict[str, str], *, is_new: bool = False) -> None:
@@ -106,7 +108,8 @@ def test_reset_restores_password_and_permissions(
 
 def default_user(alone: SingleNode, settings: dict[str, str]) -> DefaultUser:
     config = load(None, settings)
-    config = config.with_members([member.name for member in config.members])  # as `node.app.run` does
+    if config.peers:
+        alone.core.adopt_roster(replace(roster_of(len(config.peers), 1), revision=1))
     return DefaultUser(config, alone.core, Administration(alone.core, alone.turn))
 
 

@@ -6,10 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from cluster.roster import Formation
 from node.config.addresses import Address
 from node.config.settings import Config, load
 from node.net.sockets import listen
 from node.storage.data_directory import StartupError, claim, is_running, read_pid, stored_cluster_id
+
+FORMATION = Formation(("n1",), 16, 3)
 
 
 def config(path: Path, **flags: str) -> Config:
@@ -19,7 +22,7 @@ def config(path: Path, **flags: str) -> Config:
 def bootstrapped(settings: Config) -> None:
     """A start that founds a cluster, and its end."""
     directory = claim(settings)
-    directory.keep_identity("c1")
+    directory.keep_identity("c1", FORMATION)
     directory.close()
 
 
@@ -66,9 +69,19 @@ def test_directory_of_another_cluster_is_refused(tmp_path: Path) -> None:
         f"data directory {tmp_path}/data belongs to node 'n1' of cluster "
         "'warren', not to node 'n1' of cluster 'other': correct the setting data, name or cluster_name"
     )
-    assert "was created with shards = 16, but the configuration says 4" in refusal(
-        config(tmp_path, shards="4")
-    )
+
+
+def test_node_is_renamed_only_if_it_names_its_former_name(tmp_path: Path) -> None:
+    """Its store keeps the first name through every rename."""
+    bootstrapped(config(tmp_path))
+    assert refusal(config(tmp_path, name="a")).endswith("to rename the node, set former_name to n1")
+    assert "belongs to node 'n1'" in refusal(config(tmp_path, name="a", former_name="n2"))
+    bootstrapped(config(tmp_path, name="a", former_name="n1"))
+    bootstrapped(config(tmp_path, name="b", former_name="a"))
+    directory = claim(config(tmp_path, name="b"))
+    assert (directory.identity.name, directory.identity.store_name) == ("b", "n1")
+    directory.close()
+    assert "belongs to node 'b'" in refusal(config(tmp_path))
 
 
 def test_directory_with_something_else_is_refused(tmp_path: Path) -> None:
@@ -91,19 +104,13 @@ def test_directory_of_a_node_that_found_no_cluster_belongs_to_nobody(tmp_path: P
     claim(config(tmp_path, cluster_name="other")).close()
 
 
-def test_cluster_goes_on_with_its_members_when_the_configuration_names_more(tmp_path: Path) -> None:
-    """A node that refused to start would take the data from its users. Members that are missing are an error."""
-    three = {"peers": "n1=h:1,n2=h:2,n3=h:3", "cluster_secret": "0123456789abcdef"}
+def test_stored_formation_wins_over_the_settings(tmp_path: Path) -> None:
     bootstrapped(config(tmp_path))
-    directory = claim(config(tmp_path, **three))
-    assert directory.identity.nodes == ["n1"]
-    assert config(tmp_path, **three).with_members(["n1"]).node_id == 1
+    three = {"peers": "n1=h:1,n2=h:2,n3=h:3", "cluster_secret": "0123456789abcdef"}
+    directory = claim(config(tmp_path, shards="4", replicas="1", **three))
+    identity = directory.identity
+    assert (identity.nodes, identity.shards, identity.replicas) == (["n1"], 16, 3)
     directory.close()
-    (tmp_path / "data" / "identity.json").unlink()
-    bootstrapped(config(tmp_path, **three))
-    assert "was created with nodes = ['n1', 'n2', 'n3'], but the configuration says ['n1']" in refusal(
-        config(tmp_path)
-    )
 
 
 def test_directory_that_cannot_be_made_is_refused(tmp_path: Path) -> None:
@@ -128,7 +135,7 @@ def test_member_claims_its_directory_on_a_full_disk(tmp_path: Path, monkeypatch:
     bootstrapped(config(tmp_path))
     monkeypatch.setattr(os, "fsync", fail)
     directory = claim(config(tmp_path))
-    directory.keep_identity("c2")
+    directory.keep_identity("c2", FORMATION)
     assert (read_pid(directory.path), stored_cluster_id(directory.path)) == (None, "c1")
     directory.close()
 

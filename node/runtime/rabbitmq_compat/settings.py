@@ -78,7 +78,7 @@ def _image_defaults(
     notes += volume.notes_on_rabbitmq_data(root, os.environ)
     defaults = _IMAGE_ADDRESSES | {"data": str(data)}
     loopback = translation.settings.get("loopback_users")
-    if not own.peers and (not has_data(data) or os.access(data / OPEN_TO_GUEST, os.F_OK)):
+    if not own.peers and not own.seeds and (not has_data(data) or os.access(data / OPEN_TO_GUEST, os.F_OK)):
         defaults["loopback_users"] = ""
     elif (
         loopback is not None and "guest" not in loopback.value.split(",") and "loopback_users" not in explicit

@@ -157,8 +157,8 @@ def test_silent_connections_are_few_and_short(monkeypatch: pytest.MonkeyPatch) -
     asyncio.run(run())
 
 
-def test_a_node_that_is_alone_does_not_listen() -> None:
-    """It needs no secret, so nobody may reach it."""
+def test_a_node_without_a_secret_does_not_listen() -> None:
+    """Anybody could prove to know the empty secret."""
 
     async def run() -> None:
         port = free_ports(1)[0]

@@ -1,0 +1,116 @@
+"""The join call, by which a node without an id finds a cluster and asks to be admitted.
+
+It is a stream on the lane `JOIN`, from node 0 to node 0: the caller proves that it knows the secret, but neither end
+knows the id of the other. A hello without a profile is an inquiry, which changes nothing. seeds.py makes the calls.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from dataclasses import asdict, dataclass
+
+import grpc
+
+from cluster.membership.bootstrap import DiscoveryReply
+from cluster.membership.roster_changes import ChangeRefused
+from cluster.replication.version import incompatibility
+from cluster.roster import Profile, Roster
+from cluster.transport.handshake import RefusedError, authenticate, check_reply
+from cluster.transport.hello import ANYBODY, JOIN, PROTOCOL, PeerIdentity, describe_self, discovery_reply_in
+from cluster.wire import peer_pb2 as pb
+
+Admit = Callable[[Profile], Awaitable[int]]
+"""Returns the id of a node once the roster has it. Raises ChangeRefused."""
+
+NO_JOIN_CALL = "runs an older release, which admits no nodes: upgrade all nodes of its cluster first"
+
+
+@dataclass(slots=True, frozen=True)
+class JoinReply:
+    """What a node says of itself and its cluster.
+
+    Args:
+        node, address: its id, and where it wants to be reached.
+        roster: None if it belongs to no cluster.
+        admitted: the id of the caller, if that has asked for one.
+    """
+
+    node: int
+    address: str
+    discovery: DiscoveryReply
+    roster: Roster | None
+    admitted: int = 0
+
+    @property
+    def cluster(self) -> str:
+        """Identity of its cluster; empty if it has none."""
+        return self.discovery.record.cluster if self.discovery.record is not None else ""
+
+
+async def admit_nobody(_profile: Profile) -> int:
+    raise ChangeRefused("the node that was asked belongs to no cluster yet")
+
+
+async def call_join(
+    identity: PeerIdentity, channel: grpc.aio.Channel, profile: Profile | None = None, cluster: str = ""
+) -> JoinReply:
+    """Inquire, or ask for admission to the cluster that has the identity `cluster`.
+
+    Raises:
+        RefusedError, ConnectionError, grpc.aio.AioRpcError
+    """
+    call = await authenticate(identity, channel, node=ANYBODY, peer=ANYBODY, lane=JOIN)
+    hello = pb.Hello(
+        cluster=identity.cluster_name,
+        protocol=PROTOCOL,
+        lane=JOIN,
+        version=identity.version,
+        cluster_id=cluster,
+    )
+    if profile is not None:
+        hello.profile.CopyFrom(pb.Profile(**asdict(profile)))
+    with contextlib.suppress(asyncio.InvalidStateError, grpc.aio.AioRpcError):  # the status has the reason
+        await call.write(pb.Frame(hello=hello).SerializeToString())
+    reply = await call.read()
+    if not isinstance(reply, pb.HelloReply):
+        if await call.code() is grpc.StatusCode.OK:
+            raise RefusedError(NO_JOIN_CALL)
+        raise ConnectionResetError("the stream ended before the answer")
+    check_reply(identity, reply)
+    try:
+        roster = Roster.decode(reply.roster) if reply.cluster_id else None
+    except ValueError as error:
+        raise RefusedError(f"answers with {error}") from error
+    return JoinReply(reply.node, reply.address, discovery_reply_in(reply), roster, reply.admitted)
+
+
+async def reply_to_join(identity: PeerIdentity, hello: pb.Hello, admit: Admit) -> pb.HelloReply:
+    node = ANYBODY
+    try:
+        _check_joiner(identity, hello)
+        if hello.HasField("profile"):
+            given = hello.profile
+            node = await admit(Profile(given.name, given.address, given.host, given.zone, given.store))
+    except ChangeRefused as refusal:
+        return pb.HelloReply(rejection=str(refusal))
+    own, roster = identity.discovery_reply(node), identity.roster()
+    reply = describe_self(identity, own)
+    reply.admitted, reply.remembered_mark, reply.remembered_boot = node, own.mark, own.boot
+    if own.record is not None and roster is not None:
+        reply.roster = roster.encode()
+    return reply
+
+
+def _check_joiner(identity: PeerIdentity, hello: pb.Hello) -> None:
+    if hello.cluster != identity.cluster_name:
+        raise ChangeRefused(
+            f"it has the cluster_name {hello.cluster!r}, the cluster has {identity.cluster_name!r}: "
+            "correct cluster_name or seeds"
+        )
+    if hello.protocol != PROTOCOL:
+        raise ChangeRefused(f"it speaks protocol {hello.protocol}, the cluster speaks {PROTOCOL}")
+    if reason := incompatibility(hello.version, identity.reached()):
+        raise ChangeRefused(reason)
+    record = identity.discovery_reply(ANYBODY).record
+    if hello.HasField("profile") and (record is None or record.cluster != hello.cluster_id):
+        raise ChangeRefused("it asks for another cluster of the same name")

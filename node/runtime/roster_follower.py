@@ -1,0 +1,120 @@
+"""Makes the shell of a running node follow the roster, and serves the nodes that ask for admission."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from cluster.host import Host
+from cluster.membership.roster_changes import ChangeRefused
+from cluster.membership.roster_requests import Outcome
+from cluster.replication import version
+from cluster.roster import Profile, Roster
+from cluster.transport.network import Network
+from cluster.transport.seeds import ADMISSION_TIMEOUT_S, Answers, Seeds
+from cluster.types import METADATA_GROUP
+from node.runtime.local_roster import LocalRoster
+
+POLL_S = 1.0
+INQUIRY_POLLS_MAX = 16
+"""The longest backoff between two inquiries at the seeds, while the same links stay down."""
+COMMIT_TIMEOUT_S = ADMISSION_TIMEOUT_S / 2
+
+
+class RosterFollower:
+    """Args:
+    adopt: hands a roster to the core.
+    on_change: is called with each new roster, after the links follow it.
+    """
+
+    def __init__(
+        self,
+        local: LocalRoster,
+        host: Host,
+        network: Network,
+        *,
+        adopt: Callable[[Roster], None],
+        on_change: Callable[[Roster], None],
+    ) -> None:
+        self._local = local
+        self._host = host
+        self._network = network
+        self._adopt = adopt
+        self._on_change = on_change
+        self._followed: Roster | None = None
+        self._saving: asyncio.Future[None] | None = None
+
+    def adopt(self, roster: Roster) -> None:
+        """Take a roster from a peer. The links follow at once, because that peer may be a member only by this one."""
+        self._adopt(roster)
+        self.follow()
+
+    def announce(self, node: int, address: str) -> None:
+        self._local.announce(node, address)
+        self._network.set_peers(self._local.peers)
+
+    def follow(self) -> None:
+        """Go by the roster of the core."""
+        local, roster = self._local, self._host.roster
+        if roster is not self._followed:
+            self._followed = local.roster = roster
+            self._network.set_peers({} if local.is_removed else local.peers)
+            self._save()
+            self._on_change(roster)
+
+    async def run(self, seeds: Seeds) -> None:
+        """Retry what could not be saved. While a link is down, ask the seeds for a newer roster and for addresses."""
+        down: list[int] = []
+        backoff = polls = 0
+        while True:
+            await asyncio.sleep(POLL_S)
+            self._save()
+            before, down = down, [node for node, peer in self._host.peers.items() if not peer.up]
+            backoff, polls = (backoff, polls + 1) if down == before else (1, 0)
+            if down and polls >= backoff:
+                backoff, polls = min(2 * backoff, INQUIRY_POLLS_MAX), 0
+                self._learn(await seeds.inquire(self._local.addresses.seeds(self._host.roster)))
+
+    async def close(self) -> None:
+        if self._saving is not None:
+            await self._saving
+        if not self._local.is_saved:
+            self._local.save()
+
+    def _learn(self, answers: Answers) -> None:
+        if self._local.learn(answers):
+            self.adopt(self._local.roster)
+            self._network.set_peers(self._local.peers)
+
+    def _save(self) -> None:
+        if self._local.roster.generation > self._local.saved_generation:
+            self._local.save()  # before any write that follows from it: it fences the nodes that a recovery gave up
+        elif not self._local.is_saved and (self._saving is None or self._saving.done()):
+            self._saving = asyncio.get_running_loop().run_in_executor(None, self._local.save)
+
+
+async def admit(host: Host, profile: Profile) -> int:
+    """Serve a request for admission; see `cluster.transport.join.Admit`."""
+    membership = host.membership
+    if not membership.requests.is_enabled and host.roster.revision == 0:
+        # The roster cannot change yet, but a member that has lost its disk needs no change.
+        member = membership.admit(host.roster, profile).named(profile.name)
+        if member is not None and member.id in host.roster.members:
+            return member.id
+        raise ChangeRefused(
+            f"the cluster has not reached version {version.ROSTER}: "
+            "nodes can join once all its members are up and run this release"
+        )
+    if not membership.requests.is_enabled or not host.groups[METADATA_GROUP].raft.leader:
+        raise ChangeRefused("the node that was asked is catching up, or has no majority")
+    done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+    request = membership.requests.submit(partial(membership.admit, profile=profile), done.set_result)
+    try:
+        await asyncio.wait([done], timeout=COMMIT_TIMEOUT_S)
+    finally:
+        membership.requests.cancel(request)
+    outcome = done.result() if done.done() else ChangeRefused("no majority has stored the new roster in time")
+    if isinstance(outcome, ChangeRefused):
+        raise outcome
+    member = outcome.named(profile.name)
+    assert member is not None
+    return member.id

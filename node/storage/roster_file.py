@@ -1,0 +1,46 @@
+"""The file with a node's id and its newest roster. It is outside the store, which may be lost or set aside."""
+
+import json
+import logging
+from pathlib import Path
+from typing import NamedTuple
+
+from cluster.roster import Roster
+from node.storage.data_directory import write_file
+
+logger = logging.getLogger(__name__)
+
+ROSTER_FILE = "warren.roster.json"
+"""Older releases tolerate unknown files only if their names begin with `warren.`."""
+
+
+class StoredRoster(NamedTuple):
+    """`cluster` is the identity of the cluster in which the id `node` and the roster hold."""
+
+    cluster: str
+    node: int
+    roster: Roster
+
+
+def read_roster(directory: Path) -> StoredRoster | None:
+    """None if the file is missing or damaged: the store and the other nodes have its content too."""
+    file = directory / ROSTER_FILE
+    try:
+        stored = json.loads(file.read_bytes())
+        roster = Roster.decode(json.dumps(stored["roster"]).encode())
+        return StoredRoster(str(stored["cluster_id"]), int(stored["node"]), roster)
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, TypeError, KeyError) as error:
+        logger.warning("%s is damaged, and will be written again: %s", file, error)
+        return None
+
+
+def write_roster(directory: Path, stored: StoredRoster) -> None:
+    """Atomic and durable. Raises OSError."""
+    document = {
+        "cluster_id": stored.cluster,
+        "node": stored.node,
+        "roster": json.loads(stored.roster.encode()),
+    }
+    write_file(directory / ROSTER_FILE, json.dumps(document) + "\n")
