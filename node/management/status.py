@@ -13,6 +13,7 @@ from cluster.replication.histogram import Histogram
 from cluster.roster import State
 from cluster.types import owner_of
 from node.auth.client_address import is_loopback
+from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
 from node.config.settings import Config
 from node.core import NodeCore
@@ -90,6 +91,7 @@ class CoreStatus:
             failures_tolerated=core.host.availability.failures_tolerated(),
             replicas=core.host.roster.replicas,
             moves=self._members.moves(),
+            last_backup_ms=last_backup_ms(core.metadata),
         )
 
     def _shard(self, group: Group, queues: int) -> ShardStatus:
@@ -159,7 +161,7 @@ class CoreStatus:
     def _queue(self, record: QueueRecord) -> QueueStatus:
         machine = self._core.queues.get(record.group)
         ready, unacked, consumers = machine.counts(record.uid) if machine is not None else (0, 0, 0)
-        owner = self._names.get(owner_of(record.group))
+        owner = self._names[owner_of(record.group)] if owner_of(record.group) else None
         delayed, dead_letters = machine.waiting(record.uid) if machine is not None else (0, 0)
         return QueueStatus(
             record.vhost, record.name, record.group, owner, ready, unacked, consumers, delayed, dead_letters

@@ -251,8 +251,10 @@ async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) ->
 
 def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
     """The leader and the replicas of a group."""
-    owner = node.names.get(owner_of(group))
-    if owner is not None:
+    if owner_of(group):
+        owner = node.names[
+            owner_of(group)
+        ]  # an exclusive queue outlasts the removal of its node for a moment
         return {"node": owner, "leader": owner, "members": [owner], "online": [owner]}
     raft = node.core.host.groups[group].raft
     peers = node.core.host.peers

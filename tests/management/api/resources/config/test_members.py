@@ -1,9 +1,12 @@
 """`/api/cluster` on a single node: its shape, who may use it, and its refusals."""
 
+import asyncio
 from typing import Any
 
 import pytest
 
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.last_backup import set_last_backup
 from tests.management.api.client import ApiDriver
 
 
@@ -64,3 +67,14 @@ def test_monitor_sees_the_members_but_changes_nothing(api: ApiDriver, method: st
     api.add_user("anna", "monitoring")
     assert api("GET", "cluster", user="anna").status == 200
     assert api(method, path, user="anna").status == 401
+
+
+def test_last_backup_shows_with_its_age_and_as_a_metric(api: ApiDriver) -> None:
+    time_ms = api.core.host.clock.ts - 90_000
+    api.core.submit(METADATA_GROUP, set_last_backup(0, time_ms))
+    api.alone.turn()
+    cluster = api("GET", "cluster").json
+    assert (cluster["last_backup_ms"], cluster["last_backup_age_s"]) == (time_ms, 90)
+    metrics = dict(line.rsplit(" ", 1) for line in asyncio.run(api.read("/metrics")).splitlines())
+    assert float(metrics["warren_last_backup_timestamp_seconds"]) == time_ms / 1000
+    assert metrics['warren_members{state="active"}'] == "1.0"
