@@ -1,13 +1,15 @@
 """The client of a node's HTTP API for all commands: builds paths, parses JSON, and turns each error into one line."""
 
+import contextlib
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any, NoReturn
 from urllib.parse import quote, urlencode
 
-from node.cli.http_client import RequestError, Response, Target, Unavailable, send_request
+from node.cli.http_client import RequestError, Response, Target, Unavailable, open_request, send_request
 from node.config.settings import ConfigError
 from node.config.textfile import SecretFile, TextError, read_secret_file
 
@@ -83,6 +85,18 @@ class ApiClient:
         """Returns the parsed response, or None if it has no body."""
         response = self._request("POST", path, body=body, query=query)
         return self._parse(response, "POST", path) if response.body else None
+
+    @contextlib.contextmanager
+    def stream(self, collection: str, *, body: object) -> Iterator[HTTPResponse]:
+        """POST, for a response that is too long for memory."""
+        data, headers = json.dumps(body).encode(), {"Content-Type": "application/json"}
+        path = f"/api/{collection}"
+        with open_request(
+            self.target, "POST", path, timeout_s=self.timeout_s, body=data, headers=headers
+        ) as opened:
+            if opened.status >= 300:
+                self._raise_error(Response(opened.status, opened.read()), "POST", (collection,))
+            yield opened
 
     def delete(self, *path: str, reason: str | None = None, **query: str) -> None:
         """`reason` is sent to the client whose connection is closed."""

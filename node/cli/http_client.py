@@ -1,11 +1,12 @@
 """One HTTP request to a node, as `warren status`, `warren dev` and all other commands make it."""
 
+import contextlib
 import http.client
 import urllib.error
 import urllib.parse
 import urllib.request
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from node.config.settings import ConfigError
@@ -63,6 +64,21 @@ def send_request(
     Raises:
         Unavailable: no response, or none in HTTP.
     """
+    with open_request(target, method, path, timeout_s=timeout_s, body=body, headers=headers) as response:
+        return Response(response.status, response.read())
+
+
+@contextlib.contextmanager
+def open_request(
+    target: Target,
+    method: str,
+    path: str,
+    *,
+    timeout_s: float,
+    body: bytes | None = None,
+    headers: Mapping[str, str] | None = None,
+) -> Iterator[http.client.HTTPResponse]:
+    """As `send_request`, but the caller reads the body."""
     request = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
         f"{target.where}{path}", data=body, headers=dict(headers or {}), method=method
     )
@@ -72,11 +88,12 @@ def send_request(
     # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(request, timeout=timeout_s) as response:
-            return Response(response.status, response.read())
-    except urllib.error.HTTPError as error:
-        with error:
-            return Response(error.code, error.read())
+        try:
+            response = opener.open(request, timeout=timeout_s)
+        except urllib.error.HTTPError as error:
+            response = error
+        with response:
+            yield response
     except (OSError, ValueError, http.client.HTTPException) as error:
         # The text may come from another program on that port, and end with a line feed.
         reason = str(getattr(error, "reason", error)).strip()

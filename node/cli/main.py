@@ -8,10 +8,12 @@ import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import node
+from node.backup.errors import BackupError
 from node.cli.certs import add_certs
+from node.cli.commands.backup import TARGET_HELP, add_backup_choice
 from node.cli.commands.registry import add_commands
 from node.cli.http_client import RequestError
 from node.cli.output import printable
@@ -30,6 +32,11 @@ class _Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"warren: {message} (see {self.prog} --help)\n")
 
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """A command may supply a subcommand that the user has left out, which argparse cannot do."""
+        imply_command = self.get_default("imply_command")
+        return super().parse_known_args(imply_command(args) if imply_command else args, namespace)
+
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command and return its exit code."""
@@ -44,7 +51,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         code: int = options.run(options)
     except ConfigError as error:
         return _fail(str(error), 2)
-    except (StartupError, RequestError) as error:
+    except (StartupError, RequestError, BackupError) as error:
         return _fail(printable(str(error)), 1)
     except BrokenPipeError:
         # The reader has closed the pipe. Python would raise again when it flushes stdout at exit.
@@ -70,6 +77,7 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
     _add_dev(commands.add_parser("dev", help="run a cluster on this machine", allow_abbrev=False))
     _add_serve(commands.add_parser("serve", help="run one node", allow_abbrev=False))
+    _add_restore(commands.add_parser("restore", help="begin a new cluster from a backup", allow_abbrev=False))
     _add_status(
         commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
     )
@@ -104,6 +112,8 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--restart", metavar="NAME", help="start a node that has died; --data says where its cluster is"
     )
+    parser.add_argument("--restore", metavar="TARGET", help=f"begin with a backup from {TARGET_HELP}")
+    add_backup_choice(parser)
     parser.set_defaults(run=_dev)
 
 
@@ -123,6 +133,12 @@ def _dev(options: argparse.Namespace) -> int:
     _require_linux()
     if options.nodes is not None and not 1 <= options.nodes <= DEV_NODES_MAX:
         raise ConfigError(f"--nodes: must be 1 to {DEV_NODES_MAX}, not {options.nodes}")
+    if options.restore is not None:
+        from node.cli.restore import restore_for_dev
+
+        restore_for_dev(options.data, options.restore, options.backup)
+    elif options.backup is not None:
+        raise ConfigError("--backup: needs --restore")
     # Imported here, so that `warren status` does not load what makes certificates.
     from node.cli.dev import DevOptions, run_dev
 
@@ -144,6 +160,22 @@ def _add_serve(parser: argparse.ArgumentParser) -> None:
         f"Run one node. Each setting can be a flag, a variable (such as {ENV_PREFIX}DATA) or a line of the file. "
         "If there are several, the flag counts, then the variable, then the file."
     )
+    _add_settings(parser)
+    parser.set_defaults(run=_serve)
+
+
+def _add_restore(parser: argparse.ArgumentParser) -> None:
+    parser.description = (
+        "Verify a backup and load it into the empty data directory of a new cluster's first node. "
+        "It takes the settings of `warren serve`, and does nothing on other nodes or where there is data."
+    )
+    parser.add_argument("target", help=TARGET_HELP)
+    add_backup_choice(parser)
+    _add_settings(parser)
+    parser.set_defaults(run=_restore)
+
+
+def _add_settings(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
     for name, field in Config.model_fields.items():
         default = f" (default: {field.default})" if field.default not in ((), "", None) else ""
@@ -155,21 +187,31 @@ def _add_serve(parser: argparse.ArgumentParser) -> None:
         _add_setting(parser, alias, f"old name of {name}")
     for name, reason in RETIRED.items():
         _add_setting(parser, name, f"has no effect any more: {reason}")
-    parser.set_defaults(run=_serve)
 
 
 def _add_setting(parser: argparse.ArgumentParser, name: str, text: str) -> None:
     parser.add_argument(f"--{name.replace('_', '-')}", dest=f"setting_{name}", metavar="VALUE", help=text)
 
 
-def _serve(options: argparse.Namespace) -> int:
+def _settings(options: argparse.Namespace) -> Config:
     _require_linux()
     given = vars(options)
     flags = {
         name: given[f"setting_{name}"] for name in setting_names() if given[f"setting_{name}"] is not None
     }
     variable = os.environ.get(f"{ENV_PREFIX}CONFIG")
-    config = load_settings(options.config or (Path(variable) if variable else None), flags)
+    return load_settings(options.config or (Path(variable) if variable else None), flags)
+
+
+def _restore(options: argparse.Namespace) -> int:
+    config = _settings(options)
+    from node.cli.restore import run_restore  # as in `_serve`
+
+    return run_restore(config, options.target, options.backup)
+
+
+def _serve(options: argparse.Namespace) -> int:
+    config = _settings(options)
     # Imported here, so that `warren status` does not load gRPC, LMDB and the broker.
     from node.app import run
 

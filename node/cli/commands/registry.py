@@ -3,6 +3,7 @@
 import argparse
 
 from node.cli.arguments import Commands
+from node.cli.commands.backup import add_backup
 from node.cli.commands.bench import add_bench
 from node.cli.commands.browse import add_browse
 from node.cli.commands.completion import add_completion
@@ -24,7 +25,7 @@ from node.cli.commands.vhosts import add_vhosts
 COMMANDS = (
     *(add_members, add_queues, add_exchanges, add_bindings, add_messages, add_browse, add_message_ops),
     *(add_connections, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
-    *(add_definitions, add_logs, add_bench, add_completion),
+    *(add_definitions, add_backup, add_logs, add_bench, add_completion),
 )
 
 

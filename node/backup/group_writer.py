@@ -1,0 +1,116 @@
+"""Writes one group of a new backup, and takes over the parts of the previous one that are still needed."""
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from typing import NamedTuple
+
+from cluster.backup.stream import Position
+from cluster.types import Entry
+from node.backup.errors import Damaged
+from node.backup.manifest import Group, Part
+from node.backup.parts import PartReader, PartWriter, Row
+from node.backup.targets.target import Target
+
+SMALL_PART_BYTES = 256 << 10
+SMALL_PARTS_MAX = 8
+"""So many small parts in a row are merged. Else each backup of a growing queue would leave one more for ever."""
+
+
+class Base(NamedTuple):
+    """What a target has of a group already: `parts` hold every entry up to `since` that may be live, but the lost."""
+
+    since: int = 0
+    parts: tuple[Part, ...] = ()
+    lost: tuple[int, ...] = ()
+
+
+class GroupWriter:
+    def __init__(self, target: Target, prefix: str, position: Position, base: Base) -> None:
+        self._reader = PartReader(target)
+        self._position = position
+        self._base = base
+        self._rows = PartWriter(target, f"{prefix}-rows")
+        self._live = PartWriter(target, f"{prefix}-live")
+        self._entries = PartWriter(target, f"{prefix}-entries")
+        self._lasts = [part.last for part in base.parts]
+        self._live_counts = [0] * len(base.parts)
+        self._lost_before = set(base.lost)
+        self._lost: list[int] = []
+        self._awaited = 0  # live entries that no part has yet
+
+    def add_rows(self, rows: Iterable[Row]) -> None:
+        for key, value in rows:
+            self._rows.add_row(key, value)
+
+    def add_live(self, indexes: Iterable[int]) -> None:
+        for index in indexes:
+            self._live.add_index(index)
+            place = bisect_left(self._lasts, index)
+            if index in self._lost_before:
+                self._lost.append(index)
+            elif place < len(self._lasts) and self._base.parts[place].first <= index:
+                self._live_counts[place] += 1
+            else:
+                self._awaited += 1
+
+    def add_entries(self, entries: Iterable[Entry]) -> None:
+        for entry in entries:
+            self._entries.add_entry(entry)
+            self._awaited -= 1
+
+    def add_lost(self, index: int) -> None:
+        self._lost.append(index)
+        self._awaited -= 1
+
+    def flush(self) -> None:
+        """Free the buffers, because the stream goes on with another group."""
+        for writer in (self._rows, self._live, self._entries):
+            writer.flush()
+
+    def finish(self) -> Group:
+        """Call it when the stream has ended. Raises Damaged if a part of the base is."""
+        self.flush()
+        if self._awaited:
+            raise Damaged(f"{self._awaited} log entries that hold messages are missing")
+        kept = self._repack()
+        position = self._position
+        return Group(
+            index=position.index,
+            term=position.term,
+            ts=position.ts,
+            version=position.version,
+            messages=position.messages,
+            rows=tuple(self._rows.parts),
+            live=tuple(self._live.parts),
+            entries=tuple(sorted([*kept, *self._entries.parts], key=lambda part: part.first)),
+            lost=tuple(self._lost),
+        )
+
+    def _repack(self) -> list[Part]:
+        """Copy the live entries out of wasteful parts, so that these can be deleted one day. Returns the others."""
+        kept: list[Part] = []
+        live = self._reader.indexes(self._live.parts)
+        wanted = 0
+        for parts, is_wasteful in self._runs():
+            if not is_wasteful:
+                kept += parts
+                self._entries.flush()  # a new part must not span a kept one
+                continue
+            for entry in self._reader.entries(parts):
+                if wanted < entry.index:
+                    wanted = next((index for index in live if index >= entry.index), 0)
+                if wanted == entry.index:
+                    self._entries.add_entry(entry)
+        self._entries.flush()
+        return kept
+
+    def _runs(self) -> Iterator[tuple[list[Part], bool]]:
+        """The parts of the base that have a live entry, in order, and whether they are worth copying."""
+        needed = [each for each in zip(self._base.parts, self._live_counts, strict=True) if each[1]]
+        for is_small, neighbours in groupby(needed, lambda each: each[0].size_bytes < SMALL_PART_BYTES):
+            run = list(neighbours)
+            if is_small and len(run) >= SMALL_PARTS_MAX:
+                yield [part for part, _ in run], True
+            else:
+                yield from (([part], live * 2 <= part.records) for part, live in run)

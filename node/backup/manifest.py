@@ -1,0 +1,164 @@
+"""The manifest of a backup: what it is a backup of, and which files it consists of.
+
+docs/reference/backup-format.md specifies it. Later releases must read every format that a release has written.
+"""
+
+import hashlib
+import json
+import re
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Annotated, Any, Literal
+
+from pydantic import BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
+
+from node.backup.errors import BackupError, Damaged
+
+FORMAT = 1
+
+_ID = r"[0-9]{8}T[0-9]{6}Z-[0-9]{4,}"
+MANIFEST_NAME = re.compile(rf"manifests/({_ID})\.json")
+PART_NAME = re.compile(rf"parts/({_ID})/[0-9]+-(?:rows|live|entries)-[0-9]+")
+
+
+class NewerFormat(BackupError):
+    """A later release has written the backup."""
+
+
+class _Frozen(BaseModel):
+    """Unknown fields are ignored: a later release may add some within a format."""
+
+    model_config = ConfigDict(frozen=True)
+
+
+class Part(_Frozen):
+    """A file of records. It never changes, and later backups may list it too.
+
+    Attributes:
+        size_bytes: of the file, as is `sha256`.
+        etag: what the target has said of the file; see `Stored`.
+        first: the index of the first record, and `last` that of the last one. 0 for rows.
+    """
+
+    name: Annotated[str, Field(pattern=f"^{PART_NAME.pattern}$")]
+    size_bytes: NonNegativeInt
+    sha256: str
+    etag: str
+    compression: Literal["none", "zlib"]
+    records: NonNegativeInt
+    first: NonNegativeInt
+    last: NonNegativeInt
+
+
+class Group(_Frozen):
+    """One Raft group at the cut, which is at the entry with `index`, `term` and `ts`.
+
+    Attributes:
+        version: the behaviour version of the group.
+        messages: how many it holds. One that is in two queues counts twice.
+        rows: its checkpoint.
+        live: the indexes of the log entries that hold its messages.
+        entries: these entries, and maybe some that are no longer live. The parts ascend, and do not overlap.
+        lost: live entries of which the cluster had no intact copy.
+    """
+
+    index: NonNegativeInt
+    term: NonNegativeInt
+    ts: int
+    version: NonNegativeInt
+    messages: NonNegativeInt
+    rows: tuple[Part, ...]
+    live: tuple[Part, ...]
+    entries: tuple[Part, ...]
+    lost: tuple[int, ...]
+
+
+class Manifest(_Frozen):
+    """A complete backup. It lists every file that it needs, so it depends on no other manifest.
+
+    Attributes:
+        lineage: within one lineage, a log entry never changes. A restore or a recovery begins a new one.
+        pause_ms: for how long the cut has held publishers.
+        groups: by group id.
+    """
+
+    id: str
+    written_by: str
+    cluster_name: str
+    lineage: str
+    time_ms: int
+    pause_ms: int
+    is_incremental: bool
+    groups: Annotated[tuple[Group, ...], Field(min_length=1)]
+
+    def parts(self) -> Iterator[Part]:
+        for group in self.groups:
+            yield from (*group.rows, *group.live, *group.entries)
+
+    @property
+    def messages(self) -> int:
+        return sum(group.messages for group in self.groups)
+
+    @property
+    def size_bytes(self) -> int:
+        """Of all that a restore reads."""
+        return sum(part.size_bytes for part in self.parts())
+
+    @property
+    def added_bytes(self) -> int:
+        """Of the parts that this backup has written."""
+        return sum(part.size_bytes for part in self.parts() if part.name.startswith(part_folder(self.id)))
+
+    @property
+    def taken_at(self) -> str:
+        return f"{datetime.fromtimestamp(self.time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def make_id(*, time_ms: int, number: int) -> str:
+    """The time is for people. The number orders the backups of a target, because clocks can go back."""
+    return f"{datetime.fromtimestamp(time_ms // 1000, UTC):%Y%m%dT%H%M%SZ}-{number:04}"
+
+
+def number_of(backup_id: str) -> int:
+    return int(backup_id.rpartition("-")[2])
+
+
+def manifest_name(backup_id: str) -> str:
+    return f"manifests/{backup_id}.json"
+
+
+def part_folder(backup_id: str) -> str:
+    return f"parts/{backup_id}/"
+
+
+def encode(manifest: Manifest) -> bytes:
+    fields = {"format": FORMAT, **manifest.model_dump(mode="json")}
+    return json.dumps({**fields, "sha256": _checksum(fields)}, separators=(",", ":")).encode()
+
+
+def decode(data: bytes, backup_id: str) -> Manifest:
+    """Raises Damaged or NewerFormat."""
+    name = manifest_name(backup_id)
+    try:
+        fields = json.loads(data)
+        if fields["format"] > FORMAT:
+            raise NewerFormat(
+                f"backup {backup_id} has format {fields['format']}, and this program knows {FORMAT}: "
+                "use the Warren that wrote it, or a newer one"
+            )
+        is_intact = fields.pop("sha256") == _checksum(fields)
+    except (ValueError, TypeError, KeyError, RecursionError):
+        raise Damaged(f"{name} is no manifest") from None
+    if not is_intact:
+        raise Damaged(f"{name} does not match its checksum")
+    try:
+        manifest = Manifest.model_validate(fields)
+    except ValidationError as error:
+        raise Damaged(f"{name} has no valid {'.'.join(map(str, error.errors()[0]['loc']))}") from None
+    if manifest.id != backup_id:
+        raise Damaged(f"{name} is the manifest of {manifest.id}")
+    return manifest
+
+
+def _checksum(fields: dict[str, Any]) -> str:
+    return hashlib.sha256(json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()).hexdigest()

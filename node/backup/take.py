@@ -1,0 +1,164 @@
+"""Takes a backup: stores the stream of a node's cut as parts, and then writes the manifest.
+
+Nothing that an earlier backup lists is changed, and a backup exists only once its manifest does. So an interruption
+at any point leaves the earlier backups whole.
+"""
+
+import contextlib
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager
+from typing import Protocol
+
+import node
+from cluster.backup.stream import Entries, Header, Live, Lost, Record, Rows
+from node.backup.catalog import Catalog, delete_old, delete_unused_parts
+from node.backup.errors import BackupError, Damaged
+from node.backup.group_writer import Base, GroupWriter
+from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
+from node.backup.parts import PartReader
+from node.backup.progress import Progress
+from node.backup.targets.target import Target
+
+
+class Source(Protocol):
+    """A running cluster."""
+
+    def require_access(self) -> None:
+        """Raise an error unless the cluster answers, and lets this user take a backup."""
+
+    def cut(
+        self, previous: Manifest | None, since: Mapping[int, int]
+    ) -> AbstractContextManager[Iterator[Record]]:
+        """Make a cut and stream it. If `previous` is of the cluster's own past, entries up to `since` are left out."""
+
+    def record(self, manifest: Manifest) -> None:
+        """Tell the cluster that the backup is complete."""
+
+
+def take_backup(
+    source: Source, target: Target, progress: Progress, *, is_full: bool = False, keep: int | None = None
+) -> Manifest:
+    """Add a backup to the target, and then delete all but the newest `keep`."""
+    source.require_access()  # first, so that a wrong URL or password leaves no folder behind
+    Catalog(target).require_dedicated()
+    with target.lock() as require_lock:
+        delete_unused_parts(target)
+        try:
+            catalog = Catalog(target)
+            previous = None if is_full else _previous(catalog, progress)
+            try:
+                manifest = _copy(source, catalog, previous, progress)
+            except Damaged as error:
+                progress.note(f"cannot build on the previous backup: {error}; taking a full one")
+                delete_unused_parts(target)
+                manifest = _copy(source, catalog, None, progress)
+            require_lock()
+        except BaseException:
+            with contextlib.suppress(BackupError):  # then the next backup deletes them
+                require_lock()
+                delete_unused_parts(target)
+            raise
+        target.write(manifest_name(manifest.id), encode(manifest))
+        source.record(manifest)
+        if keep is not None:
+            require_lock()
+            _apply_retention(target, manifest.lineage, keep, progress)
+    return manifest
+
+
+def _previous(catalog: Catalog, progress: Progress) -> Manifest | None:
+    """The backup to build on."""
+    for backup_id in reversed(catalog.ids):
+        try:
+            return catalog.manifest(backup_id)
+        except Damaged as error:
+            progress.note(f"backup {backup_id} is damaged: {error}; the new one does not need it")
+    return None
+
+
+def _copy(source: Source, catalog: Catalog, previous: Manifest | None, progress: Progress) -> Manifest:
+    bases = _bases(catalog, previous, progress) if previous else {}
+    since = {group: base.since for group, base in bases.items()}
+    with source.cut(previous, since) as records:
+        header = next(records)
+        assert isinstance(header, Header)
+        backup_id = make_id(time_ms=header.time_ms, number=catalog.next_number)
+        if not header.is_incremental:
+            bases = {}
+        writers = [
+            GroupWriter(
+                catalog.target, f"{part_folder(backup_id)}{group}", position, bases.get(group, Base())
+            )
+            for group, position in enumerate(header.groups)
+        ]
+        progress.begin("copying", sum(position.entries for position in header.groups))
+        _store(records, writers, progress)
+    progress.begin("repacking", len(writers))
+    groups = []
+    for writer in writers:
+        groups.append(writer.finish())
+        progress.advance(1)
+    return Manifest(
+        id=backup_id,
+        written_by=node.__version__,
+        cluster_name=header.cluster_name,
+        lineage=header.lineage,
+        time_ms=header.time_ms,
+        pause_ms=header.pause_ms,
+        is_incremental=header.is_incremental,
+        groups=tuple(groups),
+    )
+
+
+def _bases(catalog: Catalog, previous: Manifest, progress: Progress) -> dict[int, Base]:
+    progress.begin("checking", sum(part.size_bytes for group in previous.groups for part in group.entries))
+    return {number: _base(catalog, group, progress) for number, group in enumerate(previous.groups)}
+
+
+def _base(catalog: Catalog, group: Group, progress: Progress) -> Base:
+    """The parts of a group up to the first damaged one. The node sends the rest again."""
+    reader = PartReader(catalog.target)
+    for place, part in enumerate(group.entries):
+        if not part.etag or catalog.files.get(part.name) != (part.size_bytes, part.etag):
+            try:
+                reader.read(part)
+            except Damaged as error:
+                progress.note(
+                    f"{error}: earlier backups that need it are damaged; the new one copies it again"
+                )
+                lost = tuple(index for index in group.lost if index < part.first)
+                return Base(part.first - 1, group.entries[:place], lost)
+        progress.advance(part.size_bytes)
+    return Base(group.index, group.entries, group.lost)
+
+
+def _store(records: Iterator[Record], writers: list[GroupWriter], progress: Progress) -> None:
+    writer = writers[0]
+    for record in records:
+        assert not isinstance(record, Header)
+        if writers[record.group] is not writer:
+            writer.flush()
+            writer = writers[record.group]
+        match record:
+            case Rows():
+                writer.add_rows(record.rows)
+            case Live():
+                writer.add_live(record.indexes)
+            case Entries():
+                writer.add_entries(record.entries)
+                progress.advance(len(record.entries))
+            case Lost():
+                writer.add_lost(record.index)
+                progress.advance(1)
+
+
+def _apply_retention(target: Target, lineage: str, keep: int, progress: Progress) -> None:
+    deleted, others = delete_old(target, lineage=lineage, keep=keep)
+    delete_unused_parts(target)
+    if deleted:
+        progress.note(f"deleted older backups: {', '.join(reversed(deleted))}")
+    if others:
+        progress.note(
+            f"--keep leaves the backups of another cluster, or from before a restore or recovery, alone ({others}): "
+            "see warren backup list and warren backup delete"
+        )

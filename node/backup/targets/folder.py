@@ -1,0 +1,109 @@
+"""Backups in a folder. They hold messages and password hashes, so only their owner may read what is created here."""
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from node.backup.errors import BackupError
+from node.backup.targets.target import Stored
+from node.storage.data_directory import describe
+from node.storage.fsync import sync_directory
+
+LOCK = "lock"
+UNFINISHED = ".unfinished"
+"""The file that is being written. There is one writer, so one name will do, and a crash leaves no more than it."""
+
+
+class Folder:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def __str__(self) -> str:
+        return str(self._path)
+
+    def files(self) -> dict[str, Stored]:
+        found: dict[str, Stored] = {}
+        with self._explained():
+            self._list("", found)
+        return found
+
+    def _list(self, folder: str, found: dict[str, Stored]) -> None:
+        """Descend into our own folders only: somebody may name a home directory as the target."""
+        with contextlib.suppress(FileNotFoundError), os.scandir(self._path / folder) as entries:
+            for entry in entries:
+                name = f"{folder}{entry.name}"
+                if entry.is_dir() and (folder or name in ("manifests", "parts")):
+                    self._list(f"{name}/", found)
+                elif name not in (LOCK, UNFINISHED):
+                    with contextlib.suppress(FileNotFoundError):  # retention has just deleted it
+                        found[name] = Stored(entry.stat().st_size, "")
+
+    def read(self, name: str) -> bytes | None:
+        with self._explained():
+            try:
+                return (self._path / name).read_bytes()
+            except FileNotFoundError:
+                return None
+
+    def write(self, name: str, data: bytes) -> Stored:
+        file, unfinished = self._path / name, self._path / UNFINISHED
+        with self._explained():
+            _make_folder(file.parent)
+            unfinished.unlink(missing_ok=True)
+            try:
+                with open(unfinished, "xb", opener=_open_private) as stream:
+                    stream.write(data)
+                    stream.flush()
+                    os.fsync(stream.fileno())
+                unfinished.replace(file)
+            finally:
+                unfinished.unlink(missing_ok=True)
+            sync_directory(file.parent)
+        return Stored(len(data), "")
+
+    def delete(self, name: str) -> None:
+        file = self._path / name
+        with self._explained(), contextlib.suppress(FileNotFoundError):
+            file.unlink()
+            sync_directory(file.parent)
+            if not os.listdir(file.parent):
+                file.parent.rmdir()
+
+    @contextlib.contextmanager
+    def lock(self) -> Iterator[Callable[[], None]]:
+        with self._explained():
+            _make_folder(self._path)
+            lock = _open_private(self._path / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC)
+        try:
+            with self._explained():
+                try:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                except BlockingIOError:
+                    raise BackupError(
+                        f"another backup is writing to {self}: wait until it has ended"
+                    ) from None
+            yield lambda: None  # the kernel keeps the lock for as long as the process lives
+        finally:
+            os.close(lock)
+
+    @contextlib.contextmanager
+    def _explained(self) -> Iterator[None]:
+        try:
+            yield
+        except (NotADirectoryError, FileExistsError) as error:
+            raise BackupError(f"{self} is not a folder") from error
+        except OSError as error:
+            raise BackupError(f"{error.filename or self}: {describe(error)}") from error
+
+
+def _open_private(path: str | Path, flags: int) -> int:
+    return os.open(path, flags, 0o600)
+
+
+def _make_folder(path: Path) -> None:
+    if not path.is_dir():
+        _make_folder(path.parent)
+        path.mkdir(mode=0o700, exist_ok=True)
+        sync_directory(path.parent)

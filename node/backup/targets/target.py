@@ -1,0 +1,38 @@
+"""What backups need of the place where they are kept: whole files by name, and a lock for the one who writes."""
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from typing import NamedTuple, Protocol
+
+
+class Stored(NamedTuple):
+    """A file as its target lists it.
+
+    Args:
+        etag: changes whenever the content does. Empty if the target does not guard the content.
+    """
+
+    size_bytes: int
+    etag: str
+
+
+class Target(Protocol):
+    """Names are relative paths with `/`. Every method raises BackupError if the target fails."""
+
+    def __str__(self) -> str:
+        """The target as the user has named it."""
+
+    def files(self) -> dict[str, Stored]:
+        """All files but the lock. A target that does not exist yet has none."""
+
+    def read(self, name: str) -> bytes | None:
+        """None if there is no such file."""
+
+    def write(self, name: str, data: bytes) -> Stored:
+        """Create a file, atomically and durably."""
+
+    def delete(self, name: str) -> None:
+        """Delete a file durably, if it exists."""
+
+    def lock(self) -> AbstractContextManager[Callable[[], None]]:
+        """Keep other writers out, or raise BackupError. Gives a function that raises it if the lock was lost."""

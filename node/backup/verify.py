@@ -1,0 +1,67 @@
+"""Proves that a backup can be restored: its files are intact, its state loads, and each message has its entry."""
+
+from collections.abc import Set
+from typing import NamedTuple
+
+from cluster.replication.checkpoint import GroupState, restore
+from cluster.types import METADATA_GROUP
+from node.backup.errors import BackupError, Damaged
+from node.backup.manifest import Group, Manifest
+from node.backup.parts import PartReader
+from node.backup.progress import Progress
+from node.backup.reading import live_entries
+from node.backup.targets.target import Target
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.queues.machine import QueueMachine
+
+
+class Contents(NamedTuple):
+    """`messages` are ready, unacked, delayed or on their way to a dead letter exchange."""
+
+    queues: int
+    messages: int
+
+    def __str__(self) -> str:
+        messages = f"{self.messages:,} message{'s' * (self.messages != 1)}"
+        return f"{messages} in {self.queues:,} queue{'s' * (self.queues != 1)}"
+
+
+def verify(target: Target, manifest: Manifest, progress: Progress) -> Contents:
+    """Read every file of a backup. The state of one group is in memory at a time. Raises Damaged or BackupError."""
+    version = max(group.version for group in manifest.groups)
+    if version > QueueMachine.version:
+        raise BackupError(
+            f"backup {manifest.id} is of a newer Warren (behaviour version {version}, and this program knows "
+            f"{QueueMachine.version}): use {manifest.written_by} or newer"
+        )
+    progress.begin("verifying", manifest.size_bytes)
+    reader = PartReader(target, progress.advance)
+    contents = [_verify_group(reader, number, group) for number, group in enumerate(manifest.groups)]
+    return Contents(sum(each.queues for each in contents), sum(each.messages for each in contents))
+
+
+def _verify_group(reader: PartReader, number: int, group: Group) -> Contents:
+    machine = MetadataMachine(0) if number == METADATA_GROUP else QueueMachine(0)
+    machine.version = group.version
+    rows = list(reader.rows(group.rows))
+    try:
+        restore(rows, group.index, GroupState(machine))
+    except Exception as error:  # malformed rows may raise anything
+        raise Damaged(f"the state of group {number} does not load ({error!r})") from error
+    live = machine.live()
+    found = sum(entry.index in live for entry in live_entries(reader, group))
+    if missing := len(live) - found - sum(index in live for index in group.lost):
+        raise Damaged(f"group {number} lacks {missing} of the log entries that hold its messages")
+    if isinstance(machine, MetadataMachine):
+        return Contents(0, 0)
+    uids = machine.queue_uids()
+    return Contents(len(uids), sum(sum(machine.counts(uid)[:2]) + sum(machine.waiting(uid)) for uid in uids))
+
+
+def verify_files(target: Target, manifest: Manifest, progress: Progress, intact: Set[str]) -> None:
+    """Compare the files of a backup with their checksums, but for those named in `intact`. Raises Damaged."""
+    parts = [part for part in manifest.parts() if part.name not in intact]
+    progress.begin("verifying", sum(part.size_bytes for part in parts))
+    reader = PartReader(target, progress.advance)
+    for part in parts:
+        reader.read(part)

@@ -1,0 +1,42 @@
+"""A running cluster as the source of a backup, through the HTTP API of any node."""
+
+import contextlib
+import http.client
+from collections.abc import Iterator, Mapping
+
+from cluster.backup.stream import BackupFailed, Record, read_records
+from node.backup.errors import BackupError
+from node.backup.manifest import Manifest
+from node.backup.progress import Progress
+from node.cli.api_client import ApiClient
+from node.cli.http_client import RequestError
+
+
+class ApiSource:
+    def __init__(self, api: ApiClient, progress: Progress) -> None:
+        self._api = api
+        self._progress = progress
+
+    def require_access(self) -> None:
+        user = self._api.get("whoami")
+        if "administrator" not in user["tags"]:
+            raise BackupError(f"a backup needs an administrator, and the user {user['name']!r} is none")
+
+    @contextlib.contextmanager
+    def cut(self, previous: Manifest | None, since: Mapping[int, int]) -> Iterator[Iterator[Record]]:
+        body = {"lineage": previous.lineage, "time_ms": previous.time_ms, "since": since} if previous else {}
+        with self._api.stream("backup", body=body) as response:
+            yield self._records(response)
+
+    def _records(self, response: http.client.HTTPResponse) -> Iterator[Record]:
+        try:
+            yield from read_records(response.read)
+        except (BackupFailed, OSError, http.client.HTTPException) as error:
+            reason = "the connection has ended" if isinstance(error, http.client.IncompleteRead) else error
+            raise BackupError(f"the backup from {self._api.target.where} broke off: {reason}") from error
+
+    def record(self, manifest: Manifest) -> None:
+        try:
+            self._api.put("backup", "last", body={"lineage": manifest.lineage, "time_ms": manifest.time_ms})
+        except RequestError as error:
+            self._progress.note(f"the backup is complete, but the cluster has not recorded its time: {error}")

@@ -1,0 +1,136 @@
+"""What `warren backup` and its subcommands do and print."""
+
+import argparse
+import time
+from typing import Any
+
+from node.backup.catalog import LATEST, Catalog, delete_backup
+from node.backup.errors import BackupError, Damaged
+from node.backup.manifest import Manifest, NewerFormat
+from node.backup.take import take_backup
+from node.backup.targets.address import open_target
+from node.cli.api_client import ApiClient
+from node.cli.backup_source import ApiSource
+from node.cli.output import print_line, print_note, show_json, show_list
+from node.cli.progress_line import ProgressLine
+
+COLUMNS = {
+    "ID": "id",
+    "CLUSTER": "cluster_name",
+    "KIND": "kind",
+    "MESSAGES": "messages",
+    "SIZE": "size",
+    "ADDED": "added",
+    "ERROR": "error",
+}
+
+
+def _create(options: argparse.Namespace) -> None:
+    started = time.monotonic()
+    target = open_target(options.target)
+    with ProgressLine() as progress:
+        source = ApiSource(ApiClient(options.url), progress)
+        manifest = take_backup(source, target, progress, is_full=options.full, keep=options.keep)
+    warn_of_lost(manifest)
+    print_line(
+        f"backup {manifest.id}: {_kind(manifest)}, {manifest.messages:,} message{'s' * (manifest.messages != 1)}; "
+        f"wrote {_size(manifest.added_bytes)} of "
+        f"{_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
+        f"publishers waited {manifest.pause_ms} ms"
+    )
+
+
+def _list(options: argparse.Namespace) -> None:
+    catalog = Catalog(open_target(options.target))
+    items = [_item(catalog, backup_id) for backup_id in catalog.ids]
+    warn_of_unfinished(catalog)
+    if options.json:
+        show_json(items)
+        return
+    for item in items:
+        if item["error"] is None:
+            item |= {"size": _size(item["size_bytes"]), "added": _size(item["added_bytes"])}
+    show_list(items, COLUMNS, of=f"backups in {catalog.target}")
+
+
+def _item(catalog: Catalog, backup_id: str) -> dict[str, Any]:
+    try:
+        manifest = catalog.manifest(backup_id)
+    except (Damaged, NewerFormat) as error:
+        return {"id": backup_id, "error": str(error)}
+    missing = next((part.name for part in manifest.parts() if part.name not in catalog.files), None)
+    return {
+        "id": backup_id,
+        "taken_at": manifest.taken_at,
+        "cluster_name": manifest.cluster_name,
+        "lineage": manifest.lineage,
+        "kind": _kind(manifest),
+        "shards": len(manifest.groups) - 1,
+        "messages": manifest.messages,
+        "size_bytes": manifest.size_bytes,
+        "added_bytes": manifest.added_bytes,
+        "pause_ms": manifest.pause_ms,
+        "written_by": manifest.written_by,
+        "error": missing and f"{missing} is missing",
+    }
+
+
+def _verify(options: argparse.Namespace) -> None:
+    from node.backup.verify import verify, verify_files  # noqa: PLC0415  # taking a backup needs no broker
+
+    catalog = Catalog(open_target(options.target))
+    chosen = catalog.choose(options.backup or LATEST)
+    warn_of_unfinished(catalog)
+    intact: set[str] = set()
+    failures = []
+    for backup_id in [chosen] if options.backup else reversed(catalog.ids):
+        try:
+            with ProgressLine() as progress:
+                manifest = catalog.manifest(backup_id)
+                if backup_id == chosen:
+                    result = f"can be restored: {verify(catalog.target, manifest, progress)}"
+                else:
+                    verify_files(catalog.target, manifest, progress, intact)
+                    result = "all checksums match"
+        except Damaged as error:
+            failures.append(describe_damage(catalog, backup_id, error))
+        else:
+            intact.update(part.name for part in manifest.parts())
+            warn_of_lost(manifest)
+            print_line(f"backup {backup_id}: {result}")
+    if failures:
+        for failure in failures[:-1]:
+            print_note(failure)
+        raise BackupError(failures[-1])
+
+
+def _delete(options: argparse.Namespace) -> None:
+    print_line(f"deleted backup {delete_backup(open_target(options.target), options.backup)}")
+
+
+ACTIONS = {"create": _create, "list": _list, "verify": _verify, "delete": _delete}
+
+
+def describe_damage(catalog: Catalog, backup_id: str, error: Damaged) -> str:
+    return f"backup {backup_id} in {catalog.target} is damaged: {error}"
+
+
+def warn_of_unfinished(catalog: Catalog) -> None:
+    for backup_id in catalog.unfinished:
+        print_note(f"backup {backup_id} does not count: it is still being taken, or was interrupted")
+
+
+def warn_of_lost(manifest: Manifest) -> None:
+    if lost := sum(len(group.lost) for group in manifest.groups):
+        print_note(
+            f"backup {manifest.id} lacks the messages of {lost} log entries, which the cluster had lost"
+        )
+
+
+def _kind(manifest: Manifest) -> str:
+    return "incremental" if manifest.is_incremental else "full"
+
+
+def _size(size_bytes: int) -> str:
+    power = min(3, max(1, (size_bytes.bit_length() - 1) // 10))
+    return f"{size_bytes / 1024**power:.1f} {' KMG'[power]}iB"

@@ -1,0 +1,88 @@
+"""`warren restore` and `warren dev --restore`: verify a backup, and only then load it into a data directory."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+from cluster.backup.stream import Position
+from node.backup.catalog import LATEST, Catalog
+from node.backup.errors import BackupError, Damaged
+from node.backup.manifest import Group, Manifest
+from node.backup.parts import PartReader
+from node.backup.reading import live_entries
+from node.backup.targets.address import open_target
+from node.backup.verify import Contents, verify
+from node.cli.backups import describe_damage, warn_of_lost, warn_of_unfinished
+from node.cli.output import print_line
+from node.cli.progress_line import ProgressLine
+from node.config.settings import Config, ConfigError, load
+from node.runtime.restore import RestoredGroup, RestoreRefused, is_restore_target, restore
+from node.storage.data_directory import has_data
+
+
+class VerifiedBackup(NamedTuple):
+    catalog: Catalog
+    manifest: Manifest
+    contents: Contents
+
+
+def run_restore(config: Config, address: str, wanted: str | None) -> int:
+    """Safe to run before every start of every node: where there is nothing to do, the target is not even read."""
+    if has_data(config.data):
+        print_line(f"nothing was restored: {config.data} has data. To restore, give an empty data directory")
+    elif not is_restore_target(config):
+        founder = config.members[0].name if config.peers else "the node without seeds"
+        print_line(
+            f"nothing to restore on {config.name}: restore on {founder}, from which this node will copy"
+        )
+    else:
+        _load(config, _verify(address, wanted))
+    return 0
+
+
+def restore_for_dev(data: Path, address: str, wanted: str | None) -> None:
+    """Restore into the directory of n1, before `warren dev` writes the settings of its nodes."""
+    if any(has_data(home) for home in (data, *data.glob("n[1-9]*"))):
+        raise ConfigError(
+            f"--restore: {data} holds a cluster: name a new directory with --data, or leave out --restore"
+        )
+    flags = {
+        "name": "n1",
+        "data": str(data / "n1"),
+        "cluster_name": Config.model_fields["cluster_name"].default,
+    }
+    _load(load(None, flags | {"peers": "", "seeds": ""}), _verify(address, wanted))
+
+
+def _verify(address: str, wanted: str | None) -> VerifiedBackup:
+    """Writes nothing. Raises BackupError."""
+    catalog = Catalog(open_target(address))
+    backup_id = catalog.choose(wanted or LATEST)
+    warn_of_unfinished(catalog)
+    try:
+        with ProgressLine() as progress:
+            manifest = catalog.manifest(backup_id)
+            return VerifiedBackup(catalog, manifest, verify(catalog.target, manifest, progress))
+    except Damaged as error:
+        advice = "; choose another one with --backup" if len(catalog.ids) > 1 else ""
+        raise BackupError(describe_damage(catalog, backup_id, error) + advice) from error
+
+
+def _load(config: Config, backup: VerifiedBackup) -> None:
+    """The checksums are compared again, so a file that has changed meanwhile leaves the directory without data."""
+    catalog, manifest, contents = backup
+    with ProgressLine() as progress:
+        progress.begin("restoring", manifest.size_bytes)
+        reader = PartReader(catalog.target, progress.advance)
+        try:
+            restore(config, [_restored(reader, group) for group in manifest.groups])
+        except RestoreRefused as error:
+            raise BackupError(str(error)) from error
+        except Damaged as error:
+            raise BackupError(describe_damage(catalog, manifest.id, error)) from error
+    warn_of_lost(manifest)
+    print_line(f"restored backup {manifest.id} into {config.data}: {contents}")
+
+
+def _restored(reader: PartReader, group: Group) -> RestoredGroup:
+    position = Position(group.index, group.term, group.ts, group.version)
+    return RestoredGroup(position, reader.rows(group.rows), live_entries(reader, group))

@@ -1,0 +1,47 @@
+"""Targets of both kinds. No test here can reach any host but this one."""
+
+import secrets
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.backup.targets.address import open_target
+from node.backup.targets.target import Target
+from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
+
+
+@pytest.fixture(autouse=True)
+def only_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    resolve = socket.getaddrinfo
+
+    def guarded(host: str, *arguments: Any, **options: Any) -> Any:
+        assert host == "127.0.0.1", f"a connection to {host} was attempted"
+        return resolve(host, *arguments, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", guarded)
+    monkeypatch.setenv("no_proxy", "*")
+
+
+@pytest.fixture(scope="session")
+def s3_variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
+    if not find():
+        pytest.skip(ABSENT)
+    with s3_server(tmp_path_factory.mktemp("s3")) as variables:
+        yield variables
+
+
+@pytest.fixture
+def s3_address(s3_variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> str:
+    """A new prefix, with characters that a signature can get wrong."""
+    for name, value in s3_variables.items():
+        monkeypatch.setenv(name, value)
+    return f"s3://{BUCKET}/{secrets.token_hex(4)}/a b+ü&%~"
+
+
+@pytest.fixture(params=["folder", "s3"])
+def target(request: pytest.FixtureRequest, tmp_path: Path) -> Target:
+    is_folder = request.param == "folder"
+    return open_target(str(tmp_path / "backups") if is_folder else request.getfixturevalue("s3_address"))

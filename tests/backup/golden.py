@@ -1,0 +1,51 @@
+"""The backups in tests/golden/backups, which every later release must restore. They are never written again.
+
+`python -m tests.backup.golden NAME` adds one, for a new format or release: a full backup and an increment.
+"""
+
+import sys
+from pathlib import Path
+
+import pika
+
+from integration.backup.commands import api_url, channel_of, succeed
+from integration.harness import Cluster, Node, temporary_directory
+
+GOLDEN = Path(__file__).parents[1] / "golden/backups"
+PASSWORD = "golden"
+MESSAGES = {
+    "orders": [b"unacked", b"old", b"text " * 1000, b"new in the increment"],
+    "urgent": [b"high", b"low"],
+    "failed": [b"rejected"],
+}
+"""What the newest backup has in the virtual host shop, in the order of delivery."""
+
+
+def write(node: Node, target: Path) -> None:
+    node.api("PUT", "vhosts/shop", {})
+    node.api("PUT", "users/anna", {"password": PASSWORD, "tags": ""})
+    node.api("PUT", "permissions/shop/anna", dict.fromkeys(("configure", "write", "read"), ".*"))
+    with channel_of(node.url.replace("guest:guest", f"anna:{PASSWORD}").replace("%2F", "shop")) as channel:
+        to_failed = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "failed"}
+        channel.queue_declare("orders", durable=True, arguments=to_failed)
+        channel.queue_declare("urgent", durable=True, arguments={"x-max-priority": 5})
+        channel.queue_declare("failed", durable=True)
+        channel.exchange_declare("events", "topic", durable=True)
+        channel.queue_bind("orders", "events", "order.*")
+        for body in (b"consumed", b"rejected", *MESSAGES["orders"][:-1]):
+            channel.basic_publish("events", "order.placed", body)
+        for priority, body in ((1, b"low"), (5, b"high")):
+            channel.basic_publish("", "urgent", body, pika.BasicProperties(priority=priority))
+        succeed("backup", target, "--url", api_url(node))
+        channel.basic_get("orders", auto_ack=True)
+        channel.basic_reject(channel.basic_get("orders")[0].delivery_tag, requeue=False)
+        channel.basic_get("orders")
+        channel.basic_publish("events", "order.placed", MESSAGES["orders"][-1])
+        succeed("backup", target, "--url", api_url(node))
+    (target / "lock").unlink()
+
+
+if __name__ == "__main__":
+    assert not (GOLDEN / sys.argv[1]).exists()
+    with temporary_directory() as directory, Cluster(directory, nodes=1, settings={"shards": 2}) as cluster:
+        write(cluster.nodes[0], GOLDEN / sys.argv[1])
