@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
+from cluster.backup.restore import FOUNDER
 from cluster.host import Host
 from cluster.membership.bootstrap import DiscoveryReply, offered_store
 from cluster.membership.peer import Peer
@@ -35,6 +36,7 @@ from node.runtime.discovery import (
 from node.runtime.local_roster import LocalRoster
 from node.runtime.recovery import TRUST, Recovery, history_of
 from node.runtime.removal import set_store_aside, wait_until_welcome
+from node.runtime.restored_start import RestoredStart
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import FAULTS
 from node.storage.data_directory import DataDirectory, StartupError
@@ -68,6 +70,8 @@ class Bootstrap:
         self._tls = tls
         self._now_ms = now_ms
         self._path = config.data / "store"
+        self._restored = RestoredStart(config, directory)
+        self._restored.resume()
         self._history = history_of(directory)
         self.local = LocalRoster(config, directory)
         if self._history.member_of:
@@ -146,9 +150,22 @@ class Bootstrap:
             set_reason=set_reason,
             history=self._history,
         ).find(stop)
+        if result is not None and self._restored.is_pending:
+            if result.record.is_founder(FOUNDER, self.environment.uuid):
+                return self._found_from_backup(result.record.cluster)
+            self._restored.discard()
         if result is None or result.is_complete:
             return result
         return replace(result, replies=result.replies + await self._query_members())
+
+    def _found_from_backup(self, cluster: str) -> DiscoveryResult:
+        """Discovery has let this node bootstrap. It does so alone, with the restored store, and the others join."""
+        self.environment.close()
+        record = self._restored.found(cluster)
+        self._history = history_of(self._directory)
+        self.local = LocalRoster(self._config, self._directory)
+        self._open()
+        return DiscoveryResult(record, [], is_complete=True)
 
     async def _query_members(self) -> list[DiscoveryReply]:
         """Ask the members what they remember of this node. If none answers, the seeds may know why."""

@@ -1,4 +1,4 @@
-"""Loads a backup into a blank data directory. The node founds a cluster with it when it starts (bootstrap.py)."""
+"""Loads a backup into a blank data directory. The node founds a cluster with it when it starts (restored_start.py)."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
@@ -26,9 +26,7 @@ class RestoreRefused(Exception):
 
 def is_restore_target(config: Config) -> bool:
     """Whether this node would found the cluster. The others join it and copy, so no two replicas can differ."""
-    if config.peers:
-        return config.members[0].name == config.name
-    return not config.seeds
+    return config.may_bootstrap and config.members[0].name == config.name
 
 
 def check_restorable(config: Config, positions: Sequence[Position]) -> None:

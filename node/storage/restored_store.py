@@ -29,23 +29,17 @@ def writing(data: Path) -> Iterator[Path]:
 
 
 def activate(data: Path, store: Path) -> None:
-    """Put the restored store in the place of an empty one. Raises OSError."""
-    _discard(data, store)
+    """Make the restored store the node's own. Raises OSError."""
     (data / RESTORED).rename(store)
     sync_directory(data)
 
 
-def discard(data: Path) -> None:
-    """Delete the restored store. Raises OSError."""
-    _discard(data, data / RESTORED)
-
-
-def _discard(data: Path, store: Path) -> None:
-    """A crash must not leave half a store under a store's name."""
-    trash = data / "warren.discarded"
+def discard(store: Path) -> None:
+    """Delete a store. A crash leaves no half of it under a store's name. Raises OSError."""
+    trash = store.with_name("warren.discarded")
     _remove(trash)
     store.rename(trash)
-    sync_directory(data)
+    sync_directory(store.parent)
     _remove(trash)
 
 

@@ -47,7 +47,10 @@ AREAS = {
         "leaders, alarms, and the links between nodes",
         ("cluster", "node.runtime.bootstrap_status", "node.runtime.monitor"),
     ),
-    "disk": Area("disk faults, and recovery from them", ("node.runtime.recovery", "node.storage")),
+    "disk": Area(
+        "disk faults, and recovery from them",
+        ("node.runtime.recovery", "node.runtime.restored_start", "node.storage"),
+    ),
     "tls": Area("certificates", ("node.net.tls",)),
     "node": Area("startup and shutdown", ("node", "node.net.sockets", "node.storage.data_directory")),
 }

@@ -195,7 +195,9 @@ class BackupRun(Run):
             self._until(self._holds_nothing, "all backups are released")
 
     def _holds_nothing(self) -> bool:
-        compactors = [group.compactor for core in self.cluster.cores.values() for group in core.host.groups.values()]
+        compactors = [
+            group.compactor for core in self.cluster.cores.values() for group in core.host.groups.values()
+        ]
         return not any(each.is_checkpoint_held or each._held_index or each._held_trims for each in compactors)
 
     def check(self, taken: Taken, begun_step: int) -> None:
@@ -211,7 +213,11 @@ class BackupRun(Run):
             known = self.queue_checks._states.get((group, position.index), state)
             require(state == known, "backup is not the cut", f"state of g{group} at {position.index}")
             counts = (sorted(machine.live()), len(live), sum(machine.live().values()))
-            require(counts == (live, position.live, position.messages), "backup is not the cut", f"live of g{group}")
+            require(
+                counts == (live, position.live, position.messages),
+                "backup is not the cut",
+                f"live of g{group}",
+            )
             for key in [(group, index) for index in live]:
                 is_right = key in taken.lost or taken.entries.get(key) == self._committed[key][1]
                 require(is_right, "backup is not the cut", f"entry {key}")
@@ -223,7 +229,9 @@ class BackupRun(Run):
         first = max(begun_step, *[self._committed[end][0] for end in ends])
         for group, index in ends:
             if (after := self._committed.get((group, index + 1))) is not None and after[0] < first:
-                raise Violation("cut is no instant", f"{ends}: g{group} went on at step {after[0]}, before {first}")
+                raise Violation(
+                    "cut is no instant", f"{ends}: g{group} went on at step {after[0]}, before {first}"
+                )
 
     def check_restores(self) -> None:
         rng = random.Random(self.seed)
@@ -236,7 +244,9 @@ class BackupRun(Run):
         wait(cluster, 1_500)
         core = cluster.cores[FOUNDER]
         consumers = [key for machine in core.queues.values() for key in machine._engine.consumers.by_key]
-        exclusive = [record.name for record in core.metadata.topology.queues() if record.group not in core.shards]
+        exclusive = [
+            record.name for record in core.metadata.topology.queues() if record.group not in core.shards
+        ]
         require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
         client = client_of(cluster, FOUNDER)
         for relay in self.relays:
@@ -245,7 +255,9 @@ class BackupRun(Run):
             client.flush()
             found = self._receive_all(cluster, client.events, relay)
             arrived = self._arrived(taken, relay)
-            confirmed = {message for message in taken.confirmed if self.history.targets[message] == (relay.name,)}
+            confirmed = {
+                message for message in taken.confirmed if self.history.targets[message] == (relay.name,)
+            }
             require(confirmed <= arrived, "restore is not the cut", f"{relay.name} lacks confirmed messages")
             expected = Counter([b"x", *[b"<%d:%d>" % message for message in arrived]])
             difference = f"{relay.name}: missing {expected - found}, extra {found - expected}"
@@ -257,7 +269,8 @@ class BackupRun(Run):
         for _ in range(100):
             wait(cluster, 200)
             if not any(
-                sum(core.queues[each.group].counts(each.uid)[:2]) + sum(core.queues[each.group].waiting(each.uid))
+                sum(core.queues[each.group].counts(each.uid)[:2])
+                + sum(core.queues[each.group].waiting(each.uid))
                 for each in records
                 if each is not None
             ):

@@ -32,6 +32,7 @@ LOGGERS = {
     ],
     "disk": [
         "node.runtime.recovery",
+        "node.runtime.restored_start",
         "node.storage.crash_marker",
         "node.storage.journal.aio",
         "node.storage.salvage",
