@@ -10,7 +10,7 @@ from cluster.membership.lifecycle import Lifecycle
 from cluster.membership.peer import Peer
 from cluster.membership.reconfiguration import Reconfiguration
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.membership.roster_requests import Outcome, RosterRequests
+from cluster.membership.roster_requests import Outcome, RosterRequest, RosterRequests
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
 from cluster.roster import Member, Profile, Roster
@@ -61,6 +61,7 @@ class MembershipManager:
         self.lifecycle = Lifecycle(node, groups, peers, detector, dead_node_ms)
         self.profile_refusal = ""
         self.leaves_last = False
+        self._registration: tuple[Profile, RosterRequest] | None = None
         self._reconfiguration = Reconfiguration(node, groups, detector)
         self._idle_ticks = 0
         self.follow(roster)
@@ -74,12 +75,18 @@ class MembershipManager:
         self.roster = roster
         self.names.follow(roster)
         self._idle_ticks = 0
+        if self._registration is not None and (member := self.member) is not None:
+            # The registration may have ended at a stale roster. But another store has taken this node's place for good.
+            profile = self._registration[0]
+            if member.profile != profile and member.profile.store == profile.store:
+                self.register(profile)
 
     def register(self, profile: Profile) -> None:
-        """Bring this node's entry in the roster up to date."""
-        self.requests.submit(
-            partial(roster_changes.set_profile, node=self._node, profile=profile), self._registered
-        )
+        """Keep this node's entry in the roster up to date."""
+        if self._registration is not None:
+            self.requests.cancel(self._registration[1])
+        change = partial(roster_changes.set_profile, node=self._node, profile=profile)
+        self._registration = (profile, self.requests.submit(change, self._registered))
 
     def _registered(self, outcome: Outcome) -> None:
         self.profile_refusal = str(outcome) if isinstance(outcome, ChangeRefused) else ""

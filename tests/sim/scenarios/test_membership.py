@@ -3,7 +3,8 @@
 from functools import partial
 
 from cluster.membership.reconfiguration import is_placed
-from cluster.roster import State
+from cluster.membership.roster_changes import set_profile
+from cluster.roster import Profile, State
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
@@ -51,6 +52,20 @@ def test_messages_outlast_the_only_founder():
     assert publish(cluster, client_of(cluster, 4), "q") == [True]
     record = cluster.cores[4].metadata.topology.queue("/", "q")
     assert cluster.cores[4].queues[record.group].counts(record.uid)[0] == 4
+
+
+def test_profile_is_registered_although_the_stored_roster_has_it_already():
+    cluster = started()
+    cluster.crash(1)
+    cluster.request(2, partial(set_profile, node=1, profile=Profile("n1", zone="earlier")))
+    wait(cluster, 2_000)
+    cut(cluster, (1, 2), (1, 3))
+    cluster.world.start(1)
+    wait(cluster, 200)
+    assert cluster.roster.members[1].profile.zone == "earlier"
+    cluster.world.heal()
+    wait(cluster, 2_000)
+    assert cluster.roster.members[1].profile == Profile("n1")
 
 
 def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
