@@ -13,7 +13,7 @@ from itertools import islice
 from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
 from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
-from cluster.raft import damaged_entries, membership
+from cluster.raft import damaged_entries
 from cluster.replication.envelope import Envelope, Handler, RepairReply, RepairRequest
 from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
@@ -111,7 +111,7 @@ class EntryRepair:
         """Entries that were requested more often than there are peers, and have not come."""
         for (gid, index), repair in self._open.items():
             if repair.attempts > len(self._peers):
-                away = tuple(node for node in self._others(self._groups[gid]) if node not in repair.lacking)
+                away = tuple(node for node in self._peers if node not in repair.lacking)
                 yield OverdueRepair(gid, index, repair.since_ms, away)
 
     def tick(self) -> None:
@@ -139,11 +139,9 @@ class EntryRepair:
         else:
             repair.needed_ms = self._clock.now_ms
 
-    def _others(self, group: Group) -> list[int]:
-        return [node for node in membership.members(group.raft.configuration) if node != self._node]
-
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
-        others = self._others(group)
+        # Not the members of the group's configuration: that is as old as the entry at which this replica is stuck.
+        others = list(self._peers)
         candidates = [node for node in others if node not in repair.lacking]
         if not candidates and index in group.raft.log.damaged:
             raise group.raft.log.damaged[index]
@@ -156,7 +154,7 @@ class EntryRepair:
             # helps the slow ones.
             group.compactor.request()
         # A member that had no undamaged copy may have one by now.
-        reached = [node for node in candidates or others if node in self._peers and self._peers[node].up]
+        reached = [node for node in candidates or others if self._peers[node].up]
         repair.requested_ms = self._clock.now_ms
         repair.attempts += 1
         if reached:
