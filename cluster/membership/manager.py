@@ -74,6 +74,7 @@ class MembershipManager:
     def follow(self, roster: Roster) -> None:
         self.roster = roster
         self.names.follow(roster)
+        self.requests.follow(roster)
         self._idle_ticks = 0
         if self._registration is not None and (member := self.member) is not None:
             # The registration may have ended at a stale roster. But another store has taken this node's place for good.

@@ -6,6 +6,7 @@ more, so a lost message, a new leader or a concurrent change need no handling of
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from cluster.membership.roster_changes import ChangeRefused
@@ -31,6 +32,7 @@ class RosterRequest:
         0,
         0,
     )  # the revision that it was last based on, to which leader, and when
+    reached: Roster | None = None  # the first roster that had the change
 
 
 class RosterRequests:
@@ -57,9 +59,16 @@ class RosterRequests:
         if request in self._pending:
             self._pending.remove(request)
 
+    def follow(self, roster: Roster) -> None:
+        """Note the requests that a new roster fulfils. Otherwise two contrary ones would undo each other for ever."""
+        for request in self._pending:
+            with suppress(ChangeRefused):
+                if request.reached is None and request.change(roster) == roster:
+                    request.reached = roster
+
     def tick(self, roster: Roster, now_ms: int) -> None:
         for request in list(self._pending):
-            outcome = self._try(request, roster, now_ms)
+            outcome = request.reached or self._try(request, roster, now_ms)
             if outcome is not None:
                 self._pending.remove(request)
                 request.on_done(outcome)

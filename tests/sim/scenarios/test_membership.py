@@ -2,8 +2,10 @@
 
 from functools import partial
 
+import pytest
+
 from cluster.membership.reconfiguration import is_placed
-from cluster.membership.roster_changes import set_profile
+from cluster.membership.roster_changes import set_profile, set_replicas
 from cluster.roster import Profile, State
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
@@ -66,6 +68,30 @@ def test_profile_is_registered_although_the_stored_roster_has_it_already():
     cluster.world.heal()
     wait(cluster, 2_000)
     assert cluster.roster.members[1].profile == Profile("n1")
+
+
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_contrary_requests_do_not_undo_each_other_again_and_again(seed):
+    cluster = SimCluster(seed, shards=1)
+    wait(cluster, 1_500)
+    for node in cluster.cores:
+        cluster.request(node, partial(set_replicas, replicas=3 + node))
+    wait(cluster, 1_000)
+    assert cluster.roster.revision == 3
+
+
+def test_damaged_entry_comes_from_members_that_have_joined_after_it():
+    cluster = started(nodes=1, shards=1)
+    for name in "abc":
+        cluster.join(name)
+    settle(cluster, "n1", *"abc")
+    drain(cluster, 2, "n1")
+    settle(cluster, *"abc")
+    cluster.crash(2)
+    cluster.world.nodes[2].disk.damage(1, 1)
+    cluster.world.start(2)
+    wait(cluster, 2_000)
+    assert not cluster.world.nodes[2].disk.has_damage
 
 
 def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
