@@ -9,14 +9,14 @@ from collections.abc import Iterable, Iterator
 from tests.sim.run import EVENTS, Report, Run
 from tests.sim.trace import LINES_KEPT, digest, format_line
 
-Job = tuple[int, int, str, bool]
-"""Seed, events, mode, whether to keep the whole trace."""
+Job = tuple[int, int, str, bool, bool]
+"""Seed, events, mode, whether to keep the whole trace, whether the members are fixed."""
 
 
 def run_job(job: Job) -> Report:
     """One run, in this process."""
-    seed, events, mode, keep_trace = job
-    return Run(seed, events, mode, keep_trace=keep_trace).execute()
+    seed, events, mode, keep_trace, has_fixed_members = job
+    return Run(seed, events, mode, keep_trace=keep_trace, has_fixed_members=has_fixed_members).execute()
 
 
 def reports(jobs: list[Job], processes: int) -> Iterator[Report]:
@@ -28,7 +28,7 @@ def reports(jobs: list[Job], processes: int) -> Iterator[Report]:
         yield from pool.imap(run_job, jobs, chunksize=4)
 
 
-def print_report(report: Report, mode: str, *, whole: bool) -> None:
+def print_report(report: Report, options: str, *, whole: bool) -> None:
     """Print the end of a trace, and how to see it again."""
     for line in report.trace if whole else report.trace[-LINES_KEPT:]:
         print(format_line(line))
@@ -36,7 +36,7 @@ def print_report(report: Report, mode: str, *, whole: bool) -> None:
     if report.failure:
         print(f"seed {report.seed}: {report.failure}")
         print(
-            f"replay: python -m tests.sim --seed {report.seed} --events {report.events} --mode {mode} --trace",
+            f"replay: python -m tests.sim --seed {report.seed} --events {report.events} {options} --trace",
             flush=True,
         )
 
@@ -55,6 +55,7 @@ def main() -> int:
     parser.add_argument("--seeds", help="seeds A-B")
     parser.add_argument("--events", type=int, default=EVENTS, help="events before the faults stop")
     parser.add_argument("--mode", choices=("safety", "liveness", "both"), default="safety")
+    parser.add_argument("--fixed", action="store_true", help="no node joins or leaves; faults come faster")
     parser.add_argument("--trace", action="store_true", help="print every event")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     args = parser.parse_args()
@@ -62,12 +63,12 @@ def main() -> int:
     seeds = seeds_of(args.seeds) if args.seeds else range(first, first + args.count)
     failures = 0
     for mode in ("safety", "liveness") if args.mode == "both" else (args.mode,):
-        jobs = [(seed, args.events, mode, args.trace) for seed in seeds]
+        jobs = [(seed, args.events, mode, args.trace, args.fixed) for seed in seeds]
         begun = time.monotonic()
         failed, totals = [], Report(0, 0)
         for report in reports(jobs, args.jobs):
             if args.trace or report.failure:
-                print_report(report, mode, whole=args.trace)
+                print_report(report, f"--mode {mode}" + " --fixed" * args.fixed, whole=args.trace)
             if args.trace:
                 print(f"trace {digest(report.trace)}")
             if report.failure:
@@ -76,6 +77,7 @@ def main() -> int:
                 setattr(totals, name, getattr(totals, name) + getattr(report, name))
             for kind, count in report.faults.items():
                 totals.faults[kind] = totals.faults.get(kind, 0) + count
+            totals.changes += report.changes
         seconds = time.monotonic() - begun
         print(
             f"{mode}: {len(jobs)} seeds of {args.events} events in {seconds:.1f} s: {totals.steps} events in all, "
@@ -84,6 +86,7 @@ def main() -> int:
             f"{sum(totals.faults.values())} faults"
         )
         print("faults: " + ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items())))
+        print("members: " + ", ".join(f"{kind} {count}" for kind, count in sorted(totals.changes.items())))
         if failed:
             print(f"FAILED: {len(failed)} seeds: {' '.join(map(str, failed))}")
         failures += len(failed)

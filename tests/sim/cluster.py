@@ -188,6 +188,7 @@ class SimCluster:
         self.rosters = dict.fromkeys(roster.members, roster)
         self.joining: list[Profile] = []
         self.on_removed: list[Callable[[SimNode], None]] = []
+        self.on_resync: list[Callable[[SimNode], None]] = []
         self.world = World(seed, nodes, self._start)
         self.world.dials = lambda sim, other: other.id in self.cores[sim.id].host.peers
         self.world.handshake = self._handshake
@@ -210,6 +211,8 @@ class SimCluster:
         disk.forgotten = [*sim.disk.forgotten, sim.disk.durable]
         sim.disk = disk
         self._form(sim, recovering=True)
+        for hook in self.on_resync:
+            hook(sim)
 
     def remembered(self, sim: SimNode) -> int:
         """The highest mark of a node's store that the peers which it reaches remember."""
@@ -298,6 +301,10 @@ class SimCluster:
             return
         if running := self.running():
             membership = self.cores[self._chance.choice(running)].host.membership
+            if not membership.requests.is_enabled and membership.roster.named(profile.name) is not None:
+                # An upgrade waits for every member, so a blank one must get in without a new roster.
+                self._admitted(profile, membership.roster)
+                return
             request = membership.requests.submit(
                 partial(membership.admit, profile=profile),
                 lambda outcome: self.world.after(1, lambda: self._admitted(profile, outcome)),

@@ -13,7 +13,7 @@ from tests.cluster import upgrade_mutants
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
-from tests.sim.mutants import clocks, disks, divergence, general, partitions, queues, read_ahead
+from tests.sim.mutants import clocks, disks, divergence, general, members, partitions, queues, read_ahead
 from tests.sim.run import EVENTS, Run
 
 MUTANTS = {
@@ -26,6 +26,7 @@ MUTANTS = {
         *partitions.MUTANTS,
     ],
     "liveness": partitions.LIVENESS_MUTANTS,
+    "members": members.MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
     "replica": divergence.MUTANTS,
@@ -54,7 +55,7 @@ class HuntResult(NamedTuple):
 
 
 def _cluster_failure(seed: int) -> str:
-    return Run(seed, EVENTS).execute().failure
+    return Run(seed, EVENTS, has_fixed_members=True).execute().failure
 
 
 def _core_failure(seed: int) -> str:
@@ -75,7 +76,8 @@ def _replica_failure(seed: int) -> str:
 
 RUNS = {
     "cluster": _cluster_failure,
-    "liveness": lambda seed: Run(seed, EVENTS, "liveness").execute().failure,
+    "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
+    "members": lambda seed: Run(seed, EVENTS).execute().failure,
     "core": _core_failure,
     "upgrade": upgrade_failure,
     "replica": _replica_failure,
@@ -106,7 +108,7 @@ def hunt(where: str, number: int) -> HuntResult:
                 return HuntResult(
                     mutant.__name__, where, 0, tried, f"stale: {failure}", time.monotonic() - begun
                 )
-            if failure:
+            if failure and failure.startswith(getattr(mutant, "found_as", "")):
                 return HuntResult(mutant.__name__, where, seed, tried, failure, time.monotonic() - begun)
     return HuntResult(mutant.__name__, where, 0, tried, "not found", time.monotonic() - begun)
 

@@ -13,6 +13,9 @@ from typing import Any
 
 import cluster.host
 import cluster.membership.leader_balancer
+import cluster.membership.manager
+import cluster.membership.reconfiguration
+import cluster.membership.roster_requests
 import cluster.raft.lazy_followers
 import cluster.raft.log
 import cluster.repair.consistency_check
@@ -83,6 +86,15 @@ PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.broker.queues.read_ahead, "FAST_READ_AHEAD", (1, 1, 32)),
 )
 """What counts as fast. Simulated clients are so slow that the product's values would leave most rules unused."""
+
+MEMBERSHIP: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (cluster.membership.manager, "IDLE_TICKS", (1, 1, 3, 10)),
+    (cluster.membership.reconfiguration, "TRANSFER_BACKOFF_MS", (200, 1_000)),
+    (cluster.membership.roster_requests, "RESEND_MS", (100, 500)),
+    (cluster.membership.leader_balancer, "SETTLED_MS", (100, 500)),
+    (cluster.membership.leader_balancer, "REBALANCE_MS", (1_500,)),
+)
+"""Of runs that change members. With the product's backoffs, most of a run would be spent waiting for them."""
 
 RAFT: dict[str, tuple[int, ...]] = {
     "message_bytes_max": (1, 500, 1 << 20),
@@ -170,6 +182,16 @@ class Limits:
         limits.connection_bytes_max = rng.choice((400, 5_000, 8 << 20))
         limits.request_timeout_ms = rng.choice((2_000, 10_000))
         return limits
+
+    def draw_membership(self, rng: random.Random, *, is_calm: bool) -> None:
+        """A change of members takes seconds, so clients and faults come at a slower pace."""
+        self.constants += [(module, name, rng.choice(values)) for module, name, values in MEMBERSHIP]
+        if is_calm:  # a tiny log sends snapshots to healthy followers, which ends their sessions
+            self.constants = [each for each in self.constants if each[0] is not cluster.replication.compactor]
+        self.dead_node_ms = rng.choice((0, 100, 100, 500))
+        self.silent_ms_max = rng.choice((400, 1_000))
+        self.fault_ms = rng.choice((60, 150, 400))
+        self.actor_ms = rng.choice((80, 200))
 
     @contextmanager
     def applied(self) -> Iterator[None]:

@@ -2,17 +2,21 @@
 
 import random
 import traceback
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from cluster.replication.envelope import PeerProtocolError
+from cluster.roster import State
 from node.broker.errors import UnknownCommand
+from node.broker.version import NEWEST
 from node.message.field_types import Table
 from tests.amqp_client import Received
+from tests.sim.checks import calm
 from tests.sim.checks.history import History, Message, Violation
 from tests.sim.checks.log_model import LogModel
+from tests.sim.checks.members import MemberChecks
 from tests.sim.checks.queues import QueueChecks, audit
 from tests.sim.checks.raft import RaftChecks
 from tests.sim.checks.takeovers import Takeovers
@@ -21,6 +25,7 @@ from tests.sim.clients.actors import (
     Actor,
     Consumer,
     Owner,
+    Probe,
     Publisher,
     Purger,
     QueueCreator,
@@ -43,6 +48,13 @@ UPGRADE_EVERY = 10
 """Every so many seeds begin with an old program on each node, and with the new one where a node starts again."""
 NEWER_EVERY = 4
 """Every so many seeds end with a command from a newer version, at which nodes must halt."""
+CALM_EVERY = 7
+"""Every so many seeds change their members, and have no faults."""
+CHANGE_MS_PER_EVENT = 1.5
+"""A run that changes its members goes by time, because a larger cluster has more events in which nothing happens."""
+CONVERGE_MS = 30_000
+REST_MS = 600
+"""Longer than the pause between two passes of the planner."""
 ELECTIONS_MAX = 30
 """Election timeouts within which a quorum in good health must serve."""
 
@@ -63,6 +75,7 @@ class Report:
     confirmed: int = 0
     delivered: int = 0
     faults: dict[str, int] = field(default_factory=dict)
+    changes: Counter[str] = field(default_factory=Counter)
     elections: int = 0
     installs: int = 0
     trace: list[Line] = field(default_factory=list)
@@ -72,9 +85,19 @@ class Run:
     """One simulation of a seed. `execute` runs it to the end or to the first violation."""
 
     def __init__(
-        self, seed: int, events: int = EVENTS, mode: str = "safety", *, keep_trace: bool = False
+        self,
+        seed: int,
+        events: int = EVENTS,
+        mode: str = "safety",
+        *,
+        keep_trace: bool = False,
+        has_fixed_members: bool = False,
     ) -> None:
         """Args: mode: safety, or liveness: from half of the events on a quorum is well and must serve."""
+        self.has_fixed_members = has_fixed_members
+        self.is_calm = not has_fixed_members and mode == "safety" and seed % CALM_EVERY == 0
+        self.changes: Counter[str] = Counter()  # what has happened to the members
+        self.calm_checks: calm.CalmChecks | None = None
         self.seed, self.events, self.mode = seed, events, mode
         self.rng = rng = random.Random(seed)
         self.limits = Limits.drawn(rng)
@@ -84,6 +107,8 @@ class Run:
             self.limits.raft["uncommitted_bytes_max"] = 64 << 20
         self.node_count = 3 if mode == "liveness" else rng.choice((3, 3, 3, 3, 3, 4, 5, 1))
         self.shards = rng.choice((1, 2, 3))
+        if not has_fixed_members:
+            self._draw_membership()
         self.history = History()
         self.groups: dict[str, int] = {}  # group of each durable queue
         self.takeovers = Takeovers()
@@ -97,6 +122,11 @@ class Run:
         self._numbers = 0
         self._keep_trace = keep_trace
 
+    def _draw_membership(self) -> None:
+        rng = random.Random(f"cluster of {self.seed}")
+        self.limits.draw_membership(rng, is_calm=self.is_calm)
+        self.node_count = rng.choice((3, 3, 4, 5) if self.mode == "liveness" else (1, 1, 2, 3, 3, 3, 4, 5))
+
     def execute(self) -> Report:
         """Run; a violation, or an exception of the broker, ends up in the report."""
         report = Report(self.seed, self.events)
@@ -107,7 +137,7 @@ class Run:
                 self.shards,
                 self.limits,
                 self.clocks.walls_ms,
-                is_upgraded=self.seed % UPGRADE_EVERY == UPGRADE_EVERY - 1,
+                is_upgraded=self.seed % UPGRADE_EVERY == UPGRADE_EVERY - 1 and not self.is_calm,
             )
             self.world = self.cluster.world
             if self._keep_trace:
@@ -123,6 +153,7 @@ class Run:
         report.published, report.confirmed = len(self.history.targets), len(self.history.confirmed)
         report.delivered = sum(self.history.delivered.values())
         report.faults = self.faults.counts if hasattr(self, "faults") else {}
+        report.changes = +self.changes
         report.elections, report.installs = len(self.raft_checks.leaders), self.installs
         report.trace = list(self.world.trace)
         return report
@@ -133,14 +164,20 @@ class Run:
         self._create_clients()
         self.faults = Faults(self)
         if self.mode == "liveness":
-            self.world.run(steps=self.events // 2)
+            self._play(self.events // 2)
             with self._step_of_its_own():
                 topology = BadTopology(self)
-            self.world.run(steps=self.events - self.events // 2)
+            self._play(self.events - self.events // 2)
             self._demand_service(topology)
         else:
-            self.world.run(steps=self.events)
+            self._play(self.events)
         self._quiesce()
+
+    def _play(self, events: int) -> None:
+        if self.has_fixed_members:
+            self.world.run(steps=events)
+        else:
+            self.world.run(until_ms=self.world.now_ms + int(events * CHANGE_MS_PER_EVENT))
 
     @contextmanager
     def _step_of_its_own(self) -> Iterator[None]:
@@ -158,6 +195,8 @@ class Run:
         self.queue_checks = QueueChecks(self.model)
         self.history.is_known = lambda queue, message: self.model.has_message(self.groups[queue], message)
         self.history.is_taken_over = self._is_taken_over
+        self.member_checks = MemberChecks(self)
+        self.cluster.on_resync.append(self.raft_checks.forgot)
         world = self.world
         world.on_step.append(self._check_touched)
         world.on_send.append(self.raft_checks.sent)
@@ -192,6 +231,7 @@ class Run:
         for group in core.host.groups.values():
             if self.raft_checks.check(sim, group):
                 self.queue_checks.check(sim, core, group)
+                self.member_checks.check_term(sim, group)
                 self.clocks.check(group.id, self.model.groups[group.id].ts)
 
     def violate(self, name: str, text: str) -> None:
@@ -224,6 +264,8 @@ class Run:
         queues: dict[str, Table] = {name: {} for name in ("q0", "q1", "q2", "f0", "f1", "n0", "p0")}
         for feature in self.features:
             queues |= feature.queues()
+        if self.is_calm:
+            queues[calm.QUEUE] = {}
 
         def has_leaders() -> bool:
             return all(
@@ -272,6 +314,9 @@ class Run:
             ]
         for feature in self.features:
             self.actors += feature.cast()
+        if self.is_calm:
+            self.calm_checks = calm.CalmChecks(self)
+            self.actors += self.calm_checks.clients()
 
     # -- liveness --------------------------------------------------------------------------------------
 
@@ -283,14 +328,17 @@ class Run:
                 if isinstance(actor, Publisher):
                     actor.stop()
         limit_ms = ELECTIONS_MAX * 2 * self.limits.election_ticks * 50 + self.limits.silent_ms_max + 5_000
-        for node in topology.served:
-            for exchange, key, queues in self.routes():
-                probe = Publisher(self, f"probe{node}-{key or exchange}", [(exchange, key, queues)], (node,))
-                self.actors.append(probe)
+        wanted = [(node, route) for node in topology.served for route in self.routes()]
+        # While the members change, a cluster is larger and its clients are slower: all probes go at once.
+        for batch in [[each] for each in wanted] if self.has_fixed_members else [wanted]:
+            probes = [Probe(self, node, route) for node, route in batch]
+            self.actors += probes
+            deadline_ms = self.world.now_ms + limit_ms
+            for probe in probes:
                 self._until(
-                    lambda probe=probe: probe.confirms > 0,  # type: ignore[misc]
-                    f"({topology.kind} n{topology.node}) n{node} confirms for {queues}",
-                    limit_ms,
+                    lambda probe=probe: probe.confirms > 0 or not self._stays(probe.node),  # type: ignore[misc]
+                    f"({topology.kind} n{topology.node}) n{probe.node} confirms for {probe.routes[0][2]}",
+                    deadline_ms - self.world.now_ms,
                 )
                 probe.stop()
         for node in topology.closed:
@@ -298,8 +346,13 @@ class Run:
         for node in topology.blocked:
             self._demand_blocking(topology, node)
 
+    def _stays(self, node: int) -> bool:
+        return node in self.model.roster.ids(State.ACTIVE)
+
     def _demand_closing(self, topology: BadTopology, node: int) -> None:
         """A node that is cut off lets no client wait."""
+        if node not in self.world.nodes:
+            return
         client = SimClient(self.cluster, node)
         self._until(
             lambda: not client.is_open,
@@ -309,12 +362,14 @@ class Run:
 
     def _demand_blocking(self, topology: BadTopology, node: int) -> None:
         """While any node is low on disk, a publisher gets no more in than what the node has read at once."""
+        was_active = self._stays(topology.node) and self._stays(node)
         self.world.run(until_ms=self.world.now_ms + 300)
         probe = Publisher(self, f"probe{node}", self.routes()[:1], (node,))
         self.actors.append(probe)
         self.world.run(until_ms=self.world.now_ms + 1_000)
         probe.stop()
-        is_low = self.cluster.cores[topology.node].host.shortage  # not if it has resynced meanwhile
+        # It may have resynced meanwhile. The cluster does not wait for a node that joins or leaves.
+        is_low = was_active and self._stays(topology.node) and self.cluster.cores[topology.node].host.shortage
         if is_low and probe.confirms > BURST_MAX * probe.connections:
             raise Violation(
                 "not blocked", f"n{node} confirmed {probe.confirms} while n{topology.node} was low"
@@ -327,14 +382,18 @@ class Run:
             self.clocks.set_right()
             self.faults.stop()
         self.world.run(until_ms=self.world.now_ms + 300)
-        for node in self.world.nodes:
+        for node in list(self.world.nodes):
             # Its crash was scheduled before the faults stopped, and came after.
             with self._step_of_its_own():
                 self.faults.repair(node)
         self._check_exclusive_queues()
         with self._step_of_its_own():
+            if self.calm_checks is not None:
+                self.calm_checks.stop()
             for actor in self.actors:
                 actor.stop()
+        self._converge()
+        at_rest = self.model.roster
         left = self._drain()
         self.history.check_lost()
         self.history.check_purges(left)
@@ -345,14 +404,39 @@ class Run:
         for node, core in self.cluster.cores.items():
             for machine in core.queues.values():
                 audit(f"n{node}", machine)
+        if not self.has_fixed_members and self.model.roster != at_rest:
+            raise Violation("no rest", f"revision {self.model.roster.revision} follows {at_rest.revision}")
         if self.seed % NEWER_EVERY == 0:
             self._submit_newer()
 
+    def _converge(self) -> None:
+        """All changes come to their end, with every vote and lead where it belongs, and then the roster rests."""
+        members, world = self.faults.members, self.world
+        if members is None:
+            return
+        for sim in list(world.nodes.values()):
+            if sim.version < NEWEST:
+                with self._step_of_its_own():
+                    world.crash(sim.id)
+                    world.start(sim.id)
+        deadline_ms = world.now_ms + CONVERGE_MS
+        roster, since_ms = self.model.roster, world.now_ms
+        while (unsettled := self.member_checks.unsettled()) or world.now_ms - since_ms < REST_MS:
+            if world.now_ms >= deadline_ms:
+                raise Violation("no convergence", unsettled or "the roster keeps changing")
+            members.help()
+            world.run(until_ms=world.now_ms + 100)
+            if roster != self.model.roster:
+                roster, since_ms = self.model.roster, world.now_ms
+        self.changes["runs without a founder at the end"] += (
+            not roster.members.keys() & self.cluster.first_roster.members
+        )
+
     def _submit_newer(self) -> None:
         """A command of a kind that this version does not know stops whoever would have to apply it."""
-        core = self.cluster.cores[1]
+        core = next(iter(self.cluster.cores.values()))
         core.host.submit(1, (b"\xfa\0\0\0\0",))
-        self.world.wake(self.world.nodes[1])
+        self.world.wake(self.world.nodes[core.node_id])
         try:
             self.world.run(until_ms=self.world.now_ms + 5_000)
         except (UnknownCommand, PeerProtocolError):  # who applies it stops; who is sent it does not take it

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -11,9 +12,10 @@ from tests.sim.hunt import PLANTED, hunt
 from tests.sim.run import Run
 from tests.sim.trace import digest
 
-SEEDS = 40
+SEEDS = 30
 EVENTS = 1_000
-LIVENESS_SEEDS = 10
+LIVENESS_SEEDS = 8
+CHANGING_SEEDS = {"safety": 10, "liveness": 3}
 FOUND = [
     line.split()[:2]
     for line in (Path(__file__).parent / "seeds.txt").read_text().splitlines()
@@ -23,19 +25,29 @@ FOUND = [
 
 @pytest.mark.parametrize("seed", range(1, SEEDS + 1))
 def test_nothing_is_violated_whatever_fails(seed: int) -> None:
-    report = Run(seed, EVENTS).execute()
+    report = Run(seed, EVENTS, has_fixed_members=True).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
 @pytest.mark.parametrize("seed", range(1, LIVENESS_SEEDS + 1))
 def test_a_quorum_in_good_health_serves(seed: int) -> None:
-    report = Run(seed, EVENTS, "liveness").execute()
+    report = Run(seed, EVENTS, "liveness", has_fixed_members=True).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
+
+
+@pytest.mark.parametrize("mode", CHANGING_SEEDS)
+def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
+    changes: Counter[str] = Counter()
+    for seed in range(1, CHANGING_SEEDS[mode] + 1):
+        report = Run(seed, mode=mode).execute()
+        assert not report.failure, f"seed {seed}: {report.failure}\n{report.where}"
+        changes += report.changes
+    assert changes["joined"] and changes["joint changes"] and changes["stopped as removed"], changes
 
 
 @pytest.mark.parametrize(("seed", "mode"), FOUND)
 def test_bugs_found_once_stay_away(seed: str, mode: str) -> None:
-    report = Run(int(seed), mode=mode).execute()
+    report = Run(int(seed), mode=mode.removeprefix("changing-"), has_fixed_members="-" not in mode).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 

@@ -98,6 +98,8 @@ class World:
         self.dials: Callable[[SimNode, SimNode], bool] = lambda *_: True
         self.handshake: Callable[[SimNode, SimNode], bool] = lambda *_: True
         self.rules = {(a, b): LinkRules() for a in self.nodes for b in self.nodes if a != b}
+        self.deaf: set[int] = set()  # these get nothing from machines that are added either
+        self.mute: set[int] = set()
         self.steps = 0
         self.touched: dict[int, SimNode] = {}  # nodes that this step has done something to
         self.on_step: list[Callable[[], None]] = []
@@ -150,8 +152,8 @@ class World:
         """Put a machine into service: a retired one with its old disk, or else a blank one."""
         sim = self.nodes[node] = self.machines.setdefault(node, SimNode(node, Disk()))
         for other in self.machines.keys() - {node}:
-            self.rules.setdefault((node, other), LinkRules())
-            self.rules.setdefault((other, node), LinkRules())
+            self.rules.setdefault((node, other), LinkRules(cut=other in self.deaf))
+            self.rules.setdefault((other, node), LinkRules(cut=other in self.mute))
         return sim
 
     def retire(self, node: int) -> None:
@@ -409,6 +411,26 @@ class World:
         self.note(f"n{source}", "cut", f"n{target}")
         self.rules[(source, target)].cut = True
 
+    def isolate(self, node: int, *, is_deaf: bool = True, is_mute: bool = True) -> None:
+        """Cut all links of a node, in one direction or both."""
+        for other in self.machines:
+            if other != node and is_mute:
+                self.cut(node, other)
+            if other != node and is_deaf:
+                self.cut(other, node)
+        self.deaf |= {node} if is_deaf else set()
+        self.mute |= {node} if is_mute else set()
+
+    def reconnect(self, node: int) -> None:
+        """All links of a node work as new."""
+        self.deaf.discard(node)
+        self.mute.discard(node)
+        for other in self.machines:
+            if other != node:
+                self.rules[(node, other)] = LinkRules()
+                self.rules[(other, node)] = LinkRules()
+                self.break_link(node, other)
+
     def break_link(self, source: int, target: int) -> None:
         """The connection between two nodes breaks; it is made again when nothing is cut."""
         self.note(f"n{source}", "break", f"n{target}")
@@ -429,6 +451,7 @@ class World:
     def heal(self) -> None:
         """All links work as new."""
         self.note("-", "heal")
+        self.deaf, self.mute = set(), set()
         self.rules = {pair: LinkRules() for pair in self.rules}
 
 

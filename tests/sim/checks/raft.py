@@ -3,13 +3,14 @@
 Only nodes that an event touched are checked, and of those only the groups in which something moved.
 """
 
+from collections.abc import Callable
 from typing import Any
 
 from cluster.raft.ready import Role
 from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
-from cluster.types import Entry
+from cluster.types import Entry, EntryKind
 from tests.sim.checks.history import Violation
 from tests.sim.checks.log_model import LogModel
 from tests.sim.world import SimNode, World
@@ -24,6 +25,9 @@ class RaftChecks:
         self.world = world
         self.model = model
         self.leaders: dict[tuple[int, int], int] = {}  # (group, term): leader
+        self.on_propose: list[
+            Callable[[SimNode, Group, Entry], None]
+        ] = []  # an entry is seen for the first time
         self._votes: dict[tuple[int, int, int], int] = {}  # (group, voter, term): candidate
         self._entries: dict[
             tuple[int, int, int], tuple[Entry, int]
@@ -143,6 +147,9 @@ class RaftChecks:
         for new in range(start, log.last_index + 1):
             entry = _held(sim, group, new)
             before = log.term(new - 1)
+            if (gid, new, entry.term) not in entries and entry.kind != EntryKind.BATCH:
+                for hook in self.on_propose:
+                    hook(sim, group, entry)
             known = entries.setdefault((gid, new, entry.term), (entry, before))
             if known[0] is not entry and known != (entry, before):
                 raise Violation("logs differ", f"n{sim.id} g{gid} at {new} in term {entry.term}")

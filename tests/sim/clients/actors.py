@@ -74,10 +74,7 @@ class Actor:
         self.run.world.after(self.rng.randint(1, 2 * self.pace_ms), self._act)
 
     def _connect(self) -> None:
-        nodes = self.run.world.nodes
-        up = [
-            node for node in self.nodes or nodes if nodes[node].process is not None and not nodes[node].paused
-        ]
+        up = [node for node in self.run.cluster.running() if self.nodes is None or node in self.nodes]
         if up:
             self.is_open = False
             self.connections += 1
@@ -96,6 +93,8 @@ class Actor:
             case ConnectionGone():
                 self.run.world.note("-", "closed by the broker", self.name, event.reply_code)
                 if self.client is not None:
+                    if self.run.calm_checks is not None:
+                        self.run.calm_checks.closed(self.client.node, event.reply_text)
                     self.client.drop()
             case ChannelGone():
                 self.run.world.note("-", "channel gone", self.name, event.reply_code, event.reply_text)
@@ -212,6 +211,20 @@ class Publisher(Actor):
 
     def gone(self) -> None:
         self.sent = {}
+
+
+class Probe(Publisher):
+    """Shows that a node confirms for a route."""
+
+    def __init__(self, run: "Run", node: int, route: tuple[str, str, tuple[str, ...]]) -> None:
+        super().__init__(run, f"probe{node}-{route[1] or route[0]}", [route], (node,))
+        self.node = node
+
+    def act(self) -> None:
+        if self.run.has_fixed_members:
+            super().act()
+        elif not self.sent and not self.confirms:  # there are many at once
+            self.publish()
 
 
 class Consumer(Actor):

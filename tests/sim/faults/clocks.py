@@ -7,6 +7,7 @@ import random
 from typing import TYPE_CHECKING
 
 from cluster.cluster_time import CLOSE_MS
+from cluster.roster import State
 from tests.sim.checks.history import Violation
 
 if TYPE_CHECKING:
@@ -24,15 +25,16 @@ class Clocks:
         self._run = run
         self._rng = rng = random.Random(f"clocks of {run.seed}")
         nodes = range(1, run.node_count + 1)
+        # Among fewer than three clocks, no majority outvotes a wrong one. A cluster that changes may shrink to that.
         self.are_all_wrong = run.node_count < 3 or rng.random() < ALL_WRONG
         self.wrong = list(nodes) if self.are_all_wrong else [rng.choice(nodes)]
-        error_ms = rng.choice(ERRORS_MS)
+        error_ms = 0 if run.is_calm else rng.choice(ERRORS_MS)
         self.walls_ms = {node: error_ms if node in self.wrong else 0 for node in nodes}
 
     def jump(self, jump_ms: int) -> None:
         """Somebody sets the clock of a node. Its process follows slowly, but may as well miss time."""
         node = self._rng.choice(self.wrong)
-        sim = self._run.world.nodes[node]
+        sim = self._run.world.machines[node]
         self._run.world.note(f"n{node}", "clock jump", jump_ms)
         sim.wall_ms += jump_ms
         sim.clock_ms += max(0, jump_ms)
@@ -44,12 +46,14 @@ class Clocks:
         clocks.
         """
         ahead_ms = ts - self._run.world.now_ms
+        roster = self._run.model.roster
+        self.are_all_wrong |= len(roster.members) - len(roster.ids(State.JOINING)) < 3
         if ahead_ms > 2 * CLOSE_MS and not self.are_all_wrong:
             raise Violation("time is ahead", f"g{group} by {ahead_ms} ms")
 
     def set_right(self) -> None:
         """Where all clocks were wrong they are set, and the nodes start again, which makes them notice at once."""
-        if self.are_all_wrong:
-            for sim in self._run.world.nodes.values():
+        if self.are_all_wrong and not self._run.is_calm:
+            for sim in self._run.world.machines.values():
                 self._run.world.crash(sim.id)
                 sim.wall_ms = 0

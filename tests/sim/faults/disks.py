@@ -43,7 +43,7 @@ class DiskFaults:
         if run.seed % EVERY == 2:
             self._world.on_turn.append(self._check_intake)
             self._plan(self._fill_disks)
-        elif run.seed % EVERY == 5:
+        elif run.seed % EVERY == 5 and run.has_fixed_members:
             self._plan(self._damage_all)
 
     def stop(self) -> None:
@@ -137,7 +137,6 @@ class DiskFaults:
                 )
                 self._quarantined[sim.id] = sim.disk
                 self._run.cluster.resync(sim)
-                self._run.raft_checks.forgot(sim)
         self._start_all()
         self._plan(self._help)
 

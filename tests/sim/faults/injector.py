@@ -5,7 +5,9 @@ from typing import TYPE_CHECKING
 
 from cluster.replication.envelope import Health
 from tests.sim.disk import Copy
+from tests.sim.faults.budget import Budget
 from tests.sim.faults.disks import DiskFaults
+from tests.sim.faults.members import MemberFaults
 from tests.sim.world import LinkRules, SimNode
 
 if TYPE_CHECKING:
@@ -25,6 +27,11 @@ class Faults:
         self.copies: dict[int, Copy] = {}  # older contents of disks
         self._chance = random.Random(run.seed)  # of what happens in every seed
         self.world.on_damage = self._replace_disk
+        self.budget = Budget(run)
+        self.members = None if run.has_fixed_members else MemberFaults(self)
+        self._disks = None
+        if run.is_calm:
+            return
         self._plan_damage()
         self._disks = DiskFaults(run, self.counts)
         weights = {kind: weight for kind, weight in run.limits.faults.items() if weight}
@@ -51,7 +58,7 @@ class Faults:
         if self.stopped:
             return
         sim = self._chance.choice(list(self.world.nodes.values()))
-        if self._can_lose(sim.id):
+        if self.budget.can_lose(sim.id):
             for group, image in sim.disk.durable.items():
                 committed = min(max(image.hard_state.commit, image.snapshot.index), image.last - 1)
                 rows = sorted(index for index in {*image.log, *image.live} if index <= committed)
@@ -71,7 +78,8 @@ class Faults:
 
     def start(self, node: int) -> None:
         """Start a node that is down."""
-        if self.world.nodes[node].process is None:
+        is_away = self.members is not None and self.members.is_away(node)
+        if node in self.world.nodes and self.world.nodes[node].process is None and not is_away:
             self.world.start(node)
 
     # -- processes and disks ---------------------------------------------------------------------------
@@ -113,38 +121,31 @@ class Faults:
 
     def lose_disk(self, node: int) -> None:
         """Lost, damaged or unreadable: the store says so when it is opened, or is not there."""
-        if self._can_lose(node):
+        if self.budget.can_lose(node):
             self.world.crash(node)
-            self._forget_disk(self.world.nodes[node])
+            self.run.cluster.resync(self.world.nodes[node])
             self._plan_start(node)
-
-    def _forget_disk(self, sim: SimNode) -> None:
-        self.run.cluster.resync(sim)
-        self.run.raft_checks.forgot(sim)
 
     def _replace_disk(self, sim: SimNode) -> None:
         """The node itself has found out that its store is of no use any more."""
         self.world.crash(sim.id)
-        self._forget_disk(sim)
+        self.run.cluster.resync(sim)
         self.world.after(10, lambda: self.start(sim.id))  # the others have noticed by then
 
     def old_disk(self, node: int) -> None:
         """An older copy of the store, which looks whole; those who have met a newer one know better."""
         copy, sim = self.copies.pop(node, None), self.world.nodes[node]
-        if copy is None or not self._can_lose(node):
+        if copy is None or not self.budget.can_lose(node):
             return
         others = [core for other, core in self.run.cluster.cores.items() if other != node]
-        if self._is_reached_by_all(node) and all(core.host.peers[node].mark > copy.mark for core in others):
+        if self._is_reached_by_all(node) and all(
+            node in core.host.peers and core.host.peers[node].mark > copy.mark for core in others
+        ):
             self.world.crash(node)
             self.world.note(f"n{node}", "comes back with an older disk", copy.mark)
             sim.disk.restore(copy)
             self.run.raft_checks.forgot(sim)
             self.start(node)
-
-    def _can_lose(self, node: int) -> bool:
-        """One disk at a time: the others must be whole, or nobody could give back what is lost."""
-        disks = [sim.disk for sim in self.world.nodes.values() if sim.id != node]
-        return len(disks) > 1 and not any(disk.recovering or disk.has_damage for disk in disks)
 
     def _is_reached_by_all(self, node: int) -> bool:
         others = [sim for sim in self.world.nodes.values() if sim.id != node]
@@ -208,19 +209,9 @@ class Faults:
     def refuse_link(self, node: int) -> None:
         self.cut_link(node, is_refused=True)
 
-    def cut_off(self, node: int) -> None:
-        for other in self.world.nodes:
-            if other != node:
-                self.world.cut(node, other)
-                self.world.cut(other, node)
-        self._later((50, 400, 3_000), lambda: self._join(node))
-
-    def _join(self, node: int) -> None:
-        for other in self.world.nodes:
-            if other != node:
-                self.world.rules[(node, other)] = LinkRules()
-                self.world.rules[(other, node)] = LinkRules()
-                self.world.break_link(node, other)
+    def cut_off(self, node: int, delays_ms: tuple[int, ...] = (50, 400, 3_000)) -> None:
+        self.world.isolate(node)
+        self._later(delays_ms, lambda: self.world.reconnect(node))
 
     def break_link(self, node: int) -> None:
         other = self._other(node)
@@ -276,7 +267,11 @@ class Faults:
     def stop(self) -> None:
         """Nothing goes wrong any more: all links, disks and processes work."""
         self.stopped = True
-        self._disks.stop()
+        for part in (self._disks, self.members):
+            if part is not None:
+                part.stop()
+        if self.run.is_calm:
+            return
         world = self.world
         world.heal()
         for sim in world.nodes.values():
@@ -323,8 +318,10 @@ class BadTopology:
         run.faults.stop()
         self.kind = rng.choice(self.KINDS)
         # Where a disk was lost or damaged just before, the others are the quorum in good health.
-        ill = [sim.id for sim in world.nodes.values() if sim.disk.recovering or sim.disk.has_damage]
+        ill = run.faults.budget.ill()
         self.node = node = rng.choice(ill or list(world.nodes))
+        if node not in world.nodes:
+            self.kind = "down"
         others = [other for other in world.nodes if other != node]
         self.served, self.closed, self.blocked = others, [], []
         world.note(f"n{node}", "stays bad", self.kind)
@@ -346,8 +343,4 @@ class BadTopology:
             self.served = others if ill else list(world.nodes)
         else:
             self.closed = [node]
-            for other in others:
-                if self.kind != "deaf":
-                    world.cut(node, other)
-                if self.kind != "mute":
-                    world.cut(other, node)
+            world.isolate(node, is_deaf=self.kind != "mute", is_mute=self.kind != "deaf")

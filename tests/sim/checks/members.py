@@ -1,0 +1,239 @@
+"""What must hold while the members change, judged by the committed logs and with full sight of all machines."""
+
+from collections import Counter
+from collections.abc import Iterable
+from itertools import combinations
+from math import ceil
+from typing import TYPE_CHECKING
+
+from cluster.raft.membership import Operation, decode_change, is_voter
+from cluster.replication.envelope import Envelope
+from cluster.replication.group import Group
+from cluster.replication.turn import Turn
+from cluster.roster import Departure, Roster, State
+from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
+from tests.sim.checks.history import Violation
+from tests.sim.checks.log_model import roster_in
+from tests.sim.world import SimNode
+
+if TYPE_CHECKING:
+    from tests.sim.run import Run
+
+BEHIND_ENTRIES_MAX = 64
+"""So far a replica may be behind its leader when it gets a vote."""
+
+
+class MemberChecks:
+    """Watches a run. What has happened is counted in `Run.changes`."""
+
+    def __init__(self, run: "Run") -> None:
+        self._run, self._world, self._model = run, run.world, run.model
+        self._counts: Counter[str] = run.changes
+        self._roster = run.model.roster  # the one before the newest, while that is being checked
+        self._ids = set(self._roster.members)
+        # Of each group: the last voters that a roster wanted and got, and that roster's revision.
+        self._placed = {gid: (group.configuration.voters, 0) for gid, group in run.model.groups.items()}
+        self._down_ms: dict[int, int] = {}  # since when
+        self._outside_terms: dict[tuple[int, int], int] = {}  # (group, term): the removed node that began it
+        self._member_terms = dict.fromkeys(run.model.groups, 0)
+        run.model.on_commit.append(self._committed)
+        run.raft_checks.on_propose.append(self._proposed)
+        run.world.on_turn.append(self._adopted)
+        run.world.on_crash.append(lambda sim: self._down_ms.update({sim.id: self._world.now_ms}))
+        run.world.on_receive.append(self._count_outsider)
+
+    # -- rosters ---------------------------------------------------------------------------------------
+
+    def _committed(self, gid: int, entry: Entry) -> None:
+        if entry.kind == EntryKind.MEMBERSHIP:
+            self._check_configuration(gid)
+        elif entry.kind == EntryKind.ROSTER and gid == METADATA_GROUP:
+            before, self._roster = self._roster, self._model.roster
+            self._check_roster(before, self._roster)
+            self._count(before, self._roster)
+
+    def _adopted(self, sim: SimNode, turn: Turn) -> None:
+        if turn.roster is not None and turn.roster != self._model.rosters.get(turn.roster.revision):
+            raise Violation(
+                "two rosters", f"n{sim.id} goes by a revision {turn.roster.revision} that is not committed"
+            )
+
+    def _check_roster(self, before: Roster, roster: Roster) -> None:
+        for node in roster.members.keys() - before.members.keys():
+            if node in self._ids:
+                raise Violation("id used again", f"n{node} in revision {roster.revision}")
+            self._ids.add(node)
+        for node in before.members.keys() - roster.members.keys():
+            for gid, group in self._model.groups.items():
+                if not self._model.is_durable(gid, group.commit):
+                    raise Violation("commit does not survive", f"g{gid} {group.commit}, without n{node}")
+                if is_voter(group.configuration, node):
+                    raise Violation("voter removed", f"n{node} votes in g{gid}: {group.configuration}")
+                member = before.members[node]
+                if member.state is not State.JOINING and group.revision < member.since:
+                    raise Violation(
+                        "removed before the fence", f"a leader of g{gid} could still promote n{node}"
+                    )
+
+    def _count(self, before: Roster, roster: Roster) -> None:
+        counts = self._counts
+        for node, member in roster.members.items():
+            earlier = before.members.get(node)
+            if earlier is None:
+                counts["admitted"] += 1
+            elif earlier.state is not member.state and member.state is State.ACTIVE:
+                counts["joined" if earlier.state is State.JOINING else "stayed after all"] += 1
+            elif earlier.profile != member.profile:
+                counts["new profiles"] += 1
+        for tombstone in roster.tombstones:
+            if tombstone.id in before.members:
+                counts[f"removed as {tombstone.departure}"] += 1
+        counts["replicas up"] += roster.replicas > before.replicas
+        counts["replicas down"] += roster.replicas < before.replicas
+
+    # -- configurations --------------------------------------------------------------------------------
+
+    def _check_configuration(self, gid: int) -> None:
+        group, roster = self._model.groups[gid], self._model.rosters[self._model.groups[gid].revision]
+        before, configuration = group.configurations[-2][1], group.configuration
+        for node in configuration.voters:
+            if self._model.roster.has_removed(node):
+                raise Violation("removed node promoted", f"n{node} in g{gid}: {configuration}")
+        if configuration.voters == before.voters:
+            return
+        self._counts["joint changes" if configuration.outgoing else "single changes"] += 1
+        self._counts["from 1 voter to 3"] += (len(before.voters), len(configuration.voters)) == (1, 3)
+        placed, since = self._placed[gid]
+        rosters = [each for each in self._model.rosters.values() if since <= each.revision <= roster.revision]
+        wanted = min(min(each.replicas, len(each.ids(State.ACTIVE))) for each in rosters)
+        if len(configuration.voters) < min(wanted, len(before.voters)):
+            raise Violation("too few voters", f"g{gid} goes from {before.voters} to {configuration.voters}")
+        if configuration.voters == roster.placements[gid].voters:
+            self._placed[gid] = (configuration.voters, roster.revision)
+            self._check_spread(gid, placed, configuration, rosters)
+
+    def _check_spread(
+        self, gid: int, old: tuple[int, ...], new: Configuration, rosters: list[Roster]
+    ) -> None:
+        """A move that nothing has forced leaves the voters on as many hosts and zones as before."""
+        roster = rosters[-1]
+        # A plan may be older than the labels, or than the end of a drain.
+        last = max([i for i, each in enumerate(rosters) if each.placements[gid].voters == old], default=0)
+        is_forced = any(
+            each.members.get(node) != roster.members.get(node)
+            or (node in old and (node not in each.members or each.members[node].state is not State.ACTIVE))
+            or len(each.placements[gid].voters) != len(old)
+            for each in rosters[last:]
+            for node in (*old, *new.voters)
+        )
+        if is_forced:
+            return
+        self._counts["free moves"] += 1
+        if _sharing(roster, new.voters) > _sharing(roster, old):
+            raise Violation("spread worsens", f"g{gid} goes from {old} to {new.voters}")
+
+    # -- what leaders propose --------------------------------------------------------------------------
+
+    def _proposed(self, sim: SimNode, group: Group, entry: Entry) -> None:
+        if entry.kind == EntryKind.MEMBERSHIP:
+            for operation, node in decode_change(entry.data).operations:
+                if operation is Operation.ADD_VOTER:
+                    self._check_promotion(node, group, entry)
+        elif entry.kind == EntryKind.ROSTER and group.id == METADATA_GROUP:
+            self._check_deaths(sim, roster_in(entry))
+
+    def _check_promotion(self, node: int, group: Group, entry: Entry) -> None:
+        """The replica has, or had before it lost its disk, the leader's term and nearly all of its log."""
+        sim = self._world.machines.get(node)
+        images = [each[group.id] for each in (sim.disk.durable, *sim.disk.forgotten)] if sim else []
+        if not any(
+            image.last >= entry.index - 1 - BEHIND_ENTRIES_MAX and image.term(image.last) >= entry.term
+            for image in images
+        ):
+            raise Violation("promoted too early", f"n{node} in g{group.id} at {entry.index}")
+
+    def _check_deaths(self, sim: SimNode, proposed: Roster) -> None:
+        before = self._model.rosters[proposed.revision - 1]
+        dead = [
+            n
+            for n, m in proposed.members.items()
+            if m.departure is Departure.DEAD and n in before.ids(State.ACTIVE)
+        ]
+        members = [node for node, member in before.members.items() if member.state is not State.JOINING]
+        noticed_ms = self._world.now_ms - self._run.limits.silent_ms_max
+        silent = [
+            node
+            for node in members
+            if node in self._down_ms
+            and self._world.machines[node].process is None
+            and self._down_ms[node] < noticed_ms
+        ]
+        if dead and 3 * len(silent) > len(members):
+            raise Violation("mass removal", f"n{sim.id} gives up {dead} while {silent} of {members} are down")
+
+    # -- removed nodes ---------------------------------------------------------------------------------
+
+    def _count_outsider(self, _: SimNode, envelope: Envelope) -> None:
+        self._counts["envelopes of removed nodes"] += self._model.roster.has_removed(envelope.sender)
+
+    def check_term(self, sim: SimNode, group: Group) -> None:
+        """No member enters a term that a node began after its removal."""
+        gid, term = group.id, group.raft.term
+        if term <= self._member_terms[gid]:
+            return
+        if self._model.roster.has_removed(sim.id):
+            self._outside_terms.setdefault((gid, term), sim.id)
+        elif (gid, term) in self._outside_terms and group.raft.voted_for != sim.id:
+            raise Violation(
+                "removed node disturbs",
+                f"n{sim.id} g{gid} enters term {term} of n{self._outside_terms[gid, term]}",
+            )
+        else:
+            self._member_terms[gid] = term
+
+    # -- at rest ---------------------------------------------------------------------------------------
+
+    def unsettled(self) -> str:
+        """What is not yet as it should be in the end; empty if all is."""
+        roster, cluster = self._model.roster, self._run.cluster
+        if (
+            cluster.joining
+            or roster.ids(State.ACTIVE) != sorted(self._world.nodes)
+            or len(roster.members) != len(self._world.nodes)
+        ):
+            states = {node: str(member.departure or member.state) for node, member in roster.members.items()}
+            return f"the members are {states}, the machines {sorted(self._world.nodes)}, {len(cluster.joining)} wait"
+        for node, core in cluster.cores.items():
+            if core.host.roster != roster or roster.members[node].profile != cluster.profiles[node]:
+                return f"n{node} and revision {roster.revision} do not know each other"
+        for gid, (voters, leader) in enumerate(roster.placements):
+            wanted = Configuration(voters, tuple(node for node in roster.members if node not in voters))
+            if any(core.host.groups[gid].raft.configuration != wanted for core in cluster.cores.values()):
+                return f"g{gid} is not everywhere {wanted}"
+            if len(voters) < min(roster.replicas, len(roster.members)) or (
+                gid and len(voters) > roster.replicas
+            ):
+                return f"g{gid} has {len(voters)} voters for {roster.replicas} replicas"
+            if not cluster.cores[leader].host.groups[gid].leads:
+                return f"n{leader} does not lead g{gid}"
+            for old in voters:
+                for new in roster.members.keys() - voters:
+                    if _sharing(roster, {*voters, new} - {old}) < _sharing(roster, voters):
+                        return f"g{gid} would be spread better with n{new} for n{old}"
+        return _unfair_lead(roster)
+
+
+def _sharing(roster: Roster, voters: Iterable[int]) -> tuple[int, int]:
+    """How many pairs of voters would fail together with a host, and how many with a zone."""
+    pairs = list(combinations([roster.members[node].profile for node in voters], 2))
+    return sum(a.host == b.host != "" for a, b in pairs), sum(a.zone == b.zone for a, b in pairs)
+
+
+def _unfair_lead(roster: Roster) -> str:
+    """With a single replica, the votes leave no choice."""
+    leads = Counter(placement.leader for placement in roster.placements[1:])
+    share = ceil(roster.formation.shards / len(roster.members))
+    for voters, leader in roster.placements[1:]:
+        if leads[leader] > share and any(leads[node] < leads[leader] - 1 for node in voters):
+            return f"unfair: n{leader} leads {leads[leader]} shards, and its share is {share}"
+    return ""
