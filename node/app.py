@@ -41,10 +41,10 @@ from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import stale_store_error
 from node.runtime.housekeeping import Housekeeping
 from node.runtime.load_definitions import begin_load
+from node.runtime.login_gate import LoginGate
 from node.runtime.monitor import ClusterMonitor
 from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
 from node.runtime.recovery import restart, resync
-from node.runtime.removal import CAUSES
 from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.roster_follower import RosterFollower, admit
 from node.runtime.startup import Resources, claim_resources
@@ -166,6 +166,7 @@ class Node:
         self._recovery = bootstrap.attach(core.host)
         self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
         self._authenticator = Authenticator(lambda: core.metadata, self._resources.tokens)
+        self._logins = LoginGate(config, core.host, self._authenticator)
         self._monitor = ClusterMonitor(core.host.groups, core.names)
         self._driver = driver = Driver(
             core,
@@ -231,7 +232,7 @@ class Node:
         self._status = CoreStatus(
             config,
             core,
-            self._authenticator.identify,
+            self._logins.identify,
             local_alarms=[
                 LocalAlarm("disk", lambda: self._alarms.disk),
                 LocalAlarm("memory", lambda: self._alarms.memory),
@@ -286,7 +287,6 @@ class Node:
 
     async def _serve(self) -> None:
         """Start the cluster port, then HTTP, then AMQP, and wait for the stop signal."""
-        config = self._config
         await self._start_network()
         self._alarms.start()
         self._driver.start()
@@ -297,6 +297,14 @@ class Node:
             await asyncio.wait([self._creating_user])
         await self._http_server.start(resources.http, resources.https, resources.tls.for_http)
         await self._metrics_server.start(resources.metrics)
+        self._housekeeping.start()
+        tune_gc()
+        if await self._logins.wait_for_users(self._stop):
+            await self._serve_clients()
+        await self._stop.wait()
+
+    async def _serve_clients(self) -> None:
+        config, resources = self._config, self._resources
         if resources.definitions is not None:
             self._tasks.append(
                 await begin_load(self._core, self._administration, resources.definitions, self._stop)
@@ -304,10 +312,8 @@ class Node:
         await self._listener.start(resources.amqp)
         await self._listener.start(resources.amqps, resources.tls.for_amqp)
         self._status.serving = True
-        self._housekeeping.start()
         self._tasks.append(_spawn(record(self._core, self._cluster_stats)))
         self._tasks.append(_spawn(self._default_user.check(is_new=self._bootstrap.is_new)))
-        tune_gc()
         logger.info(
             "node %s of cluster %s serves AMQP on %s (warren %s)",
             config.name,
@@ -316,7 +322,6 @@ class Node:
             __version__,
         )
         announce_start(config)
-        await self._stop.wait()
 
     async def _start_network(self) -> None:
         """A single node can do without its cluster port. Raises TransportError or StartupError for any other."""
@@ -389,11 +394,11 @@ class Node:
 
     def _on_roster(self, roster: Roster) -> None:
         node = self._core.node_id
+        if len(roster.members) > 1:
+            self._default_user.close_to_guest()
         if roster.has_removed(node) and not self._stop.is_set():
             tombstone = roster.tombstone(node)
-            departure = tombstone.departure if tombstone is not None else Departure.DEAD
-            logger.info("node %s %s, and is no member any more", self._config.name, CAUSES[departure])
-            self.must_restart = departure is not Departure.DRAINED
+            self.must_restart = tombstone is None or tombstone.departure is not Departure.DRAINED
             self._stop.set()
 
     def _on_rejected_by_peer(self, node: int, mark: int) -> None:
@@ -410,7 +415,7 @@ class Node:
             self._core.frontend.login_result(conn, answer)
             self._driver.wake()
 
-        self._authenticator.answer(request, result)
+        self._logins.answer(request, result)
 
     async def _drain(self) -> None:
         """Close the client connections gracefully, and transfer every leadership to another node."""

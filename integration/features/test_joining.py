@@ -1,6 +1,7 @@
 """Real processes join a cluster, move, are renamed, leave it and return."""
 
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -74,3 +75,90 @@ def test_one_node_grows_and_a_drained_node_returns_only_when_it_is_welcome(clust
     wait_members(n1, {"n1": 4, "n2": 2, "n3": 3})
     assert n1.api("GET", "queues/%2F/kept")["durable"]
     assert wait_for(lambda: not (n1.home / "data/store.damaged").exists(), READY_S_MAX)
+
+
+def test_members_move_and_are_renamed_while_their_settings_stay_stale(cluster: Cluster) -> None:
+    n1, n2, n3, n4 = cluster.nodes
+    founders, seeds = peers(n1, n2, n3), [address(n1)]
+    for node in (n1, n2, n3):
+        start(node, peers=founders)
+    cluster.wait_ready([n1, n2, n3])
+    assert wait_for(lambda: all(each["host"] for each in n1.status()["members"]), READY_S_MAX)
+
+    n3.stop()
+    start(n3, name="n2", former_name="n3", seeds=seeds)
+    assert n3.process is not None and n3.process.wait(END_S_MAX) == 1
+    assert "belongs to node 'n3', and another member has the name 'n2'" in n3.log()
+    start(n3, name="third", former_name="n3", cluster=address(n4), seeds=seeds)
+    wait_members(n1, {"n1": 1, "n2": 2, "third": 3})
+    assert "node third is the new name of node n3" in n1.log()
+
+    # No stored address is right any more, and only the seeds lead to the others.
+    for node in (n1, n2, n3):
+        node.stop()
+    seeds = [f"127.0.0.2:{node.cluster}" for node in (n1, n2)]
+    start(n1, cluster=seeds[0], seeds=seeds)
+    start(n2, cluster=seeds[1], seeds=seeds)
+    start(n3, name="third", seeds=seeds)
+    cluster.wait_ready([n1, n2, n3])
+    wait_members(n2, {"n1": 1, "n2": 2, "third": 3})
+
+
+def test_joiners_are_told_why_they_are_refused(cluster: Cluster) -> None:
+    n1, n2, n3, n4 = cluster.nodes
+    start(n1)
+    start(n2, seeds=address(n1), cluster_name="other")
+    start(n3, seeds=address(n1), name="n1")
+    start(n4, seeds=address(n1), cluster_secret="another-secret-than-n1")
+    for node, reason in (
+        (n2, "it has the cluster_name 'other', the cluster has 'warren'"),
+        (n3, "another node of the name 'n1' is running"),
+        (n4, "has another cluster_secret than this node"),
+    ):
+        wait_logged(node, reason)
+        assert not node.status()["is_ready"] and reason in node.status()["alarms"][0]["text"]
+        assert node.stop() == 0
+    wait_members(n1, {"n1": 1})
+
+
+def test_dead_node_is_replaced_and_joins_again_when_it_wakes(cluster: Cluster) -> None:
+    n1, n2, n3, n4 = cluster.nodes
+    settings = {"dead_node_timeout_s": 1, "session_grace_ms": 2000}
+    for node in (n1, n2, n3):
+        start(node, peers=peers(n1, n2, n3), **settings)
+    start(n4, seeds=address(n1), **settings)
+    cluster.wait_ready()
+    n3.pause()
+    wait_members(n1, {"n1": 1, "n2": 2, "n4": 4})
+    n3.resume()
+    wait_members(n1, {"n1": 1, "n2": 2, "n3": 5, "n4": 4})
+    cluster.wait_ready([n3])
+
+
+def test_founder_without_its_disk_waits_for_a_silent_seed_and_then_resyncs(cluster: Cluster) -> None:
+    """n1 could bootstrap a cluster by itself, as it did at first."""
+    n1, n2, n3, _ = cluster.nodes
+    start(n1)
+    start(n2, seeds=address(n1))
+    start(n3, seeds=address(n1))
+    cluster.wait_ready([n1, n2, n3])
+    n1.api("PUT", "queues/%2F/kept", {"durable": True})
+    assert wait_for(lambda: all(each["votes"] == 3 for each in n2.status()["members"]), READY_S_MAX)
+    for node in (n1, n2, n3):
+        node.stop()
+    shutil.rmtree(n1.home / "data")
+    start(n1, peers=peers(n1), seeds=[address(n1), address(n2)])
+    wait_logged(n1, f"bootstraps no cluster while a seed may have one: {address(n2)} does not answer")
+    n2.start()
+    n3.start()
+    cluster.wait_ready([n1, n2, n3])
+    assert n1.api("GET", "queues/%2F/kept")["durable"]
+
+
+def test_single_nodes_with_a_secret_start_although_they_share_the_cluster_port(cluster: Cluster) -> None:
+    n1, n2, *_ = cluster.nodes
+    start(n1)
+    cluster.wait_ready([n1])
+    start(n2, cluster=address(n1))
+    cluster.wait_ready([n2])
+    assert "no node can join this one: cluster address" in n2.log()

@@ -312,6 +312,7 @@ class Config(BaseSettings):
     )
 
     _notes: tuple[str, ...] = PrivateAttr(())
+    _opens_guest_while_alone: bool = PrivateAttr(False)
     _former_cluster_secret: str = PrivateAttr("")
 
     @field_validator("name", "cluster_name")
@@ -404,6 +405,16 @@ class Config(BaseSettings):
         """The same settings with further warnings."""
         config = self.model_copy()
         config._notes = (*self._notes, *notes)
+        return config
+
+    @property
+    def opens_guest_while_alone(self) -> bool:
+        """Whether guest is missing in loopback_users only because the node is the only one of its cluster."""
+        return self._opens_guest_while_alone
+
+    def with_guest_open_while_alone(self) -> "Config":
+        config = self.model_copy()
+        config._opens_guest_while_alone = True
         return config
 
     @property

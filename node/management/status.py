@@ -168,8 +168,6 @@ class CoreStatus:
         )
 
     def unready_reason(self) -> str | None:
-        if not self.serving:
-            return "starting"
         if self._state() is State.LEAVING:
             return "is leaving the cluster"
         if self._state() is State.JOINING:
@@ -178,6 +176,8 @@ class CoreStatus:
         if any(group.raft.recovering for group in self._core.host.groups.values()):
             # A rolling restart must not go on to the next node while this one does not count for a quorum.
             return "is recovering lost data from its peers"
+        if not self.serving:
+            return "starting"
         host, refusals = self._core.host, self._refusals()
         if refusals and not host.availability.has_majority:
             return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])

@@ -6,6 +6,7 @@ warns if they differ. With the setting `reset_default_user`, the configured pass
 """
 
 import asyncio
+import contextlib
 import hmac
 import logging
 import secrets
@@ -72,11 +73,21 @@ class DefaultUser:
 
     async def compare(self) -> None:
         """Warn if the configured password differs from the stored one, or reset the stored one."""
-        if not self._is_open_to_guest:
-            (self._config.data / OPEN_TO_GUEST).unlink(missing_ok=True)
+        self.close_to_guest()
         if "default_password" in self._config.model_fields_set or self._config.reset_default_user:
             await self._catch_up()
             await self._compare()
+
+    def close_to_guest(self) -> None:
+        """Unless the node is alone and open to guest, make its data forget that they once were."""
+        marker = self._config.data / OPEN_TO_GUEST
+        if not self._is_open_to_guest and marker.exists():
+            with contextlib.suppress(OSError):  # the roster keeps guest out too
+                marker.unlink()
+            if self._config.opens_guest_while_alone and self._core.host.peers:
+                logger.warning(
+                    "user 'guest' may log in only from this machine from now on, because the node is no longer alone"
+                )
 
     async def warn_of_guest(self) -> None:
         """Warn if everybody who reaches a single node can log in as guest, with the default password."""

@@ -145,7 +145,9 @@ class Discoverer:
         assert newest.discovery.record is not None and newest.roster is not None
         if local.has_id and local.cluster == newest.cluster:
             local.learn(dict(members))
-            return DiscoveryResult(newest.discovery.record, [])
+            # Any other former member needs admission too: another node may have taken over its name and its id.
+            if local.is_removed:
+                return DiscoveryResult(newest.discovery.record, [])
         refusals: Answers = {}
         for seed in members:
             address = await advertised_address(self._config, [seed.ip])

@@ -1,12 +1,47 @@
-"""Logs the events of the cluster: changes of leader and version, expired sessions, and alarms."""
+"""Logs the events of the cluster: changes of members, leaders and version, expired sessions, and alarms."""
 
 import logging
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from cluster.replication.group import Group
+from cluster.roster import Departure, Member, Roster, State
 from node.management.ports import AlarmStatus
 
 logger = logging.getLogger(__name__)
+
+CAUSES = {
+    Departure.DRAINED: "was drained",
+    Departure.DEAD: "was silent for too long",
+    Departure.LOST: "was given up as lost in a recovery",
+}
+
+
+def log_roster_change(old: Roster, new: Roster) -> None:
+    for node, member in new.members.items():
+        for event in _events(old.members.get(node), member):
+            logger.info("node %s %s", member.name, event)
+    for node, member in old.members.items():
+        if node not in new.members:
+            tombstone = new.tombstone(node)
+            cause = CAUSES[tombstone.departure] if tombstone is not None else "was removed"
+            logger.info("node %s %s, and is no member any more", member.name, cause)
+    if new.replicas != old.replicas:
+        logger.info("the shards have %d replicas from now on, not %d", new.replicas, old.replicas)
+
+
+def _events(old: Member | None, new: Member) -> Iterator[str]:
+    if old is None:
+        yield f"joins the cluster with the id {new.id}, at {new.profile.address}"
+        old = Member(new.id, new.profile, State.JOINING)
+    if old.name != new.name:
+        yield f"is the new name of node {old.name}"
+    if old.profile.store and old.profile.address != new.profile.address:
+        yield f"has moved from {old.profile.address} to {new.profile.address}"
+    if new.departure is not None and new.departure is not old.departure:
+        cause = "is being drained" if new.departure is Departure.DRAINED else CAUSES[new.departure]
+        yield f"{cause}, and leaves the cluster"
+    if new.state is State.ACTIVE and old.state is not State.ACTIVE:
+        yield "has caught up, and is a full member" if old.state is State.JOINING else "stays in the cluster"
 
 
 class ClusterMonitor:

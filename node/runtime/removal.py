@@ -9,17 +9,12 @@ from cluster.roster import Departure
 from cluster.transport.seeds import Seeds
 from node.runtime.discovery import describe_answers, pause
 from node.runtime.local_roster import LocalRoster
+from node.runtime.monitor import CAUSES
 from node.storage.quarantine import keep_for_ever, quarantine, quarantined
 
 logger = logging.getLogger(__name__)
 
 INQUIRY_S = 1.0
-
-CAUSES = {
-    Departure.DRAINED: "was drained",
-    Departure.DEAD: "was silent for too long",
-    Departure.LOST: "was given up as lost in a recovery",
-}
 
 
 async def wait_until_welcome(

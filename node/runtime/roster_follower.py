@@ -13,6 +13,7 @@ from cluster.transport.network import Network
 from cluster.transport.seeds import ADMISSION_TIMEOUT_S, Answers, Seeds
 from cluster.types import METADATA_GROUP
 from node.runtime.local_roster import LocalRoster
+from node.runtime.monitor import log_roster_change
 
 POLL_S = 1.0
 INQUIRY_POLLS_MAX = 16
@@ -56,6 +57,7 @@ class RosterFollower:
         """Go by the roster of the core."""
         local, roster = self._local, self._host.roster
         if roster is not self._followed:
+            log_roster_change(self._followed or roster, roster)
             self._followed = local.roster = roster
             self._network.set_peers({} if local.is_removed else local.peers)
             self._save()

@@ -44,8 +44,8 @@ AREAS = {
     ),
     "clients": Area("connections that a node had to end", ("node.net",)),
     "cluster": Area(
-        "leaders, alarms, and the links between nodes",
-        ("cluster", "node.runtime.bootstrap_status", "node.runtime.monitor"),
+        "members, leaders, alarms, and the links between nodes",
+        ("cluster", "node.runtime.bootstrap_status", "node.runtime.monitor", "node.runtime.removal"),
     ),
     "disk": Area(
         "disk faults, and recovery from them",

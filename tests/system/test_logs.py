@@ -29,12 +29,14 @@ LOGGERS = {
         "cluster.transport.servicer",
         "node.runtime.bootstrap_status",
         "node.runtime.monitor",
+        "node.runtime.removal",
     ],
     "disk": [
         "node.runtime.recovery",
         "node.runtime.restored_start",
         "node.storage.crash_marker",
         "node.storage.journal.aio",
+        "node.storage.roster_file",
         "node.storage.salvage",
     ],
     "logins": [
@@ -48,6 +50,7 @@ LOGGERS = {
         "node.management.http.malformed_requests",
         "node.net.sockets",
         "node.runtime.bootstrap",
+        "node.runtime.local_roster",
         "node.runtime.rabbitmq_compat.image",
         "node.runtime.startup",
         "node.storage.data_directory",

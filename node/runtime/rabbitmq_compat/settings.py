@@ -64,6 +64,8 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
         flag, _, reason = str(error).partition(": ")
         blamed = translated.get(flag.removeprefix("--").replace("-", "_"))
         raise ConfigError(f"{blamed.entry.origin}: {reason}" if blamed else str(error)) from None
+    if "loopback_users" in defaults and "loopback_users" not in explicit:
+        config = config.with_guest_open_while_alone()
     return config.with_notes([*notes, *_notes_on_unused(translation.unused, rabbitmq)])
 
 

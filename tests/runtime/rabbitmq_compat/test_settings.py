@@ -226,6 +226,7 @@ def test_toml_file_moves_no_data_in_the_image(container: Container) -> None:
         ([IDENTITY], {}, False),
         (["store/data.mdb"], {}, False),
         ([], CLUSTER, False),
+        ([], {"WARREN_SEEDS": "n2:7672", "WARREN_CLUSTER_SECRET": "s" * 16}, False),
         ([], {"WARREN_PEERS": "n1=n1:7672"}, False),
         ([], {"WARREN_LOOPBACK_USERS": "guest"}, False),
         ([IDENTITY], CLUSTER | {"WARREN_LOOPBACK_USERS": ""}, True),
@@ -238,6 +239,7 @@ def test_guest_gets_in_remotely_only_at_a_single_node_that_began_so(
         container.write(f"data/{name}", "")
     config = container.load(conf, **variables)
     assert ("guest" not in config.loopback_users) == is_open
+    assert config.opens_guest_while_alone == (is_open and not variables)
     assert bool(config.notes) == (bool(conf) and (not is_open or bool(variables)))
 
 

@@ -1,0 +1,55 @@
+"""Refuses the logins that a node's place in its cluster forbids, whatever the credentials are."""
+
+import asyncio
+from collections.abc import Callable
+
+from cluster.host import Host
+from cluster.types import METADATA_GROUP
+from node.auth.authenticator import Authenticator
+from node.auth.client_address import is_loopback
+from node.config.settings import Config
+from node.core import TICK_MS
+from node.runtime.discovery import pause
+from node.session.ports import NOT_LOOPBACK, CheckLogin
+from node.session.token_scopes import Identity
+
+CATCHING_UP = "this node does not know the users of its cluster yet"
+
+
+class LoginGate:
+    """Stands before an `Authenticator`.
+
+    An empty metadata replica has the user guest, and passes through every password that a user ever had. So nobody
+    logs in until it has caught up.
+    """
+
+    def __init__(self, config: Config, host: Host, authenticator: Authenticator) -> None:
+        self._config = config
+        self._host = host
+        self._authenticator = authenticator
+
+    @property
+    def has_users(self) -> bool:
+        return not self._host.groups[METADATA_GROUP].raft.recovering
+
+    async def wait_for_users(self, stop: asyncio.Event) -> bool:
+        """False: the node was stopped first."""
+        while not self.has_users and not stop.is_set():
+            await pause(stop, TICK_MS / 1000)
+        return self.has_users
+
+    async def identify(self, user: str, password: str, address: str) -> Identity | str:
+        if not self.has_users:
+            return CATCHING_UP
+        return self._admit(await self._authenticator.identify(user, password, address), address)
+
+    def answer(self, request: CheckLogin, result: Callable[[int, Identity | str], None]) -> None:
+        """For AMQP, whose ports open only after `wait_for_users`."""
+        self._authenticator.answer(
+            request, lambda conn, answer: result(conn, self._admit(answer, request.address))
+        )
+
+    def _admit(self, answer: Identity | str, address: str) -> Identity | str:
+        is_closed = self._config.opens_guest_while_alone and bool(self._host.peers)
+        is_guest = isinstance(answer, Identity) and answer.user == "guest"
+        return NOT_LOOPBACK if is_closed and is_guest and not is_loopback(address) else answer
