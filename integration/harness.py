@@ -19,6 +19,7 @@ import time
 import urllib.request
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
@@ -140,6 +141,11 @@ class Node:
         with urllib.request.urlopen(request, timeout=30) as answer:
             return json.loads(answer.read() or b"null")
 
+    def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run the present `warren` with the URL of this node."""
+        line = [sys.executable, "-P", *PROGRAM, *arguments, "--url", f"http://{HOST}:{self.http}"]
+        return subprocess.run(line, capture_output=True, text=True, timeout=2 * READY_S_MAX)
+
     def rss_bytes(self) -> int:
         """Memory that the process holds now."""
         with open(f"/proc/{self.pid}/statm", encoding="ascii") as file:
@@ -169,23 +175,26 @@ class Cluster:
     ) -> None:
         """Args: directory: for data, files and logs; settings: more lines for every node's file, None for none."""
         self.directory = directory
-        self._lock, base = claim_ports(nodes)
-        self.nodes = [
-            Node(f"n{i + 1}", base + i, base + 1000 + i, base + 2000 + i, directory / f"n{i + 1}")
-            for i in range(nodes)
-        ]
+        self._lock, self._base = claim_ports(nodes)
+        self._settings = {"cluster_name": name, **(settings or {})}
+        self.nodes = [self._node(i) for i in range(nodes)]
+        self.former_nodes: list[Node] = []
+        peers = ",".join(f"{each.name}={HOST}:{each.cluster}" for each in self.nodes)
         for node in self.nodes:
-            self._write(node, {"cluster_name": name, **(settings or {})})
+            self._write(node, {"peers": peers, **self._settings})
+
+    def _node(self, offset: int) -> Node:
+        assert offset < BLOCK
+        port, name = self._base + offset, f"n{offset + 1}"
+        return Node(name, port, port + 1000, port + 2000, self.directory / name)
 
     def _write(self, node: Node, settings: Mapping[str, object]) -> None:
-        peers = ",".join(f"{each.name}={HOST}:{each.cluster}" for each in self.nodes)
         lines = {
             "name": node.name,
             "data": str(node.home / "data"),
             "amqp": f"{HOST}:{node.amqp}",
             "http": f"{HOST}:{node.http}",
             "cluster": f"{HOST}:{node.cluster}",
-            "peers": peers,
             "cluster_secret": SECRET,
             **settings,
         }
@@ -210,7 +219,7 @@ class Cluster:
 
     def close(self) -> None:
         """End every process: kindly first, surely in the end."""
-        running = [node for node in self.nodes if node.is_running]
+        running = [node for node in self.nodes + self.former_nodes if node.is_running]
         for node in running:
             assert node.process is not None
             node.resume()
@@ -228,6 +237,53 @@ class Cluster:
 
     def __getitem__(self, name: str) -> Node:
         return next(node for node in self.nodes if node.name == name)
+
+    def add(self, count: int = 1) -> list[Node]:
+        """Let so many nodes join, and wait until they serve and have their votes."""
+        added = self.start_joiners(count)
+        self.wait_ready(added)
+        self.wait_settled()
+        return added
+
+    def start_joiners(self, count: int = 1, settings: Mapping[str, object] | None = None) -> list[Node]:
+        """Start blank nodes with the next names, whose seeds are the present nodes; does not wait."""
+        seeds = ",".join(f"{HOST}:{each.cluster}" for each in self.nodes)
+        first = len(self.nodes) + len(self.former_nodes)
+        added = [self._node(first + i) for i in range(count)]
+        for node in added:
+            self._write(node, {"seeds": seeds, **self._settings, **(settings or {})})
+            self.nodes.append(node)
+            node.start()
+        return added
+
+    def drain(self, *nodes: Node) -> None:
+        """Drain nodes as an operator does, and wait until their processes have ended."""
+        staying = next(node for node in self.nodes if node not in nodes and node.is_running)
+        done = staying.command("drain", *[node.name for node in nodes])
+        assert done.returncode == 0, done.stdout + done.stderr
+        for node in nodes:
+            if node.process is not None:
+                assert node.process.wait(END_S_MAX) == 0, node.log()[-2000:]
+            self.forget(node)
+
+    def forget(self, node: Node) -> None:
+        """Move a node that is no member any more to `former_nodes`."""
+        self.nodes.remove(node)
+        self.former_nodes.append(node)
+
+    def wait_settled(self, timeout_s: float = READY_S_MAX) -> None:
+        """Wait until each running node has exactly `nodes` as members, and knows of no move."""
+        names = sorted(node.name for node in self.nodes)
+
+        def is_settled(node: Node) -> bool:
+            status = node.status(POLL_S)
+            return not status["moves"] and sorted(each["name"] for each in status["members"]) == names
+
+        for node in self.nodes:
+            if node.is_running and not wait_for(partial(is_settled, node), timeout_s, every_s=0.1):
+                raise NotReady(
+                    f"{node.name} is not settled after {timeout_s:.0f} s:\n{node.command('nodes').stdout}"
+                )
 
     def restart(self, node: Node) -> None:
         """Start a node that is down, and wait until it serves."""
@@ -264,7 +320,9 @@ class Cluster:
                     for shard in node.status(POLL_S)["shards"]:
                         if shard["group"] == group and (name := shard["leader"]):
                             votes[name] = votes.get(name, 0) + 1
-        return self[max(votes, key=lambda name: votes[name])] if votes else None
+        return max(
+            (node for node in self.nodes if node.name in votes), key=lambda n: votes[n.name], default=None
+        )
 
     def wait_leader(self, group: int, timeout_s: float = 20.0) -> Node:
         """The leader of a group, once there is one."""

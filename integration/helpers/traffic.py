@@ -151,6 +151,7 @@ class Publisher(Client):
         self.history = history
         self.size = size
         self.enough: Callable[[], bool] = lambda: False
+        self.period_s = BURST / rate / 2  # between two bursts
         self._rate = rate
         self._session = 0
         self._number = 0
@@ -196,7 +197,7 @@ class Publisher(Client):
             channel.basic_publish("", self.queue, encode(message, self.size), PERSISTENT, mandatory=True)
         # What a dead node cost is not made up for in one burst.
         self._started = max(self._started, now - (self._sent + 5 * BURST) / self._rate)
-        asyncio.get_running_loop().call_later(BURST / self._rate / 2, self._pump, channel)
+        asyncio.get_running_loop().call_later(self.period_s, self._pump, channel)
 
     def _on_confirm(self, channel: Any, frame: Any) -> None:
         if channel is not self.channel:

@@ -1,0 +1,80 @@
+"""Nodes join a cluster that has a backlog, and copy it at the pace that is set."""
+
+import asyncio
+import time
+from pathlib import Path
+
+import pika
+import pytest
+
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.traffic import PERSISTENT, decode, encode
+from integration.nothing_lost import connected
+from integration.scaling.load import Load
+
+MiB = 1 << 20
+SIZE = 64 << 10
+MESSAGES = 6400
+"""400 MiB."""
+RATE = 20 * MiB
+UNPACED_BYTES = 17 * MiB
+"""The end of a shard's log, which is replicated after the snapshot."""
+
+
+def fill(node: Node) -> None:
+    with connected(node) as channel:
+        channel.queue_declare("backlog", durable=True)
+        channel.confirm_delivery()
+        for number in range(MESSAGES):
+            channel.basic_publish("", "backlog", encode(("b", 0, number), SIZE), PERSISTENT)
+
+
+def take_all(node: Node) -> list[int]:
+    with pika.BlockingConnection(pika.URLParameters(node.url)) as connection:
+        channel, numbers = connection.channel(), []
+        channel.basic_qos(prefetch_count=100)
+        for method, _, body in channel.consume("backlog", inactivity_timeout=READY_S_MAX):
+            assert method is not None, f"only {len(numbers)} messages have come"
+            numbers.append(decode(body)[2])
+            channel.basic_ack(method.delivery_tag)
+            if len(numbers) == MESSAGES:
+                break
+    return numbers
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_a_joiner_copies_a_backlog_at_the_set_pace(tmp_path: Path, is_killed: bool) -> None:
+    """The joiner is the only node in the end, so its copy must be whole. A kill halfway costs little."""
+    with Cluster(tmp_path, 1, {"shards": 4, "replicas": 1}) as cluster:
+        (founder,) = cluster.nodes
+        fill(founder)
+
+        def sent_bytes() -> float:
+            return founder.metric("warren_snapshot_sent_bytes_total")
+
+        def join() -> list[Node]:
+            began_s = time.monotonic()
+            (joiner,) = cluster.start_joiners(1, {"copy_bytes_per_s_max": RATE})
+            if is_killed:
+                assert wait_for(lambda: sent_bytes() > MESSAGES * SIZE / 2, READY_S_MAX, every_s=0.5)
+                joiner.kill()
+                joiner.start()
+            cluster.wait_ready(timeout_s=300)
+            took_s, copied = time.monotonic() - began_s, sent_bytes()
+            print(
+                f"{copied / MiB:.0f} MiB in {took_s:.1f} s: {copied / took_s / MiB:.1f} MiB/s, limit {RATE // MiB}"
+            )
+            assert MESSAGES * SIZE - UNPACED_BYTES < copied < 1.05 * MESSAGES * SIZE
+            assert copied / took_s < RATE
+            cluster.wait_settled()
+            return []
+
+        async def run() -> None:
+            async with Load(cluster) as load:
+                await load.during("a node joins", join)
+
+        asyncio.run(run())
+        cluster.drain(founder)
+        assert take_all(cluster.nodes[0]) == list(range(MESSAGES))

@@ -1,0 +1,99 @@
+"""A cluster of the newest release is upgraded under load, and can then grow and shrink."""
+
+import asyncio
+import time
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from integration.harness import PROGRAM, READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.traffic import PERSISTENT
+from integration.nothing_lost import connected
+from integration.scaling.load import Load
+from integration.upgrades.test_upgrade_from_releases import check_upgraded, store
+from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+
+
+def upgrade(cluster: Cluster, node: Node) -> list[Node]:
+    assert node.stop() == 0, node.log()
+    node.program = PROGRAM
+    cluster.restart(node)
+    return [node]
+
+
+def change_too_early(cluster: Cluster) -> list[Node]:
+    """The joiner keeps waiting, and gets in by itself when the upgrade is complete."""
+    refused = cluster["n1"].command("drain", "n2")
+    print(refused.stderr, end="")
+    assert refused.returncode == 1
+    assert "release" in refused.stderr and refused.stderr.count("\n") == 1
+    (joiner,) = cluster.start_joiners()
+    line = "nodes can join once all its members are up and run this release"
+    assert wait_for(lambda: line in joiner.log(), READY_S_MAX), joiner.log()
+    return []
+
+
+def grow(cluster: Cluster) -> list[Node]:
+    cluster.add()
+    return []
+
+
+def drain_founders(cluster: Cluster) -> list[Node]:
+    cluster.drain(*cluster.nodes[:2])
+    cluster.wait_settled()
+    return cluster.former_nodes
+
+
+async def run(cluster: Cluster) -> None:
+    first, second, third = cluster.nodes
+    async with Load(cluster) as load:
+        await load.during("n1 is upgraded", partial(upgrade, cluster, first))
+        await load.during("n2 is upgraded", partial(upgrade, cluster, second))
+        await load.during("a join and a drain come too early", partial(change_too_early, cluster))
+        await load.during("n3 is upgraded", partial(upgrade, cluster, third))
+        await load.during("3 -> 5", partial(grow, cluster))
+        await load.cover_new_nodes()
+        await load.during("5 -> 3", partial(drain_founders, cluster))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_an_upgraded_cluster_grows_and_shrinks(tmp_path: Path) -> None:
+    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    cluster = Cluster(tmp_path)
+    for node in cluster.nodes:
+        node.program = old
+    with cluster:
+        store(cluster.nodes[0])
+        asyncio.run(run(cluster))
+        check_upgraded(cluster)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("old_names", [("n1", "n2"), ("n3",)], ids=["old sender", "old receiver"])
+def test_snapshots_pass_between_the_releases(tmp_path: Path, old_names: tuple[str, ...]) -> None:
+    """The limit of the new side slows the transfer down."""
+    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    cluster = Cluster(tmp_path, settings={"shards": 2})
+    for node in cluster.nodes:
+        if node.name in old_names:
+            node.program = old
+        else:
+            node.file.write_text(f'{node.file.read_text()}copy_bytes_per_s_max = "8MiB"\n')
+    bodies = [bytes([number]) * (256 << 10) for number in range(160)]
+    with cluster:
+        first, _, late = cluster.nodes
+        late.kill()
+        with connected(first) as channel:
+            channel.queue_declare("backlog", durable=True)
+            channel.confirm_delivery()
+            for body in bodies:
+                channel.basic_publish("", "backlog", body, PERSISTENT)
+        began_s = time.monotonic()
+        cluster.restart(late)
+        assert cluster.wait_caught_up(cluster.group_of("backlog"), late)
+        assert time.monotonic() - began_s > 3
+        assert late.metric("warren_snapshots_installed_total") == 1
+        with connected(late) as channel:
+            assert channel.take("backlog", len(bodies), within_s=READY_S_MAX) == bodies
