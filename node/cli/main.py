@@ -94,7 +94,7 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--nodes",
         type=int,
-        help=f"number of nodes, 1 to {DEV_NODES_MAX} (default: 3, or as at the last start)",
+        help=f"number of nodes, 1 to {DEV_NODES_MAX} (default: 3, or the present members)",
     )
     parser.add_argument(
         "--data", type=Path, default=Path("warren-data"), help="directory of the data (warren-data)"
@@ -109,11 +109,17 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="create certificates, and enable TLS for clients and between the nodes",
     )
-    parser.add_argument(
+    single = parser.add_mutually_exclusive_group()
+    single.add_argument(
         "--restart", metavar="NAME", help="start a node that has died; --data says where its cluster is"
     )
-    parser.add_argument("--restore", metavar="TARGET", help=f"begin with a backup from {TARGET_HELP}")
+    single.add_argument("--restore", metavar="TARGET", help=f"begin with a backup from {TARGET_HELP}")
     add_backup_choice(parser)
+    single.add_argument(
+        "--add",
+        action="store_true",
+        help="add a node with the next name and ports to the cluster that runs in --data, and wait until it has joined",
+    )
     parser.set_defaults(run=_dev)
 
 
@@ -140,19 +146,17 @@ def _dev(options: argparse.Namespace) -> int:
     elif options.backup is not None:
         raise ConfigError("--backup: needs --restore")
     # Imported here, so that `warren status` does not load what makes certificates.
-    from node.cli.dev import DevOptions, run_dev
+    from node.cli.dev.command import add_node, restart_node, run_dev
+    from node.cli.dev.directory import Ports
 
-    return run_dev(
-        DevOptions(
-            data=options.data,
-            nodes=options.nodes,
-            amqp_port=options.amqp_port,
-            http_port=options.http_port,
-            cluster_port=options.cluster_port,
-            restart=options.restart,
-            tls=options.tls,
-        )
-    )
+    if options.add:
+        if options.nodes is not None:
+            raise ConfigError("--add: starts one node, so leave out --nodes")
+        return add_node(options.data)
+    if options.restart is not None:
+        return restart_node(options.data, options.restart)
+    ports = Ports(options.amqp_port, options.http_port, options.cluster_port, has_tls=options.tls)
+    return run_dev(options.data, options.nodes, ports)
 
 
 def _add_serve(parser: argparse.ArgumentParser) -> None:

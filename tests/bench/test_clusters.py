@@ -7,7 +7,7 @@ import pytest
 
 from bench import clusters, rabbitmq
 from bench.clusters import Warren
-from node.cli.dev import METRICS_ABOVE
+from node.cli.dev.directory import METRICS_ABOVE
 
 
 def test_nodes_end_when_their_start_is_broken_off(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -37,6 +37,7 @@ def run(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, str]:
             ("dev", "--restart", "n1", "--data", "/nowhere"),
             "warren: --restart: there is no node 'n1' in /nowhere",
         ),
+        (("dev", "--add", "--nodes", "2"), "warren: --add: starts one node, so leave out --nodes"),
         (("status", "--url", "ftp://x"), "warren: --url: 'ftp://x' is not http://host:port"),
         ((), "warren: the following arguments are required: COMMAND (see warren --help)"),
     ],
@@ -67,6 +68,12 @@ def test_something_else_answers_gives_one_line_and_one(capsys: pytest.CaptureFix
         code, error = run(capsys, "status", "--http", where)
         thread.join()
     assert (code, error) == (1, f"warren: no node answers at http://{where}: GET /status HTTP/1.1")
+
+
+def test_dev_adds_no_node_where_no_cluster_runs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    line = f"warren: --add: no cluster runs in {tmp_path}: start `warren dev` there first"
+    assert run(capsys, "dev", "--add", "--data", str(tmp_path)) == (1, line)
+    assert list(tmp_path.iterdir()) == []
 
 
 def test_dev_with_another_number_of_nodes_is_refused(

@@ -1,0 +1,40 @@
+"""How long `warren dev` waits for nodes to get ready: as long as they copy data, and a minute more."""
+
+import time
+from typing import Any
+
+from node.cli.dev.child import READY_S_MAX, Child
+from node.cli.moves import describe_move
+from node.cli.output import print_note
+from node.storage.data_directory import StartupError
+
+REPORT_S = 3.0
+
+
+class Deadline:
+    def __init__(self) -> None:
+        self._began_s = self._moved_s = time.monotonic()
+        self._samples: dict[str, tuple[float, int]] = {}  # by node: when it was asked, and what it had copied
+
+    def check(self, child: Child, status: dict[str, Any] | None) -> None:
+        """Take the status of a node that is not ready yet, and show its progress. Raises StartupError."""
+        now_s = time.monotonic()
+        sampled_s, before = self._samples.get(child.name, (self._began_s, 0))
+        if status is not None and now_s - sampled_s >= REPORT_S:
+            copied = child.copied_bytes()
+            self._samples[child.name] = (now_s, max(before, copied))
+            if copied > before:
+                self._moved_s = now_s
+                print_note(f"{child.name} has copied {copied / (1 << 20):.1f} MiB")
+        if now_s - self._moved_s > READY_S_MAX:
+            raise StartupError(
+                f"node {child.name} is not ready after {READY_S_MAX:.0f} s without progress: "
+                f"{_obstacle(status)}see {child.log}"
+            )
+
+
+def _obstacle(status: dict[str, Any] | None) -> str:
+    if status is None:
+        return "it does not answer; "
+    moves = [describe_move(move) for move in status.get("moves", ()) if move["waits_for"]]
+    return "".join(f"{text}; " for text in moves or [alarm["text"] for alarm in status["alarms"]])

@@ -1,0 +1,154 @@
+"""The data directory of `warren dev`: which nodes it has, and their names, ports and settings.
+
+Node nK lives in the folder nK, and its ports follow from K. The folder of a drained node stays.
+"""
+
+import re
+import secrets
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Self
+
+from cluster.roster import Roster, Tombstone
+from node.cli.certs import link_ca
+from node.config.settings import Config
+from node.net.tls.ca import CertificateAuthority
+from node.storage.data_directory import write_file
+from node.storage.roster_file import read_roster
+from node.system.memory import usable_bytes
+
+HOST = "127.0.0.1"
+METRICS_ABOVE = 20
+"""The port for metrics is so far above that for HTTP, as in RabbitMQ: 15692 and 15672."""
+SECRET_BYTES = 32
+CONFIG_FILE = "warren.toml"
+NAME = re.compile(r"n[1-9][0-9]*")
+
+
+@dataclass(slots=True, frozen=True)
+class Ports:
+    """The ports of n1, and whether the nodes have ports with TLS too."""
+
+    amqp: int
+    http: int
+    cluster: int
+    has_tls: bool
+
+    @classmethod
+    def of(cls, config: Config) -> Self:
+        """Read them back from the settings of any node."""
+        offset = number_of(config.name) - 1
+        http = config.http.port - _http_offset(offset)
+        return cls(config.amqp.port - offset, http, config.cluster.port - offset, config.amqps is not None)
+
+    def listeners(self, name: str) -> dict[str, str]:
+        """The ports with TLS go down from those without: 5671, 5670 ..., as 5672 is taken."""
+        offset = number_of(name) - 1
+        plain = {
+            "amqp": f"localhost:{self.amqp + offset}",  # ::1 too: some clients try it first
+            "http": f"{HOST}:{self.http + _http_offset(offset)}",
+            "metrics": f"{HOST}:{self.http + _http_offset(offset) + METRICS_ABOVE}",
+            "cluster": f"{HOST}:{self.cluster + offset}",
+        }
+        tls = {"amqps": f"localhost:{self.amqp - 1 - offset}", "https": f"localhost:{self.http - 1 - offset}"}
+        return plain | tls if self.has_tls else plain
+
+
+def _http_offset(offset: int) -> int:
+    """n21 skips the ports for metrics of n1 to n20."""
+    return offset + offset // METRICS_ABOVE * METRICS_ABOVE
+
+
+def number_of(name: str) -> int:
+    return int(name[1:])
+
+
+def _in_order(names: Sequence[str]) -> list[str]:
+    """Those that `warren dev` can have given. A node that was started by hand may have any name."""
+    return sorted(filter(NAME.fullmatch, set(names)), key=number_of)
+
+
+class DevDirectory:
+    def __init__(self, path: Path) -> None:
+        self.path = path.absolute()
+
+    def config_file(self, name: str) -> Path:
+        return self.path / name / CONFIG_FILE
+
+    def names(self) -> list[str]:
+        """The nodes that have a file, be they members or not."""
+        return _in_order([file.parent.name for file in self.path.glob(f"*/{CONFIG_FILE}")])
+
+    def roster(self) -> Roster | None:
+        """The newest one that a node has stored. None if the cluster is new, or has only run an earlier release."""
+        stored = [each.roster for name in self.names() if (each := read_roster(self.path / name)) is not None]
+        return max(stored, key=lambda roster: roster.revision, default=None)
+
+    def members(self) -> list[str]:
+        roster = self.roster()
+        return self.names() if roster is None else _in_order([each.name for each in roster.members.values()])
+
+    def founders(self) -> list[str]:
+        roster = self.roster()
+        return self.names() if roster is None else list(roster.formation.founders)
+
+    def departure(self, name: str) -> Tombstone | None:
+        """How a node that is no member any more has left."""
+        roster = self.roster()
+        if roster is None or roster.named(name) is not None:
+            return None
+        return next((each for each in reversed(roster.tombstones) if each.name == name), None)
+
+    def claim_name(self) -> str:
+        """Make the folder of a node whose name the cluster has never had. Concurrent calls get different names."""
+        roster = self.roster()
+        removed = [] if roster is None else [tombstone.name for tombstone in roster.tombstones]
+        number = number_of(_in_order([*self.names(), *self.members(), *removed])[-1])
+        while True:
+            number += 1
+            try:
+                (self.path / f"n{number}").mkdir()
+            except FileExistsError:
+                continue
+            return f"n{number}"
+
+    @property
+    def _secret_file(self) -> Path:
+        return self.path / "warren.secret"
+
+    def make_secret(self) -> None:
+        """Make the secret of the cluster at its first start. Only the user of the cluster can read it."""
+        if not self._secret_file.exists():
+            write_file(self._secret_file, f"{secrets.token_hex(SECRET_BYTES)}\n", mode=0o600)
+
+    def write_config(self, name: str, ports: Ports, *, founders: list[str], members: list[str]) -> None:
+        """Write the settings of a node; the ports may change from run to run, names and data may not."""
+        home = self.path / name
+        home.mkdir(exist_ok=True)
+        values = {"name": name, "data": str(home), **ports.listeners(name)}
+        if name in founders:
+            values["peers"] = ",".join(f"{each}={ports.listeners(each)['cluster']}" for each in founders)
+        # Only once the members have changed: until then, an earlier release can run a node from this file.
+        if members != founders and (others := [each for each in members if each != name]):
+            values["seeds"] = ",".join(ports.listeners(each)["cluster"] for each in others)
+        values["cluster_secret_file"] = str(self._secret_file)
+        values["memory_bytes_max"] = str(usable_bytes() // len(members))
+        if ports.has_tls:
+            values |= self._certificates(name)
+        lines = [f"{key} = {_toml(value)}\n" for key, value in values.items()]
+        write_file(self.config_file(name), "".join(["# Written by `warren dev` at each start.\n", *lines]))
+
+    def _certificates(self, name: str) -> dict[str, str]:
+        ca = CertificateAuthority(self.path / "certs")
+        certificate, key = ca.make(name, ("localhost", HOST, "::1"))
+        files = {
+            "certificate_file": str(certificate),
+            "key_file": str(key),
+            "authority_file": str(link_ca(ca.file)),  # earlier releases know only this name of ca_file
+        }
+        return {f"{use}_{key}": value for use in ("tls", "cluster") for key, value in files.items()}
+
+
+def _toml(value: str) -> str:
+    return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'

@@ -1,0 +1,130 @@
+"""Starts the nodes of `warren dev`, reports their ends, starts nodes on request, and ends them all."""
+
+import signal
+import subprocess
+import time
+from dataclasses import dataclass
+from types import FrameType
+
+from cluster.roster import Departure, State
+from node.cli.dev.child import POLL_S, START_FILE, Child, is_ready
+from node.cli.dev.deadline import Deadline
+from node.cli.dev.directory import DevDirectory
+from node.cli.dev.welcome import serve_line, welcome
+from node.config.settings import ConfigError
+from node.storage.data_directory import StartupError, is_running
+
+STOP_TIMEOUT_S = 15.0
+
+
+@dataclass(slots=True)
+class Supervisor:
+    """Args: children: the nodes to start; later those that run."""
+
+    directory: DevDirectory
+    children: list[Child]
+    _is_stopping: bool = False
+
+    def run(self) -> int:
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+            signal.signal(number, self._on_signal)
+        try:
+            return self._run()
+        finally:
+            _stop_all(self.children)
+
+    def _on_signal(self, _number: int, _frame: FrameType | None) -> None:
+        self._is_stopping = True
+
+    def _run(self) -> int:
+        started = time.monotonic()
+        for child in self.children:
+            child.start_file.unlink(missing_ok=True)
+            child.start()
+        if not self._wait_until_ready():
+            return 0
+        print(welcome(self._serving() or self.children, time.monotonic() - started), flush=True)
+        while not self._is_stopping:
+            self._report_exits()
+            self._start_requested()
+            time.sleep(POLL_S)
+        return 0
+
+    def _serving(self) -> list[Child]:
+        """The children that should get ready soon. One that joins may take long, and one that leaves never does."""
+        roster = self.directory.roster()
+        if roster is None:
+            return self.children
+        active = [roster.members[node].name for node in roster.ids(State.ACTIVE)]
+        return [child for child in self.children if child.name in active]
+
+    def _wait_until_ready(self) -> bool:
+        """False if a signal comes first."""
+        ready: set[str] = set()
+        deadline = Deadline()
+        while not self._is_stopping:
+            waiting = [child for child in self._serving() if child.name not in ready]
+            if not waiting:
+                return True
+            for child in waiting:
+                if child.process is not None and child.process.poll() is not None:
+                    _raise_exited(child, child.process.returncode)
+                if is_ready(status := child.status()):
+                    ready.add(child.name)
+                else:
+                    deadline.check(child, status)
+            time.sleep(POLL_S)
+        return False
+
+    def _report_exits(self) -> None:
+        for child in list(self.children):
+            if child.process is not None and (code := child.process.poll()) is not None:
+                self.children.remove(child)
+                print(self._exit_line(child, code), flush=True)
+
+    def _exit_line(self, child: Child, code: int) -> str:
+        tombstone = self.directory.departure(child.name)
+        if code == 0 and tombstone is not None and tombstone.departure is Departure.DRAINED:
+            return f"node {child.name} was drained, and has ended"
+        how = f"by signal {-code}" if code < 0 else f"with code {code}"
+        return f"node {child.name} ended {how}; to start it again: {serve_line(child)}"
+
+    def _start_requested(self) -> None:
+        for request in sorted(self.directory.path.glob(f"*/{START_FILE}")):
+            name = request.parent.name
+            # A child that has just died is reported in the next pass, and started then.
+            if all(child.name != name for child in self.children):
+                request.unlink()
+                if not is_running(request.parent):
+                    self._start(name)
+
+    def _start(self, name: str) -> None:
+        try:
+            child = Child.load(self.directory.config_file(name))
+        except ConfigError as error:
+            print(f"node {name} was not started: {error}", flush=True)
+            return
+        child.start()
+        self.children.append(child)
+        print(f"node {name} was started", flush=True)
+
+
+def _raise_exited(child: Child, code: int) -> None:
+    line = child.startup_error() or f"ended with code {code}, see {child.log}"
+    raise (ConfigError if code == 2 else StartupError)(f"node {child.name}: {line}")
+
+
+def _stop_all(children: list[Child]) -> None:
+    running = [
+        child.process for child in children if child.process is not None and child.process.poll() is None
+    ]
+    for process in running:
+        process.send_signal(signal.SIGTERM)
+        process.send_signal(signal.SIGCONT)
+    deadline = time.monotonic() + STOP_TIMEOUT_S
+    for process in running:
+        try:
+            process.wait(max(0.0, deadline - time.monotonic()))
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()

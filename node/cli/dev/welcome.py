@@ -1,0 +1,81 @@
+"""What `warren dev` prints: where to connect, and lines to try."""
+
+import shlex
+import sys
+from http import HTTPStatus
+from pathlib import Path
+
+from node.cli.dev.child import READY_S_MAX, Child
+from node.cli.dev.directory import HOST
+from node.cli.http_client import Target, send_request
+from node.config.settings import Config
+
+
+def command() -> str:
+    """How the user calls the command `warren` from where they stand."""
+    script = Path(sys.argv[0])
+    if script.name == "warren":
+        return shlex.quote(sys.argv[0])
+    return f"{shlex.quote(sys.executable)} -m node"
+
+
+def serve_line(child: Child) -> str:
+    """The line that starts a node by hand."""
+    return f"{command()} serve --config {shlex.quote(str(child.file))}"
+
+
+def welcome(children: list[Child], took_s: float) -> str:
+    first, last = children[0].config, children[-1].config
+    nodes = "1 node" if len(children) == 1 else f"{len(children)} nodes"
+    lines = [
+        f"ready    {nodes} after {took_s:.1f} s, data in {first.data.parent}",
+        "",
+        "connect  "
+        + "\n         ".join(f"{amqp_url(child.config)}  {child.config.name}" for child in children),
+        _page(first),
+        *_tls_lines(children),
+        "",
+        f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
+        _try(first, "queues declare hello"),
+        _try(first, "publish hello hi"),
+        _try(last, "get hello --ack"),
+        _try(first, "status"),
+        "",
+        "restart  a node that died:",
+        *[f"  {serve_line(child)}" for child in children],
+        "",
+        f"grow     {command()} dev --add --data {shlex.quote(str(first.data.parent))}",
+        "",
+        "Ctrl-C ends the cluster; the data stays.",
+    ]
+    return "\n".join(lines)
+
+
+def _page(config: Config) -> str:
+    """The address of the management page, or how to get the page if the node has none."""
+    url = f"http://{config.http}"
+    if (
+        send_request(Target.parse(url, "http"), "GET", "/", timeout_s=READY_S_MAX).status
+        == HTTPStatus.NOT_FOUND
+    ):
+        return "page     not built: install npm, then install Warren again (in a clone: make page)"
+    return f"page     {url}  user guest, password guest"
+
+
+def _tls_lines(children: list[Child]) -> list[str]:
+    """Where clients find TLS, and what they need for it."""
+    first = children[0].config
+    if first.amqps is None:
+        return []
+    urls = [
+        f"amqps://guest:guest@localhost:{child.config.amqps.port}" for child in children if child.config.amqps
+    ]
+    return ["with TLS " + "\n         ".join([*urls, f"clients trust {first.tls_ca_file}"])]
+
+
+def amqp_url(config: Config) -> str:
+    return f"amqp://guest:guest@{HOST}:{config.amqp.port}"
+
+
+def _try(config: Config, arguments: str) -> str:
+    return f"  {command()} {arguments} --url http://{config.http}"

@@ -1,0 +1,43 @@
+"""The names, ports and settings that `warren dev` gives its nodes."""
+
+import shutil
+from pathlib import Path
+
+from cluster.membership import roster_changes
+from cluster.membership.placement import first_roster
+from cluster.roster import Departure, Profile
+from node.cli.dev.directory import DevDirectory, Ports
+from node.config.settings import load
+from node.storage.roster_file import StoredRoster, write_roster
+
+PORTS = Ports(5672, 15672, 7672, has_tls=False)
+
+
+def test_no_two_nodes_share_a_port() -> None:
+    ports = Ports(5672, 15672, 7672, has_tls=True)
+    taken = [
+        each.rpartition(":")[2] for number in range(1, 100) for each in ports.listeners(f"n{number}").values()
+    ]
+    assert len(taken) == len(set(taken))
+
+
+def test_the_first_ports_follow_from_the_file_of_any_node(tmp_path: Path) -> None:
+    directory = DevDirectory(tmp_path)
+    directory.make_secret()
+    for name in ("n1", "n10", "n21", "n45"):
+        directory.write_config(name, PORTS, founders=["n1"], members=["n1", name])
+        assert Ports.of(load(directory.config_file(name), {})) == PORTS
+    assert directory.names() == ["n1", "n10", "n21", "n45"]
+
+
+def test_a_name_stays_used_when_the_folder_of_a_drained_node_is_deleted(tmp_path: Path) -> None:
+    directory = DevDirectory(tmp_path)
+    for name in ("n1", "n2"):
+        directory.write_config(name, PORTS, founders=["n1"], members=["n1", "n2"])
+    roster = roster_changes.admit(first_roster([Profile("n1")], shards=1, replicas=1), Profile("n2"), [1])
+    write_roster(
+        tmp_path / "n1", StoredRoster("cluster", 1, roster_changes.remove(roster, 2, Departure.DRAINED))
+    )
+    shutil.rmtree(tmp_path / "n2")
+    assert directory.members() == ["n1"]
+    assert [directory.claim_name(), directory.claim_name()] == ["n3", "n4"]
