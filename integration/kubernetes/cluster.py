@@ -20,7 +20,7 @@ IMAGE = "warren:dev"
 WAIT_S_MAX = 240
 """For what must happen. It only ends a test that hangs, and says nothing of speed."""
 POLL_S = 0.5
-VOLUMES = 20
+VOLUMES = 30
 """A volume that was used is not used again."""
 
 

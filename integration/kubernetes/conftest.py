@@ -3,6 +3,7 @@
 Where Kubernetes cannot run, the tests end with one line that says what is missing.
 """
 
+import uuid
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -42,10 +43,19 @@ def release(installed: Release) -> Release:
     return installed
 
 
+@pytest.fixture
+def blank(kubernetes: Kubernetes) -> Iterator[Release]:
+    """A namespace of the test's own, without the chart. Its pods end with the test."""
+    release = Release(kubernetes, f"test-{uuid.uuid4().hex[:8]}")
+    yield release
+    release.kubectl("delete", "statefulsets,cronjobs", "--all")
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """The report of a failure has the pods' logs, which go with the Kubernetes."""
     report = yield
-    if report.failed and report.when != "teardown" and (release := item.funcargs.get("installed")):
-        report.sections.append(("pods", release.describe()))
+    if report.failed and report.when != "teardown":
+        for release in {each for each in item.funcargs.values() if isinstance(each, Release)}:
+            report.sections.append((f"pods in {release.namespace}", release.describe()))
     return report

@@ -19,10 +19,11 @@ NAME = "shop"
 FULL_NAME = "shop-warren"
 PODS = tuple(f"{FULL_NAME}-{number}" for number in range(3))
 SELECTOR = "--selector=app.kubernetes.io/name=warren"
+AS_INSTALLER = "--kube-as-user=installer"
 
 
 class Release:
-    """Three pods, in a new namespace that enforces the Pod Security Standard `restricted`."""
+    """The chart, in a new namespace that enforces the Pod Security Standard `restricted`."""
 
     def __init__(self, kubernetes: Kubernetes, namespace: str) -> None:
         self.kubernetes = kubernetes
@@ -30,9 +31,19 @@ class Release:
         self._scope = f"--namespace={namespace}"
         kubernetes.kubectl("create", "namespace", namespace)
         kubernetes.kubectl("label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
+        self.kubectl("create", "rolebinding", "installer", "--clusterrole=admin", "--user=installer")
 
     def helm(self, action: str, *arguments: str) -> str:
-        return self.kubernetes.sandbox.run("helm", action, NAME, *arguments, self._scope)
+        """Run it as a user who administers this namespace and nothing else."""
+        return self.kubernetes.sandbox.run("helm", action, NAME, *arguments, self._scope, AS_INSTALLER)
+
+    def refusal(self, *arguments: str) -> str:
+        """Run an upgrade that must fail, and return what Helm prints."""
+        result = self.kubernetes.sandbox.attempt(
+            "helm", "upgrade", NAME, CHART, "--reuse-values", *arguments, self._scope, AS_INSTALLER
+        )
+        assert result.returncode != 0, result.stdout
+        return result.stdout + result.stderr
 
     def deploy(self, *arguments: str, chart: Path = CHART) -> str:
         """Install or upgrade it with the image of this tree, and return the notes."""
@@ -64,25 +75,36 @@ class Release:
             self.kubernetes.sandbox.attempt(*curl, f"http://{_host(pod)}:15672/status").stdout or "{}"
         )
 
+    def warren(self, *arguments: str) -> str:
+        """Run a command in the first pod."""
+        return self.kubectl("exec", PODS[0], "--", "warren", *arguments)
+
+    def members(self) -> dict[str, Json]:
+        return {member["name"]: member for member in self.status(self.pods()[PODS[0]])["members"]}
+
     def wait_healthy(self) -> None:
-        """Wait until all pods are ready and up to date, each sees all others, and each shard has a leader."""
+        """Wait until all pods are ready and up to date, and each finds the cluster whole and at rest."""
 
         def is_healthy() -> bool:
             stateful_set = self.get("statefulset", FULL_NAME)
             state = stateful_set["status"]
             if state.get("observedGeneration") != stateful_set["metadata"]["generation"]:
                 return False
-            if state.get("updatedReplicas") != len(PODS) or self.ready() != set(PODS):
+            wanted = {f"{FULL_NAME}-{number}" for number in range(stateful_set["spec"]["replicas"])}
+            if state.get("updatedReplicas") != len(wanted) or not self.ready() == wanted == set(self.pods()):
                 return False
             return all(_is_whole(self.status(pod)) for pod in self.pods().values())
 
         self.kubernetes.wait_until("the cluster is healthy", is_healthy)
 
     @contextlib.contextmanager
-    def traffic(self, scene: str) -> Iterator[Figures]:
-        """Run clients on the first machine while the block runs. The figures are filled in when it ends."""
+    def traffic(self, scene: str, options: str = "") -> Iterator[Figures]:
+        """Run clients on the first machine while the block runs. The figures are filled in when it ends.
+
+        `options`: the query of their URLs.
+        """
         hosts = [f"{FULL_NAME}.{self.namespace}.svc.cluster.local", *map(_host, self.pods().values())]
-        urls = [f"amqp://{self._login}@{host}/" for host in hosts]
+        urls = [f"amqp://{self._login}@{host}/?{options}" for host in hosts]
         program = ("env", f"--chdir={ROOT}", sys.executable, "-m", "integration.kubernetes.clients")
         clients = self.kubernetes.sandbox.popen(
             *network.on("m1"), *program, scene, *urls, stdin=subprocess.PIPE, stdout=subprocess.PIPE
@@ -100,7 +122,10 @@ class Release:
 
     def describe(self) -> str:
         """What helps to understand a failure."""
-        logs = self.attempt("logs", SELECTOR, "--prefix", "--tail=60").stdout
+        everything = f"--selector=app.kubernetes.io/instance={NAME}"
+        logs = self.attempt(
+            "logs", everything, "--all-containers", "--ignore-errors", "--prefix", "--tail=60"
+        ).stdout
         events = self.attempt("get", "events", "--sort-by=.lastTimestamp").stdout.splitlines()[-25:]
         return "\n".join([self.attempt("get", "pods", "--output=wide").stdout, logs, *events])
 
@@ -119,6 +144,7 @@ def _is_whole(status: Json) -> bool:
         bool(status)
         and status["is_ready"]
         and all(member["is_up"] for member in status["members"])
+        and not status["moves"]
         and all(shard["leader"] for shard in status["shards"])
         and not {alarm["name"] for alarm in status["alarms"]} & {"no_majority", "partition"}
     )

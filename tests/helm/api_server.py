@@ -23,6 +23,8 @@ KINDS = {
         "serviceaccounts": "ServiceAccount",
     },
     "apps/v1": {"statefulsets": "StatefulSet"},
+    "batch/v1": {"jobs": "Job", "cronjobs": "CronJob"},
+    "rbac.authorization.k8s.io/v1": {"roles": "Role", "rolebindings": "RoleBinding"},
     "policy/v1": {"poddisruptionbudgets": "PodDisruptionBudget"},
 }
 """Version of the API to resource to kind; all of them live in namespaces."""

@@ -34,6 +34,8 @@ CASES = {
         "--set", "httpRoute.enabled=true,httpRoute.parentRefs[0].name=public,httpRoute.hostnames={mq.example.com}",
         "--set", "httpRoute.timeouts.request=0s",
         "--set", "tcpRoute.enabled=true,tcpRoute.parentRefs[0].name=public,tcpRoute.tls=true",
+        "--set", "backup.schedule=0 3 * * *,backup.timeZone=UTC,backup.url=s3://mq/shop,backup.existingSecret=s3",
+        "--set", "restore.backup=20260101T030000Z-3fa2,restore.existingClaim=backups,jobs.podAnnotations.mesh=false",
         "--set", "priorityClassName=high,persistence.annotations.backup=true,definitions.key=shop.json",
     ],
 }  # fmt: skip
@@ -119,6 +121,9 @@ podSecurityContext: {runAsUser: 1000650000}
         ("settings.hartbeat_s=3", "hartbeat_s"),
         ("settings.amqps=5671", "amqps"),  # the chart sets it from `tls`
         ("service.loadBalancerIp=10.0.0.1", "loadBalancerIp"),
+        ("backup.schedule=@daily", "set either backup.existingClaim or backup.url"),
+        ("backup.schedule=@daily,backup.url=s3://mq", "needs backup.existingSecret"),
+        ("restore.existingClaim=backups", "would start without data"),
     ],
 )
 def test_chart_refuses_what_would_fail_later(value: str, text: str) -> None:

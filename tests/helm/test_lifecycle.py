@@ -28,19 +28,14 @@ def uninstall(server: ApiServer) -> None:
 @pytest.mark.parametrize(
     ("formed", "changed", "text"),
     [
-        (
-            "replicaCount=1",
-            "replicaCount=3",
-            "replicaCount is 1 for this cluster and cannot change: set it to 1.",
-        ),
-        (
-            "replicaCount=3",
-            "replicaCount=5",
-            "replicaCount is 3 for this cluster and cannot change: set it to 3.",
-        ),
         ("cluster.shards=8", "cluster.shards=16", "cluster.shards is 8 for this cluster"),
         ("settings.shards=8", "cluster.shards=16", "cluster.shards is 8 for this cluster"),
-        ("cluster.replicas=3", "cluster.replicas=5", "cluster.replicas is 3 for this cluster"),
+        ("replicaCount=3", "replicaCount=0,cluster.replicas=5", "cannot change while the cluster is stopped"),
+        (
+            "settings.peers=a=a:1",
+            "settings.peers=a=a:1,replicaCount=5",
+            "while settings.peers names the nodes",
+        ),
         ("cluster.name=", "cluster.name=orders", "cluster.name is shop for this cluster"),
     ],
 )

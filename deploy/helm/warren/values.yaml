@@ -1,7 +1,8 @@
 # As a subchart, the chart also takes `enabled`, for the parent's `condition`, and `global`, which it does not read.
 
-# How many nodes. Of 3, one may fail. Of 5, two may fail if `cluster.replicas` is 5, and one if it is 3. Fixed when the
-# cluster is formed: nodes cannot be added or removed yet, and an upgrade that tries it is refused.
+# How many nodes. Of 3, one may fail. Of 5, two may fail if `cluster.replicas` is 5, and one if it is 3. A change
+# restarts no other pod. New pods join the cluster; surplus pods are drained first, and if that is refused, the upgrade
+# fails. 0 stops all pods and drains none.
 #
 # All nodes start at the same time, because one alone has no majority to start with; they find each other by name before they
 # are ready. An upgrade restarts one node after the other, from the last to the first.
@@ -15,10 +16,10 @@ image:
 imagePullSecrets: []
 
 cluster:
-  # Name of the cluster; empty: the name of the release. Fixed when the cluster is bootstrapped, as are the next two.
+  # Name of the cluster; empty: the name of the release. Fixed when the cluster is bootstrapped, as is the next.
   name: ""
   shards: 16
-  # Voting replicas of a shard. It works while a majority of them does.
+  # Voting replicas of a shard. It works while a majority of them does. A change restarts no pod.
   replicas: 3
   domain: cluster.local
   # A Secret with the key `secret`, with which nodes authenticate each other: at least 16 characters. Empty: the chart makes
@@ -28,7 +29,8 @@ cluster:
   # The key in that Secret, if it has another name.
   existingSecretKey: secret
 
-# The first user. Used when the cluster is bootstrapped; a later change has no effect.
+# The first user. Used when the cluster is bootstrapped; a later change has no effect. Scaling, backups and `helm test`
+# log in with its Secret, so keep an administrator's login in that.
 auth:
   user: warren
   # Empty: generated at random at the first installation and kept, also when the release is uninstalled and its volumes stay.
@@ -59,8 +61,9 @@ tls:
   hosts: []
   # Clients may log in with a certificate that the CA in `ca.crt` has signed.
   clientCertificates: false
-  # The nodes speak TLS with each other, too. The certificate must name each pod, as that of the issuer does. A node with it
-  # and a node without it do not understand each other: to change it, scale the StatefulSet to 0 before the upgrade.
+  # The nodes speak TLS with each other, too. The certificate must name each pod, also later ones: that of the issuer has
+  # *.FULLNAME-nodes.NAMESPACE.svc.cluster.local. A node with it and a node without it do not understand each other: to
+  # change it, upgrade with replicaCount=0 first.
   betweenNodes: false
 
 # Definitions as RabbitMQ exports them: users, policies, queues and more. The cluster imports them once, and again when they
@@ -95,6 +98,41 @@ persistence:
   annotations: {}
   # What happens to the volumes when the release is uninstalled: Retain or Delete.
   whenDeleted: Retain
+
+# Scheduled backups. Each after the first is incremental. Set existingClaim, or url and existingSecret.
+backup:
+  # As for cron: "0 3 * * *". Empty: no backups.
+  schedule: ""
+  # Such as Europe/Berlin. Empty: that of the Kubernetes control plane.
+  timeZone: ""
+  # How many of the newest backups stay. 0: all.
+  keep: 7
+  # A PersistentVolumeClaim, and the folder on it. The chart makes none, because it must outlive the release.
+  existingClaim: ""
+  folder: warren
+  # s3://bucket/prefix
+  url: ""
+  # A Secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL as
+  # needed. Its keys are also files in /s3: for a private CA, add ca.crt, and AWS_CA_BUNDLE with the value /s3/ca.crt.
+  existingSecret: ""
+
+# Found a new cluster from a backup. Volumes that have data are left alone. `auth` must name an administrator of the backup,
+# unless settings.reset_default_user is true.
+restore:
+  # Its id, or latest. Empty: the cluster starts empty.
+  backup: ""
+  # As for `backup`. All pods mount the claim, so one that is ReadWriteOnce needs replicaCount=1 until `restore` is removed.
+  existingClaim: ""
+  folder: warren
+  url: ""
+  existingSecret: ""
+
+# The pods that scale, back up and test. They also get `labels`, `nodeSelector`, `tolerations` and the security contexts.
+jobs:
+  # Empty: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 512Mi}}
+  resources: {}
+  podLabels: {}
+  podAnnotations: {}
 
 service:
   type: ClusterIP
@@ -188,6 +226,11 @@ serviceAccount:
   create: true
   name: ""
   annotations: {}
+
+rbac:
+  # A Role to list the namespace's EndpointSlices, where an init container finds the zone of its machine. Without it, nodes
+  # know their zone only where Kubernetes labels pods with it, as it does from 1.35.
+  create: true
 
 # More labels for all objects of the chart.
 labels: {}

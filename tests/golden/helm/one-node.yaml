@@ -66,7 +66,45 @@ data:
   cluster.name: shop
   cluster.replicas: "1"
   cluster.shards: "16"
+  peers: shop-warren-0=shop-warren-0.shop-warren-nodes.sales.svc.cluster.local:7672
   replicaCount: "1"
+---
+# Source: warren/templates/rbac.yaml
+# EndpointSlices name the zone of each pod's machine. Unlike Nodes, they can be read with rights in one namespace.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: shop-warren-zone
+  labels:
+    helm.sh/chart: warren-0.4.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+rules:
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list]
+---
+# Source: warren/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: shop-warren-zone
+  labels:
+    helm.sh/chart: warren-0.4.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: shop-warren-zone
+subjects:
+  - kind: ServiceAccount
+    name: shop-warren
+    namespace: sales
 ---
 # Source: warren/templates/services.yaml
 # Headless, for peer discovery: names of pods, also of those that are not ready, or a cluster that
@@ -164,6 +202,7 @@ spec:
         app.kubernetes.io/version: "0.4.0.dev0"
         app.kubernetes.io/managed-by: Helm
       annotations:
+        kubectl.kubernetes.io/default-container: warren
         prometheus.io/path: /metrics
         prometheus.io/port: "15672"
         prometheus.io/scrape: "true"
@@ -181,6 +220,98 @@ spec:
         runAsUser: 5672
         seccompProfile:
           type: RuntimeDefault
+      initContainers:
+        - name: zone
+          image: "warren:0.4.0.dev0"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          command:
+            - python3
+            - -c
+            - |
+              """Writes the zone of this pod's machine to a file: zone.py SERVICE CREDENTIALS_DIRECTORY FILE.
+              
+              A node works without a zone, so a failure is logged and does not keep it from starting.
+              """
+              
+              import http.client
+              import json
+              import os
+              import ssl
+              import sys
+              import time
+              from pathlib import Path
+              
+              WAIT_S_MAX = 15
+              POLL_S = 0.3
+              
+              
+              def find_zone(service: str, credentials: Path) -> str:
+                  """Kubernetes adds a pod to the EndpointSlices a moment after the pod has got its address."""
+                  deadline = time.monotonic() + WAIT_S_MAX
+                  while time.monotonic() < deadline:
+                      for endpoint in list_endpoints(service, credentials):
+                          if endpoint.get("nodeName") == os.environ["POD_HOST"]:
+                              return endpoint.get("zone", "")
+                      time.sleep(POLL_S)
+                  raise TimeoutError(f"the Service {service} does not list this pod")
+              
+              
+              def list_endpoints(service: str, credentials: Path) -> list[dict[str, str]]:
+                  namespace, token = ((credentials / name).read_text() for name in ("namespace", "token"))
+                  connection = http.client.HTTPSConnection(
+                      os.environ["KUBERNETES_SERVICE_HOST"],
+                      int(os.environ["KUBERNETES_SERVICE_PORT"]),
+                      timeout=5,
+                      context=ssl.create_default_context(cafile=credentials / "ca.crt"),
+                  )
+                  path = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices"
+                  query = f"labelSelector=kubernetes.io/service-name%3D{service}"
+                  connection.request("GET", f"{path}?{query}", headers={"Authorization": f"Bearer {token}"})
+                  response = connection.getresponse()
+                  if response.status != 200:
+                      raise OSError(f"the API server answers {response.status} {response.reason} for {path}")
+                  return [endpoint for each in json.load(response)["items"] for endpoint in each.get("endpoints") or []]
+              
+              
+              if __name__ == "__main__":
+                  try:
+                      zone = os.environ["POD_ZONE"] or find_zone(sys.argv[1], Path(sys.argv[2]))
+                  except (OSError, ValueError, http.client.HTTPException) as error:
+                      print(f"the zone is unknown, so replicas are spread over machines only: {error}")
+                  else:
+                      Path(sys.argv[3]).write_text(zone)
+                      print(f"zone: {zone}" if zone else "the machine has no label topology.kubernetes.io/zone")
+            - shop-warren-nodes
+            - /var/run/kubernetes
+            - /run/pod/zone
+          env:
+            - name: POD_HOST
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            - name: POD_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+          resources:
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 250m
+              memory: 512Mi
+          volumeMounts:
+            - name: warren-pod
+              mountPath: /run/pod
+            # Only this container gets a token.
+            - name: warren-api-access
+              mountPath: /var/run/kubernetes
+              readOnly: true
       containers:
         - name: warren
           image: "warren:0.4.0.dev0"
@@ -199,7 +330,10 @@ spec:
             - name: WARREN_CLUSTER_NAME
               value: "shop"
             - name: WARREN_PEERS
-              value: "shop-warren-0=shop-warren-0.shop-warren-nodes.sales.svc.cluster.local:7672"
+              valueFrom:
+                configMapKeyRef:
+                  name: shop-warren-formation
+                  key: peers
             - name: WARREN_CLUSTER_SECRET
               valueFrom:
                 secretKeyRef:
@@ -208,7 +342,10 @@ spec:
             - name: WARREN_SHARDS
               value: "16"
             - name: WARREN_REPLICAS
-              value: "1"
+              valueFrom:
+                configMapKeyRef:
+                  name: shop-warren-formation
+                  key: cluster.replicas
             - name: WARREN_DATA
               value: "/data/warren"
             - name: WARREN_AMQP
@@ -229,6 +366,20 @@ spec:
                 secretKeyRef:
                   name: shop-warren-auth
                   key: password
+            - name: POD_HOST
+              valueFrom:
+                fieldRef:
+                  fieldPath: spec.nodeName
+            - name: POD_ZONE
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: POD_ZONE_FILE
+              value: /run/pod/zone
+            - name: POD_SEEDS
+              value: shop-warren-nodes.sales.svc.cluster.local:7672
+            - name: POD_ADVERTISE
+              value: $(WARREN_NAME).shop-warren-nodes.sales.svc.cluster.local:7672
           ports:
             - name: amqp
               containerPort: 5672
@@ -297,9 +448,21 @@ spec:
               mountPath: /data
             - name: tmp
               mountPath: /tmp
+            - name: warren-pod
+              mountPath: /run/pod
+              readOnly: true
       volumes:
         - name: tmp
           emptyDir: {}
+        - name: warren-pod
+          emptyDir: {}
+        - name: warren-api-access
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 600}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -319,11 +482,11 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: shop-warren-test
-  labels:
-    app.kubernetes.io/instance: shop
-    app.kubernetes.io/component: test
   annotations:
     helm.sh/hook: test
+  labels:
+    app.kubernetes.io/component: test
+    app.kubernetes.io/instance: shop
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
@@ -348,6 +511,13 @@ spec:
         readOnlyRootFilesystem: true
       # Any uid may enter it.
       workingDir: /
+      terminationMessagePolicy: FallbackToLogsOnError
+      resources:
+        limits:
+          memory: 512Mi
+        requests:
+          cpu: 50m
+          memory: 128Mi
       env:
         - name: SERVICE
           value: "shop-warren:15672"
@@ -370,3 +540,237 @@ spec:
           warren publish helm-test "one message"
           warren get helm-test --take | grep "one message"
           warren queues delete helm-test
+---
+# Source: warren/templates/scale.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: shop-warren-scale
+  labels:
+    app.kubernetes.io/component: scale
+    app.kubernetes.io/instance: shop
+  annotations:
+    helm.sh/hook: pre-upgrade,pre-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
+spec:
+  backoffLimit: 0
+  ttlSecondsAfterFinished: 86400
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: scale
+        app.kubernetes.io/instance: shop
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 5672
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 5672
+        runAsNonRoot: true
+        runAsUser: 5672
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: scale
+          image: "warren:0.4.0.dev0"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          # Any uid may enter it.
+          workingDir: /
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 128Mi
+          # All references are optional: Argo CD runs the hook before the first installation, too.
+          env:
+            - name: LOGIN
+              valueFrom:
+                secretKeyRef:
+                  key: user
+                  name: shop-warren-auth
+                  optional: true
+            - name: PASSWORD
+              valueFrom:
+                secretKeyRef:
+                  key: password
+                  name: shop-warren-auth
+                  optional: true
+            - name: INSTALLED_COUNT
+              valueFrom:
+                configMapKeyRef:
+                  name: shop-warren-formation
+                  key: replicaCount
+                  optional: true
+            - name: INSTALLED_REPLICAS
+              valueFrom:
+                configMapKeyRef:
+                  name: shop-warren-formation
+                  key: cluster.replicas
+                  optional: true
+          command:
+            - python3
+            - -c
+            - |
+              """The chart's hook: gives the cluster the members and replicas of the values, before the StatefulSet changes.
+              
+              It fails only where going on would do harm or drop a change. So an upgrade that keeps or adds pods can still mend a
+              cluster that is down. It needs only the standard library, because it also runs in the images of earlier releases.
+              """
+              
+              import argparse
+              import http.client
+              import json
+              import os
+              import re
+              import sys
+              from base64 import b64encode
+              from typing import Any, NamedTuple
+              from urllib.parse import quote
+              
+              TIMEOUT_S = 15
+              Json = dict[str, Any]
+              
+              
+              class Refused(Exception):
+                  """The text is the reason, for the operator."""
+              
+              
+              class Unavailable(Refused):
+                  """The cluster cannot be asked."""
+              
+              
+              class NotUpgraded(Refused):
+                  def __init__(self) -> None:
+                      super().__init__("not all pods run a release that can scale: finish the upgrade with the old values")
+              
+              
+              class Node(NamedTuple):
+                  address: str
+                  secret: str
+              
+                  @property
+                  def login(self) -> tuple[str, str]:
+                      return os.environ.get("LOGIN", ""), os.environ.get("PASSWORD", "")
+              
+                  def request(self, method: str, path: str, body: Json | None = None) -> Json:
+                      login = b64encode(":".join(self.login).encode()).decode()
+                      headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
+                      connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)
+                      try:
+                          connection.request(method, f"/api/{path}", body and json.dumps(body), headers)
+                          response = connection.getresponse()
+                          status, text = response.status, response.read()
+                      except (OSError, http.client.HTTPException) as error:
+                          raise Unavailable(f"{self.address} does not answer: {error}") from None
+                      finally:
+                          connection.close()
+                      if status in (401, 403):
+                          advice = f"put an administrator's login into the Secret {self.secret}, which restarts no pod"
+                          raise Unavailable(f"the cluster refuses the login of {self.login[0]!r}: {advice}")
+                      if status in (404, 405):
+                          raise NotUpgraded
+                      if status == 400:
+                          raise Refused(json.loads(text)["reason"])
+                      if status >= 300:
+                          raise Unavailable(f"{self.address} answers {status}: {text.decode(errors='replace')}")
+                      return json.loads(text or "{}")
+              
+                  def wait_for_drain(self, names: list[str]) -> None:
+                      """Become the command that shows the progress."""
+                      user, password = (quote(part, safe="") for part in self.login)
+                      url = f"http://{user}:{password}@{self.address}"
+                      os.execvpe("warren", ["warren", "drain", *names], {**os.environ, "WARREN_URL": url})  # noqa: S606, S607
+              
+              
+              def main(options: argparse.Namespace) -> None:
+                  installed = int(os.environ.get("INSTALLED_COUNT", "0"))
+                  if not installed:
+                      print("no cluster is known here: nothing to prepare")
+                      return
+                  pods = [f"{options.stateful_set}-{number}" for number in range(options.count)]
+                  is_required = options.count < installed or os.environ.get("INSTALLED_REPLICAS") != str(options.replicas)
+                  try:
+                      node, cluster = find_node([Node(options.address.format(pod), options.secret) for pod in pods])
+                      # After a `kubectl scale`, more pods may run than the release has.
+                      is_required |= any(member["is_up"] for member in surplus(cluster, pods))
+                      draining = prepare(node, cluster, pods, options.replicas)
+                  except Refused as error:
+                      if is_required or (isinstance(error, NotUpgraded) and options.count > installed):
+                          sys.exit(f"cannot scale to {options.count} pods with {options.replicas} replicas: {error}")
+                      print(f"going on, since no pod is taken away: {error}")
+                      return
+                  print(f"members: {', '.join(pods)}; replicas: {options.replicas}", flush=True)
+                  if draining and is_required:
+                      print("If Helm gives up first, the drain goes on: upgrade again, or cancel it with `helm rollback`.")
+                      sys.stdout.flush()
+                      node.wait_for_drain(draining)
+              
+              
+              def find_node(nodes: list[Node]) -> tuple[Node, Json]:
+                  """The first that knows the present state of the cluster."""
+                  errors = []
+                  for node in nodes:
+                      try:
+                          cluster = node.request("GET", "cluster")
+                      except Unavailable as error:
+                          errors.append(str(error))
+                          continue
+                      if cluster["is_current"]:
+                          return node, cluster
+                      errors.append(f"{cluster['node']} reaches no majority: start the pods that are missing")
+                  raise Unavailable("; ".join(dict.fromkeys(errors)))
+              
+              
+              def surplus(cluster: Json, pods: list[str]) -> list[Json]:
+                  """The members that are other pods of this StatefulSet. Nodes that joined from elsewhere are not the chart's."""
+                  ours = re.compile(re.escape(pods[0].removesuffix("0")) + "[0-9]+")
+                  return [each for each in cluster["members"] if ours.fullmatch(each["name"]) and each["name"] not in pods]
+              
+              
+              def prepare(node: Node, cluster: Json, pods: list[str], replicas: int) -> list[str]:
+                  """Let the pods stay or join again, begin to drain the surplus, and return their names."""
+                  if not cluster["can_change"]:
+                      raise NotUpgraded
+                  leaving = [member["name"] for member in surplus(cluster, pods)]
+                  others = [each["name"] for each in cluster["members"] if each["state"] != "leaving"]
+                  staying = sorted({*pods, *others} - set(leaving))
+                  if leaving and len(staying) < replicas:
+                      raise Refused(
+                          f"too few nodes would be left for the replicas: set cluster.replicas={len(staying)} too"
+                      )
+                  # Fewer replicas come first, because they make room for the drain.
+                  if replicas < cluster["replicas"]:
+                      node.request("PUT", "cluster/replicas", {"replicas": replicas})
+                  try:
+                      node.request("PUT", "cluster/members", {"names": staying})
+                  except Refused:
+                      node.request("PUT", "cluster/replicas", {"replicas": cluster["replicas"]})
+                      raise
+                  node.request("PUT", "cluster/replicas", {"replicas": replicas})
+                  return leaving
+              
+              
+              if __name__ == "__main__":
+                  parser = argparse.ArgumentParser()
+                  parser.add_argument("--stateful-set", required=True)
+                  parser.add_argument("--address", required=True, help="of a pod's HTTP port, with {} for its name")
+                  parser.add_argument("--count", type=int, required=True)
+                  parser.add_argument("--replicas", type=int, required=True)
+                  parser.add_argument("--secret", required=True, help="the name of the Secret with the login")
+                  main(parser.parse_args())
+            - --stateful-set=shop-warren
+            - --address={}.shop-warren-nodes.sales.svc.cluster.local:15672
+            - --count=1
+            - --replicas=1
+            - --secret=shop-warren-auth

@@ -32,10 +32,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{/* The pod of `helm test`. It has not the labels by which services find the nodes. */}}
-{{- define "warren.testSelector" -}}
-app.kubernetes.io/instance: {{ .Release.Name }}
-app.kubernetes.io/component: test
+{{/* What all containers of the chart have. */}}
+{{- define "warren.container" -}}
+image: "{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 {{- end }}
 
 {{- define "warren.serviceAccount" -}}
@@ -57,12 +58,18 @@ app.kubernetes.io/component: test
 {{- else if ((.Values.tls).issuer).name }}{{ include "warren.fullname" . }}-tls{{ end }}
 {{- end }}
 
-{{/* Every node under the name that its pod keeps, whatever address it has. */}}
+{{/* The name of the headless Service. Each pod has a name below it. */}}
+{{- define "warren.nodesDomain" -}}
+{{ include "warren.fullname" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.cluster.domain }}
+{{- end }}
+
+{{/* Every node under the name that its pod keeps, whatever address it has. Takes a list of the root and their number. */}}
 {{- define "warren.peers" -}}
-{{- $full := include "warren.fullname" . -}}
+{{- $root := first . -}}
 {{- $peers := list -}}
-{{- range $i := until (int .Values.replicaCount) -}}
-{{- $peers = append $peers (printf "%s-%d=%s-%d.%s-nodes.%s.svc.%s:7672" $full $i $full $i $full $.Release.Namespace $.Values.cluster.domain) -}}
+{{- range until (last . | int) -}}
+{{- $name := printf "%s-%d" (include "warren.fullname" $root) . -}}
+{{- $peers = append $peers (printf "%s=%s.%s:7672" $name $name (include "warren.nodesDomain" $root)) -}}
 {{- end -}}
 {{- join "," $peers -}}
 {{- end }}

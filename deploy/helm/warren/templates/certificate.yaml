@@ -23,7 +23,8 @@ spec:
     - {{ $full }}.{{ .Release.Namespace }}
     - {{ $full }}.{{ $services }}
     - {{ $full }}.{{ $services }}.{{ .Values.cluster.domain }}
-    - "*.{{ $full }}-nodes.{{ $services }}.{{ .Values.cluster.domain }}"
+    - {{ include "warren.nodesDomain" . }}
+    - "*.{{ include "warren.nodesDomain" . }}"
     {{- range .Values.tls.hosts }}
     - {{ . | quote }}
     {{- end }}

@@ -8,6 +8,19 @@
 {{- fail "definitions.inline cannot be combined with definitions.existingConfigMap or definitions.existingSecret: set only one." }}
 {{- end }}
 
+{{- range $name, $isUsed := dict "backup" (.Values.backup).schedule "restore" (.Values.restore).backup }}
+{{- $place := get $.Values $name | default dict }}
+{{- if not $isUsed }}
+{{- if and (eq $name "restore") (or $place.existingClaim $place.url) }}
+{{- fail "restore.backup is empty, so the cluster would start without data: set it to the id of a backup, or to latest." }}
+{{- end }}
+{{- else if eq (empty $place.existingClaim) (empty $place.url) }}
+{{- printf "%s needs one place for the backups: set either %s.existingClaim or %s.url." $name $name $name | fail }}
+{{- else if and $place.url (not $place.existingSecret) }}
+{{- printf "%s.url needs %s.existingSecret: a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY." $name $name | fail }}
+{{- end }}
+{{- end }}
+
 {{- $full := include "warren.fullname" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $full }}
 {{- $claims := .spec.volumeClaimTemplates | default list }}

@@ -23,7 +23,10 @@ spec:
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
         - podSelector:
-            matchLabels: {{- include "warren.testSelector" $ | nindent 14 }}
+            matchLabels:
+              app.kubernetes.io/instance: {{ $.Release.Name }}
+            matchExpressions:
+              - {key: app.kubernetes.io/component, operator: In, values: [test, scale, backup]}
       {{- end }}
     - ports:
         - port: metrics

@@ -1,19 +1,7 @@
-{{- $settings := .Values.settings | default dict | deepCopy -}}
-{{- /* Nodes get a renamed setting under its old name, which the images of earlier releases know too. */ -}}
-{{- range $name, $old := dict "oauth_ca_file" "oauth_authority_file" -}}
-{{- with get $settings $name -}}
-{{- if ne (toString .) (get $settings $old | default . | toString) -}}
-{{- fail (printf "settings.%s and its old name settings.%s have different values: remove one of them" $name $old) -}}
-{{- end -}}
-{{- $_ := set $settings $old . -}}
-{{- end -}}
-{{- $_ := unset $settings $name -}}
-{{- end -}}
-{{- /* The settings that the chart sets itself unless `settings` does. */ -}}
-{{- $own := list "name" "cluster_name" "peers" "shards" "replicas" "data" "amqp" "http" "cluster" "default_user" "default_password" -}}
-{{- $hasDefinitions := or (include "warren.definitionsSecret" .) (.Values.definitions).existingConfigMap -}}
+{{- /* Nothing in the pod template may depend on replicaCount or cluster.replicas: a change of it restarts all pods. */ -}}
+{{- $settings := .Values.settings | default dict -}}
 {{- $flags := list -}}
-{{- range $own -}}
+{{- range include "warren.ownSettings" . | splitList " " -}}
 {{- if hasKey $settings . -}}
 {{- $flags = append $flags (printf "--%s=%s" (replace "_" "-" .) (include "warren.text" (get $settings .))) -}}
 {{- end -}}
@@ -44,12 +32,10 @@ spec:
   template:
     metadata:
       labels: {{- include "warren.labels" . | nindent 8 }}
-      {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
+      {{- $annotations := merge (deepCopy (.Values.podAnnotations | default dict)) (dict "kubectl.kubernetes.io/default-container" "warren") }}
       {{- /* A node imports definitions when it starts, so a change of them restarts the pods. */}}
       {{- with include "warren.inlineDefinitions" . }}{{ $_ := set $annotations "checksum/definitions" (sha256sum .) }}{{ end }}
-      {{- with $annotations }}
-      annotations: {{- include "warren.texts" . | nindent 8 }}
-      {{- end }}
+      annotations: {{- include "warren.texts" $annotations | nindent 8 }}
     spec:
       serviceAccountName: {{ include "warren.serviceAccount" . }}
       automountServiceAccountToken: false
@@ -63,87 +49,61 @@ spec:
       priorityClassName: {{ . | quote }}
       {{- end }}
       securityContext: {{- include "warren.podSecurityContext" . | nindent 8 }}
+      {{- if or (include "warren.readsZone" .) (.Values.restore).backup }}
+      initContainers:
+        {{- if include "warren.readsZone" . }}
+        - name: zone
+          {{- include "warren.container" . | nindent 10 }}
+          command:
+            - python3
+            - -c
+            - |
+              {{- .Files.Get "files/zone.py" | trim | nindent 14 }}
+            - {{ include "warren.fullname" . }}-nodes
+            - /var/run/kubernetes
+            - /run/pod/zone
+          env:
+            {{- include "warren.fieldVariable" (list "POD_HOST" "spec.nodeName") | nindent 12 }}
+            {{- include "warren.fieldVariable" (list "POD_ZONE" "metadata.labels['topology.kubernetes.io/zone']") | nindent 12 }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - name: warren-pod
+              mountPath: /run/pod
+            # Only this container gets a token.
+            - name: warren-api-access
+              mountPath: /var/run/kubernetes
+              readOnly: true
+        {{- end }}
+        {{- if (.Values.restore).backup }}
+        - name: restore
+          {{- include "warren.container" . | nindent 10 }}
+          command:
+            - bash
+            - -c
+            - |
+              {{- .Files.Get "files/restore.sh" | trim | nindent 14 }}
+            - restore
+            - {{ include "warren.fullname" . }}:{{ .Values.service.httpPort }}
+            - {{ include "warren.backupTarget" .Values.restore | quote }}
+            {{- if ne .Values.restore.backup "latest" }}
+            - {{ printf "--backup=%s" .Values.restore.backup | quote }}
+            {{- end }}
+          env: {{- include "warren.nodeEnv" . | nindent 12 }}
+          {{- with include "warren.backupEnvFrom" .Values.restore }}{{ . | nindent 10 }}{{ end }}
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            {{- include "warren.nodeMounts" . | nindent 12 }}
+            {{- include "warren.backupMount" .Values.restore | nindent 12 }}
+        {{- end }}
+      {{- end }}
       containers:
         - name: warren
-          image: "{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
-          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          {{- include "warren.container" . | nindent 10 }}
           {{- with $flags }}
           # Chart 0.1.0 had these variables twice. The patch of an upgrade that removes one of the two removes both.
           args: {{- prepend . "serve" | toYaml | nindent 12 }}
           {{- end }}
-          env:
-            - name: WARREN_NAME
-              {{- if $settings.name }}
-              value: {{ include "warren.text" $settings.name | quote }}
-              {{- else }}
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-              {{- end }}
-            - name: WARREN_CLUSTER_NAME
-              value: {{ include "warren.clusterName" . | quote }}
-            - name: WARREN_PEERS
-              value: {{ $settings.peers | default (include "warren.peers" .) | quote }}
-            - name: WARREN_CLUSTER_SECRET
-              valueFrom:
-                secretKeyRef:
-                  name: {{ include "warren.clusterSecret" . }}
-                  key: {{ and .Values.cluster.existingSecret .Values.cluster.existingSecretKey | default "secret" | toYaml }}
-            - name: WARREN_SHARDS
-              value: {{ include "warren.shards" . | quote }}
-            - name: WARREN_REPLICAS
-              value: {{ include "warren.replicas" . | quote }}
-            - name: WARREN_DATA
-              value: {{ $settings.data | default "/data/warren" | quote }}
-            - name: WARREN_AMQP
-              value: {{ $settings.amqp | default "0.0.0.0:5672" | quote }}
-            - name: WARREN_HTTP
-              value: {{ $settings.http | default "0.0.0.0:15672" | quote }}
-            - name: WARREN_METRICS
-              value: "0.0.0.0:15692"
-            - name: WARREN_CLUSTER
-              value: {{ $settings.cluster | default "0.0.0.0:7672" | quote }}
-            - name: WARREN_DEFAULT_USER
-              {{- include "warren.login" (list . "user") | nindent 14 }}
-            - name: WARREN_DEFAULT_PASSWORD
-              {{- include "warren.login" (list . "password") | nindent 14 }}
-            {{- if include "warren.tlsSecret" . }}
-            - name: WARREN_AMQPS
-              value: "0.0.0.0:5671"
-            - name: WARREN_HTTPS
-              value: "0.0.0.0:15671"
-            - name: WARREN_TLS_CERTIFICATE_FILE
-              value: {{ include "warren.tlsFile" (list . "certificate") }}
-            - name: WARREN_TLS_KEY_FILE
-              value: {{ include "warren.tlsFile" (list . "key") }}
-            {{- if .Values.tls.clientCertificates }}
-            - name: WARREN_TLS_AUTHORITY_FILE
-              value: {{ include "warren.tlsFile" (list . "ca") }}
-            {{- end }}
-            {{- if .Values.tls.betweenNodes }}
-            - name: WARREN_CLUSTER_CERTIFICATE_FILE
-              value: {{ include "warren.tlsFile" (list . "certificate") }}
-            - name: WARREN_CLUSTER_KEY_FILE
-              value: {{ include "warren.tlsFile" (list . "key") }}
-            - name: WARREN_CLUSTER_AUTHORITY_FILE
-              value: {{ include "warren.tlsFile" (list . "ca") }}
-            {{- end }}
-            {{- end }}
-            {{- if $hasDefinitions }}
-            - name: WARREN_DEFINITIONS
-              value: /definitions/{{ include "warren.definitionsKey" . }}
-            {{- end }}
-            {{- /* Kubernetes refuses to apply a variable twice, and `rejoin` has no effect any more. */}}
-            {{- range $name, $value := omit $settings "rejoin" }}
-            {{- if not (has $name $own) }}
-            - name: WARREN_{{ upper $name }}
-              value: {{ ternary (join "," $value) (include "warren.text" $value) (kindIs "slice" $value) | quote }}
-            {{- end }}
-            {{- end }}
-            {{- with .Values.extraEnv }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          env: {{- include "warren.nodeEnv" . | nindent 12 }}
           ports:
             - name: amqp
               containerPort: 5672
@@ -197,29 +157,7 @@ spec:
             {{- include "warren.probeTiming" (list .Values.readinessProbe (dict "periodSeconds" 2 "timeoutSeconds" 3 "failureThreshold" 2)) | nindent 12 }}
           {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts:
-            - name: data
-              mountPath: /data
-            - name: tmp
-              mountPath: /tmp
-            {{- if include "warren.tlsSecret" . }}
-            - name: tls
-              mountPath: /tls
-              readOnly: true
-            {{- end }}
-            {{- if $hasDefinitions }}
-            - name: definitions
-              mountPath: /definitions
-              readOnly: true
-            {{- end }}
-            {{- if (.Values.oauth).existingConfigMap }}
-            - name: oauth
-              mountPath: /oauth
-              readOnly: true
-            {{- end }}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+          volumeMounts: {{- include "warren.nodeMounts" . | nindent 12 }}
       volumes:
         {{- if not (include "warren.isPersistent" .) }}
         - name: data
@@ -246,6 +184,20 @@ spec:
         - name: oauth
           configMap:
             name: {{ . }}
+        {{- end }}
+        {{- if include "warren.readsZone" . }}
+        - name: warren-pod
+          emptyDir: {}
+        - name: warren-api-access
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 600}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+        {{- end }}
+        {{- if (.Values.restore).backup }}
+        {{- include "warren.backupVolume" .Values.restore | nindent 8 }}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

@@ -1,38 +1,20 @@
 # For `helm test`: a message goes into the cluster and comes out again. The pod stays until the next test, for `--logs`.
+{{- $metadata := include "warren.jobPodMetadata" (list . "test") | fromYaml }}
 apiVersion: v1
 kind: Pod
 metadata:
   name: {{ include "warren.fullname" . }}-test
-  labels: {{- include "warren.testSelector" . | nindent 4 }}
-  annotations:
-    helm.sh/hook: test
+  {{- merge $metadata (dict "annotations" (dict "helm.sh/hook" "test")) | toYaml | nindent 2 }}
 spec:
-  restartPolicy: Never
-  automountServiceAccountToken: false
-  enableServiceLinks: false
-  {{- with .Values.imagePullSecrets }}
-  imagePullSecrets: {{- toYaml . | nindent 4 }}
-  {{- end }}
-  securityContext: {{- include "warren.podSecurityContext" . | nindent 4 }}
+  {{- include "warren.jobPodSpec" . | nindent 2 }}
   containers:
     - name: message
-      image: "{{ .Values.image.repository }}:{{ default .Chart.AppVersion .Values.image.tag }}"
-      imagePullPolicy: {{ .Values.image.pullPolicy }}
-      securityContext: {{- toYaml .Values.securityContext | nindent 8 }}
-      # Any uid may enter it.
-      workingDir: /
-      env:
-        - name: SERVICE
-          value: "{{ include "warren.fullname" . }}:{{ .Values.service.httpPort }}"
-        - name: LOGIN
-          {{- include "warren.login" (list . "user") | nindent 10 }}
-        - name: PASSWORD
-          {{- include "warren.login" (list . "password") | nindent 10 }}
+      {{- include "warren.jobContainer" . | nindent 6 }}
+      env: {{- include "warren.jobEnv" . | nindent 8 }}
       command: [bash, -euo, pipefail, -c]
       args:
         - |
-          encode='import os, urllib.parse as u; print(*[u.quote(os.environ[name], "") for name in ("LOGIN", "PASSWORD")], sep=":")'
-          export WARREN_URL="http://$(python3 -c "$encode")@$SERVICE"
+          {{- include "warren.exportUrl" . | nindent 10 }}
           warren queues declare helm-test
           warren publish helm-test "one message"
           warren get helm-test --take | grep "one message"

@@ -1,0 +1,85 @@
+{{/* The pods that work through the HTTP API and end: test, scale and backup. */}}
+
+{{/* They lack the name label, by which Services and the disruption budget find nodes. Takes a list of the root and the component. */}}
+{{- define "warren.jobLabels" -}}
+{{- $root := first . }}
+{{- $own := dict "app.kubernetes.io/instance" $root.Release.Name "app.kubernetes.io/component" (last .) }}
+{{- omit (merge $own (($root.Values.jobs).podLabels | default dict) ($root.Values.labels | default dict)) "app.kubernetes.io/name" | toYaml }}
+{{- end }}
+
+{{/* Takes the same list. */}}
+{{- define "warren.jobPodMetadata" -}}
+labels: {{- include "warren.jobLabels" . | nindent 2 }}
+{{- with ((first .).Values.jobs).podAnnotations }}
+annotations: {{- include "warren.texts" . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- define "warren.jobPodSpec" -}}
+restartPolicy: Never
+automountServiceAccountToken: false
+enableServiceLinks: false
+{{- with .Values.imagePullSecrets }}
+imagePullSecrets: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.nodeSelector }}
+nodeSelector: {{- include "warren.texts" . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations: {{- toYaml . | nindent 2 }}
+{{- end }}
+securityContext: {{- include "warren.podSecurityContext" . | nindent 2 }}
+{{- end }}
+
+{{- define "warren.jobContainer" -}}
+{{ include "warren.container" . }}
+# Any uid may enter it.
+workingDir: /
+terminationMessagePolicy: FallbackToLogsOnError
+{{- $resources := dict "requests" (dict "cpu" "50m" "memory" "128Mi") "limits" (dict "memory" "512Mi") }}
+resources: {{- (.Values.jobs).resources | default $resources | toYaml | nindent 2 }}
+{{- end }}
+
+{{/* The variables that `warren.exportUrl` reads. */}}
+{{- define "warren.jobEnv" -}}
+- name: SERVICE
+  value: "{{ include "warren.fullname" . }}:{{ .Values.service.httpPort }}"
+- name: LOGIN
+  {{- include "warren.login" (list . "user") | nindent 2 }}
+- name: PASSWORD
+  {{- include "warren.login" (list . "password") | nindent 2 }}
+{{- end }}
+
+{{- define "warren.exportUrl" -}}
+encode='import os, urllib.parse as u; print(*[u.quote(os.environ[name], "") for name in ("LOGIN", "PASSWORD")], sep=":")'
+export WARREN_URL="http://$(python3 -c "$encode")@$SERVICE"
+{{- end }}
+
+{{/* Where backups are. These four take the values `backup` or `restore`. */}}
+{{- define "warren.backupTarget" -}}
+{{- if .existingClaim }}/backup/{{ .folder | default "warren" }}{{ else }}{{ .url }}{{ end }}
+{{- end }}
+
+{{- define "warren.backupEnvFrom" -}}
+{{- if not .existingClaim -}}
+envFrom:
+  - secretRef:
+      name: {{ .existingSecret }}
+{{- end }}
+{{- end }}
+
+{{- define "warren.backupMount" -}}
+- name: warren-backup
+  mountPath: {{ if .existingClaim }}/backup{{ else }}/s3{{ end }}
+{{- end }}
+
+{{- define "warren.backupVolume" -}}
+- name: warren-backup
+  {{- if .existingClaim }}
+  persistentVolumeClaim:
+    claimName: {{ .existingClaim }}
+  {{- else }}
+  secret:
+    secretName: {{ .existingSecret }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,166 @@
+{{/* What the container of a node shares with the one that restores its data. */}}
+
+{{/* The settings that the chart sets itself unless `settings` does. */}}
+{{- define "warren.ownSettings" -}}
+name cluster_name peers shards replicas data amqp http cluster default_user default_password
+{{- end }}
+
+{{- define "warren.nodeEnv" -}}
+{{- $settings := .Values.settings | default dict | deepCopy -}}
+{{- /* Nodes get a renamed setting under its old name, which the images of earlier releases know too. */ -}}
+{{- range $name, $old := dict "oauth_ca_file" "oauth_authority_file" -}}
+{{- with get $settings $name -}}
+{{- if ne (toString .) (get $settings $old | default . | toString) -}}
+{{- fail (printf "settings.%s and its old name settings.%s have different values: remove one of them" $name $old) -}}
+{{- end -}}
+{{- $_ := set $settings $old . -}}
+{{- end -}}
+{{- $_ := unset $settings $name -}}
+{{- end -}}
+{{- $own := include "warren.ownSettings" . | splitList " " -}}
+- name: WARREN_NAME
+  {{- if $settings.name }}
+  value: {{ include "warren.text" $settings.name | quote }}
+  {{- else }}
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.name
+  {{- end }}
+- name: WARREN_CLUSTER_NAME
+  value: {{ include "warren.clusterName" . | quote }}
+- name: WARREN_PEERS
+  {{- if $settings.peers }}
+  value: {{ $settings.peers | quote }}
+  {{- else }}
+  {{- include "warren.fromFormation" (list . "peers") | nindent 2 }}
+  {{- end }}
+- name: WARREN_CLUSTER_SECRET
+  valueFrom:
+    secretKeyRef:
+      name: {{ include "warren.clusterSecret" . }}
+      key: {{ and .Values.cluster.existingSecret .Values.cluster.existingSecretKey | default "secret" | toYaml }}
+- name: WARREN_SHARDS
+  value: {{ include "warren.shards" . | quote }}
+- name: WARREN_REPLICAS
+  {{- if $settings.replicas }}
+  value: {{ include "warren.replicas" . | quote }}
+  {{- else }}
+  {{- include "warren.fromFormation" (list . "cluster.replicas") | nindent 2 }}
+  {{- end }}
+- name: WARREN_DATA
+  value: {{ $settings.data | default "/data/warren" | quote }}
+- name: WARREN_AMQP
+  value: {{ $settings.amqp | default "0.0.0.0:5672" | quote }}
+- name: WARREN_HTTP
+  value: {{ $settings.http | default "0.0.0.0:15672" | quote }}
+- name: WARREN_METRICS
+  value: "0.0.0.0:15692"
+- name: WARREN_CLUSTER
+  value: {{ $settings.cluster | default "0.0.0.0:7672" | quote }}
+- name: WARREN_DEFAULT_USER
+  {{- include "warren.login" (list . "user") | nindent 2 }}
+- name: WARREN_DEFAULT_PASSWORD
+  {{- include "warren.login" (list . "password") | nindent 2 }}
+{{- if include "warren.tlsSecret" . }}
+- name: WARREN_AMQPS
+  value: "0.0.0.0:5671"
+- name: WARREN_HTTPS
+  value: "0.0.0.0:15671"
+- name: WARREN_TLS_CERTIFICATE_FILE
+  value: {{ include "warren.tlsFile" (list . "certificate") }}
+- name: WARREN_TLS_KEY_FILE
+  value: {{ include "warren.tlsFile" (list . "key") }}
+{{- if .Values.tls.clientCertificates }}
+- name: WARREN_TLS_AUTHORITY_FILE
+  value: {{ include "warren.tlsFile" (list . "ca") }}
+{{- end }}
+{{- if .Values.tls.betweenNodes }}
+- name: WARREN_CLUSTER_CERTIFICATE_FILE
+  value: {{ include "warren.tlsFile" (list . "certificate") }}
+- name: WARREN_CLUSTER_KEY_FILE
+  value: {{ include "warren.tlsFile" (list . "key") }}
+- name: WARREN_CLUSTER_AUTHORITY_FILE
+  value: {{ include "warren.tlsFile" (list . "ca") }}
+{{- end }}
+{{- end }}
+{{- if include "warren.hasDefinitions" . }}
+- name: WARREN_DEFINITIONS
+  value: /definitions/{{ include "warren.definitionsKey" . }}
+{{- end }}
+{{- /* The image's entrypoint makes settings of these. Images of earlier releases would refuse them as WARREN_ variables. */}}
+{{ include "warren.fieldVariable" (list "POD_HOST" "spec.nodeName") }}
+{{ include "warren.fieldVariable" (list "POD_ZONE" "metadata.labels['topology.kubernetes.io/zone']") }}
+- name: POD_ZONE_FILE
+  value: /run/pod/zone
+{{- if not (or $settings.peers $settings.name) }}
+- name: POD_SEEDS
+  value: {{ include "warren.nodesDomain" . }}:7672
+- name: POD_ADVERTISE
+  value: $(WARREN_NAME).{{ include "warren.nodesDomain" . }}:7672
+{{- end }}
+{{- /* Kubernetes refuses to apply a variable twice, and `rejoin` has no effect any more. */}}
+{{- range $name, $value := omit $settings "rejoin" }}
+{{- if not (has $name $own) }}
+- name: WARREN_{{ upper $name }}
+  value: {{ ternary (join "," $value) (include "warren.text" $value) (kindIs "slice" $value) | quote }}
+{{- end }}
+{{- end }}
+{{- with .Values.extraEnv }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "warren.nodeMounts" -}}
+- name: data
+  mountPath: /data
+- name: tmp
+  mountPath: /tmp
+{{- if include "warren.readsZone" . }}
+- name: warren-pod
+  mountPath: /run/pod
+  readOnly: true
+{{- end }}
+{{- if include "warren.tlsSecret" . }}
+- name: tls
+  mountPath: /tls
+  readOnly: true
+{{- end }}
+{{- if include "warren.hasDefinitions" . }}
+- name: definitions
+  mountPath: /definitions
+  readOnly: true
+{{- end }}
+{{- if (.Values.oauth).existingConfigMap }}
+- name: oauth
+  mountPath: /oauth
+  readOnly: true
+{{- end }}
+{{- with .Values.extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{- define "warren.hasDefinitions" -}}
+{{- if or (include "warren.definitionsSecret" .) (.Values.definitions).existingConfigMap }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if an init container may ask the API server for the zone of its machine. */}}
+{{- define "warren.readsZone" -}}
+{{- if ne (toString (.Values.rbac).create) "false" }}true{{ end }}
+{{- end }}
+
+{{/* Takes a list of the variable's name and a field of the pod. */}}
+{{- define "warren.fieldVariable" -}}
+- name: {{ first . }}
+  valueFrom:
+    fieldRef:
+      fieldPath: {{ last . }}
+{{- end }}
+
+{{/* A container reads it at its start, so a change restarts no pod. Takes a list of the root and a key of formation.yaml. */}}
+{{- define "warren.fromFormation" -}}
+valueFrom:
+  configMapKeyRef:
+    name: {{ include "warren.fullname" (first .) }}-formation
+    key: {{ last . }}
+{{- end }}

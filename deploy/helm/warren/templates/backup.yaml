@@ -1,0 +1,39 @@
+{{- if (.Values.backup).schedule }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ include "warren.fullname" . }}-backup
+  labels: {{- include "warren.labels" . | nindent 4 }}
+spec:
+  schedule: {{ .Values.backup.schedule | quote }}
+  {{- with .Values.backup.timeZone }}
+  timeZone: {{ . | quote }}
+  {{- end }}
+  suspend: {{ eq (int .Values.replicaCount) 0 }}
+  # A target takes one writer at a time.
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 2
+      template:
+        metadata: {{- include "warren.jobPodMetadata" (list . "backup") | nindent 10 }}
+        spec:
+          {{- include "warren.jobPodSpec" . | nindent 10 }}
+          containers:
+            - name: backup
+              {{- include "warren.jobContainer" . | nindent 14 }}
+              env: {{- include "warren.jobEnv" . | nindent 16 }}
+              {{- with include "warren.backupEnvFrom" .Values.backup }}{{ . | nindent 14 }}{{ end }}
+              command: [bash, -euo, pipefail, -c]
+              args:
+                - |
+                  {{- include "warren.exportUrl" . | nindent 18 }}
+                  exec warren backup "$@"
+                - backup
+                - {{ include "warren.backupTarget" .Values.backup | quote }}
+                {{- with dig "keep" 7 .Values.backup | int }}
+                - --keep={{ . }}
+                {{- end }}
+              volumeMounts: {{- include "warren.backupMount" .Values.backup | nindent 16 }}
+          volumes: {{- include "warren.backupVolume" .Values.backup | nindent 12 }}
+{{- end }}
