@@ -2,6 +2,7 @@
 #   docker compose -f deploy/compose/docker-compose.yml up -d
 # AMQP on 127.0.0.1:5672, 5673 and 5674 (guest/guest), status on 15672, 15673 and 15674;
 # WARREN_PORT_AMQP_1 and so on change that, in the shell or in the file .env beside this one.
+# `deploy/compose/scale 5` adds two nodes, and `deploy/compose/scale 3` drains and removes them.
 
 x-node: &node
   image: ${WARREN_IMAGE:-warren:dev}
@@ -50,6 +51,15 @@ services:
     environment: { <<: *environment, WARREN_NAME: n3 }
     volumes: ["n3:/data", "secret:/run/warren:ro"]
     ports: ["127.0.0.1:${WARREN_PORT_AMQP_3:-5674}:5672", "127.0.0.1:${WARREN_PORT_HTTP_3:-15674}:15672"]
+  # n4, n5 and so on. They only join, and each has a directory on the volume. Docker chooses their ports.
+  extra:
+    <<: *node
+    deploy:
+      replicas: ${EXTRA_NODES:-0}
+    command: [warren-replica, "n", "3"]
+    environment: { <<: *environment, WARREN_PEERS: "", WARREN_SEEDS: "n1:7672,n2:7672,n3:7672" }
+    volumes: ["extra:/data", "secret:/run/warren:ro"]
+    ports: ["127.0.0.1::5672", "127.0.0.1::15672"]
 
   # With --profile monitoring: alerts on http://127.0.0.1:9090/alerts, the dashboard on http://127.0.0.1:3000
   prometheus:
@@ -84,6 +94,7 @@ volumes:
   n1:
   n2:
   n3:
+  extra:
   prometheus:
 
 networks:

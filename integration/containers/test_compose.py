@@ -1,11 +1,17 @@
-"""deploy/compose/ as it is, brought up by compose, serves the example of README.md."""
+"""deploy/compose/ as it is, brought up by compose, serves the example of README.md, and scales."""
 
+import contextlib
+import itertools
+import json
 import os
 import re
 import shutil
 import subprocess
 import sys
+import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import docker
@@ -45,6 +51,7 @@ class Project:
         assert settings.count("COMPOSE_PROJECT_NAME=warren\n") == 1
         shutil.copytree(DIRECTORY, place)
         (place / ".env").write_text(settings.replace("NAME=warren", f"NAME={self.name}"))
+        self._scale = place / "scale"
         self._command = [*tool(), "-f", str(place / "docker-compose.yml")]
         ports = {f"WARREN_PORT_{kind}_{i}": str(base + up + i - 1) for kind, up in PORTS for i in (1, 2, 3)}
         self._environment = {**os.environ, **ports, "WARREN_IMAGE": image}
@@ -52,20 +59,37 @@ class Project:
     def run(self, *arguments: str) -> None:
         subprocess.run([*self._command, *arguments], env=self._environment, check=True, timeout=120)
 
+    def scale(self, count: int) -> None:
+        subprocess.run([self._scale, str(count)], env=self._environment, check=True, timeout=300)
+
     def nodes(self) -> dict[str, Container]:
-        """The containers that run, by the names of their services."""
+        """The containers that run, by the names of their nodes."""
         wanted = {"label": f"com.docker.compose.project={self.name}"}
         return {
-            container.labels["com.docker.compose.service"]: container
-            for container in self._engine.containers.list(filters=wanted)
+            _node_name(container): container for container in self._engine.containers.list(filters=wanted)
         }
 
-    def is_healthy(self) -> bool:
+    def members(self) -> dict[str, int]:
+        """The id of each member."""
+        code, (output, errors) = self.nodes()["n1"].exec_run(["warren", "nodes", "--json"], demux=True)
+        assert code == 0, errors
+        return {member["name"]: member["id"] for member in json.loads(output)}
+
+    def is_healthy(self, count: int = 3) -> bool:
         nodes = self.nodes().values()
-        return len(nodes) == 3 and all(node.attrs["State"]["Health"]["Status"] == "healthy" for node in nodes)
+        return len(nodes) == count and all(
+            node.attrs["State"]["Health"]["Status"] == "healthy" for node in nodes
+        )
 
     def connect(self, number: int) -> Client:
         return Client(pika.URLParameters(f"amqp://guest:guest@127.0.0.1:{self.base + number - 1}"))
+
+
+def _node_name(container: Container) -> str:
+    service, number = (
+        container.labels[f"com.docker.compose.{key}"] for key in ("service", "container-number")
+    )
+    return f"n{3 + int(number)}" if service == "extra" else service
 
 
 @pytest.fixture
@@ -100,6 +124,69 @@ def test_serves_the_example_of_the_readme(project: Project) -> None:
         project.run("down")
         project.run("up", "-d")
         assert wait_for(project.is_healthy, 60)
+
+
+@contextlib.contextmanager
+def publishing(project: Project) -> Iterator[None]:
+    """One client of n1 publishes to eight queues during the block. Its connection stays, and all is there in order."""
+    sent: dict[str, list[str]] = {f"orders-{number}": [] for number in range(8)}
+    has_ended = threading.Event()
+
+    def publish() -> float:
+        with project.connect(1) as connection:
+            channel, gap_s = confirming(connection), 0.0
+            for number, queue in enumerate(itertools.cycle(sent)):
+                started = time.monotonic()
+                send(channel, queue, str(number))
+                gap_s = max(gap_s, time.monotonic() - started)
+                sent[queue].append(str(number))
+                if has_ended.wait(0.02):
+                    break
+        return gap_s
+
+    for number, queue in enumerate(sent):
+        with project.connect(1 + number % 3) as connection:
+            declare(confirming(connection), queue)
+    with ThreadPoolExecutor(1) as pool:
+        publisher = pool.submit(publish)
+        try:
+            yield
+        finally:
+            has_ended.set()
+    gap_s = publisher.result()
+    with project.connect(2) as connection:
+        assert {queue: drain(confirming(connection), queue) for queue in sent} == sent
+    print(f"confirmed {sum(map(len, sent.values()))}, lost 0, longest wait for a confirm {gap_s:.2f} s")
+
+
+def test_scales_from_three_to_five_and_back(project: Project) -> None:
+    def founders() -> list[str]:
+        return [project.nodes()[name].attrs["State"]["StartedAt"] for name in ("n1", "n2", "n3")]
+
+    before = founders()
+    with publishing(project):
+        project.scale(5)
+        assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3", "n4", "n5"]
+        project.scale(3)
+        assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3"]
+    assert founders() == before
+
+
+@pytest.mark.long
+def test_added_nodes_outlive_their_containers_and_return_after_a_drain(project: Project) -> None:
+    project.scale(5)
+    members = project.members()
+    project.run("down")
+    project.run("up", "-d")
+    assert wait_for(lambda: project.is_healthy(5), 60)
+    assert project.members() == members
+    project.run("up", "-d", "--scale", "extra=0")  # without a drain
+    project.scale(5)
+    assert project.members() == members
+    with publishing(project):
+        project.scale(4)
+        project.scale(5)
+    assert project.members() == members | {"n5": 6}
 
 
 def test_monitoring_finds_its_files() -> None:

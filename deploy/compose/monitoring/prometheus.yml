@@ -6,3 +6,5 @@ scrape_configs:
   - job_name: warren
     static_configs:
       - targets: ["n1:15672", "n2:15672", "n3:15672"]
+    dns_sd_configs:
+      - { names: [extra], type: A, port: 15672 }

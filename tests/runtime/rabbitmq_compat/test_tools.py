@@ -108,6 +108,8 @@ def test_checks_of_listeners_and_alarms_can_fail(node: Node) -> None:
         ("rabbitmqctl list_queues -p shop name", "use warren queues\n"),
         ("rabbitmqctl add_user mia private", "use warren users add\n"),
         ("rabbitmqctl import_definitions /d.json", "use warren definitions import\n"),
+        ("rabbitmqctl join_cluster rabbit@n1", "use the setting WARREN_SEEDS on a node without data\n"),
+        ("rabbitmqctl forget_cluster_node rabbit@n4", "use warren drain\n"),
         ("rabbitmqctl -n rabbit@another status", "use warren status --url\n"),
         ("rabbitmq-diagnostics observer", "use warren --help\n"),
     ],
