@@ -13,7 +13,7 @@ from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Outcome, RosterRequest, RosterRequests
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
-from cluster.roster import Member, Profile, Roster
+from cluster.roster import GENERATION_SHIFT, Member, Profile, Roster
 from cluster.types import METADATA_GROUP
 
 IDLE_TICKS = 10
@@ -107,7 +107,9 @@ class MembershipManager:
         if self._idle_ticks > 0 or not self.requests.is_enabled or self.member is None:
             return
         self._idle_ticks = 0 if self._reconfiguration.tick(roster, now_ms) else IDLE_TICKS
-        if self._metadata.follows(roster):
+        if self._metadata.register.revision >> GENERATION_SHIFT < roster.generation:
+            self._metadata.propose_roster(roster)  # a recovery has made it without the group
+        elif self._metadata.follows(roster):
             wanted = self.lifecycle.next_roster(roster, now_ms)
             if wanted != roster:
                 self.requests.propose(replace(wanted, revision=roster.revision + 1))

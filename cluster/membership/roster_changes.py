@@ -43,7 +43,7 @@ def admit(roster: Roster, profile: Profile, running: Collection[int]) -> Roster:
         roster = remove(roster, member.id, Departure.DEAD)
     if len(roster.members) >= MEMBERS_MAX:
         raise ChangeRefused(f"the cluster has {MEMBERS_MAX} nodes, which is the limit")
-    if roster.next_id > NODE_ID_MAX:
+    if roster.next_id >= NODE_ID_MAX:  # the last id stands for recoveries
         raise ChangeRefused(f"all {NODE_ID_MAX} node ids are used up: restore a backup into a new cluster")
     joined = roster.with_member(Member(roster.next_id, profile, State.JOINING, roster.revision + 1))
     return replace(joined, next_id=roster.next_id + 1)

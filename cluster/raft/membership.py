@@ -24,6 +24,7 @@ class Operation(IntEnum):
     ADD_VOTER = 1  # also: promote a learner
     ADD_LEARNER = 2  # also: demote a voter
     REMOVE = 3
+    RESET = 4  # only as the first operation: the node is the only member, whatever was before (forced.py)
 
 
 @dataclass(slots=True, frozen=True)
@@ -58,6 +59,9 @@ def changed(configuration: Configuration, change: MembershipChange) -> Configura
     """
     if not change.operations:
         return _left(configuration)
+    if change.operations[0][0] is Operation.RESET:
+        (_, voter), *others = change.operations
+        return Configuration((voter,), tuple(sorted({node for _, node in others} - {voter})))
     if configuration.outgoing:
         raise MembershipRefused("a joint change is in progress")
     voters, learners = list(configuration.voters), list(configuration.learners)

@@ -14,7 +14,7 @@ from cluster.raft.core import Raft
 from cluster.replication import checkpoint
 from cluster.replication.checkpoint import GroupState
 from cluster.replication.turn import GroupOutput
-from cluster.types import SnapshotMeta
+from cluster.types import METADATA_GROUP, SnapshotMeta
 
 CHECKPOINT_BYTES = 8 * 1024 * 1024
 """After this much applied log, a new checkpoint is worth its cost. As much of the log stays for slow followers."""
@@ -109,8 +109,10 @@ class Compactor:
 
     def check_idle(self, applied: int) -> None:
         """A group that has applied nothing since the last call gets a checkpoint, so a restart replays nothing."""
+        # A node that restarts without a majority knows only what it has stored as committed, and checks logins by that.
+        bytes_min = 1 if self._group == METADATA_GROUP else IDLE_BYTES
         self._is_idle = (
-            applied == self._applied_before and self.applied_bytes - self._checkpoint_at_bytes >= IDLE_BYTES
+            applied == self._applied_before and self.applied_bytes - self._checkpoint_at_bytes >= bytes_min
         )
         if self._is_idle:
             self._touch()

@@ -11,9 +11,10 @@ from cluster.host import Host
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import OUTSIDE_METADATA, UID_INDEX_SHIFT, QueueRecord
+from node.broker.metadata.records import OUTSIDE_METADATA, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
+from node.control.recovery import adopt_command
 from node.session.queue_creation import arguments_command, create_command
 
 DELETIONS_MAX = 200
@@ -26,7 +27,7 @@ class Reconciler:
     """Creates missing queues, updates stale arguments, and deletes orphans.
 
     Invariant: a queue counts as an orphan only once this node has applied the metadata entry that created it. Until
-    then, its absence from the local metadata proves nothing.
+    then, its absence from the local metadata proves nothing. One whose entry a recovery has lost is adopted instead.
     """
 
     def __init__(self, host: Host, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]) -> None:
@@ -102,17 +103,21 @@ class Reconciler:
             :limit
         ]
         for uid in orphans:
-            self._submit(group, _delete_command(uid))
+            if uid in self._metadata.uid_gaps and (current := machine.arguments_of(uid)) is not None:
+                self._host.submit(METADATA_GROUP, adopt_command(uid, group, current[0]))
+            else:
+                self._submit(group, _delete_command(uid))
         return len(orphans)
 
     def _prune_dead_letter_sources(self, group: int, machine: QueueMachine) -> None:
         """A deleted queue sends no more dead letters, so its deduplication state can go."""
         for uid in machine.source_uids()[:DELETIONS_MAX]:
-            if self._is_creation_applied(uid) and self._topology.queue_by_uid(uid) is None:
+            is_gone = self._is_creation_applied(uid) and self._topology.queue_by_uid(uid) is None
+            if is_gone and uid not in self._metadata.uid_gaps:
                 self._host.submit(group, commands.drop_source(uid))
 
     def _is_creation_applied(self, uid: int) -> bool:
-        return uid >> UID_INDEX_SHIFT <= self._host.groups[METADATA_GROUP].applied
+        return uid <= self._metadata.revision
 
     def _is_caught_up(self, group: int) -> bool:
         """Whether the group has applied all that earlier passes submitted, so that nothing is submitted twice."""

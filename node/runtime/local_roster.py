@@ -14,6 +14,7 @@ from node.config.addresses import Address
 from node.config.settings import Config
 from node.runtime.address_book import AddressBook
 from node.storage.data_directory import DataDirectory, StartupError, describe
+from node.storage.quarantine import protect
 from node.storage.roster_file import StoredRoster, read_roster, write_roster
 
 logger = logging.getLogger(__name__)
@@ -114,6 +115,8 @@ class LocalRoster:
     def _save(self) -> None:
         stored = StoredRoster(self.cluster, self.node, self.roster)
         try:
+            if stored.roster.generation > self.saved_generation:
+                protect(self._path / "store")
             write_roster(self._path, stored)
         except OSError as error:
             if describe(error) != self._error:

@@ -91,7 +91,8 @@ class Recovery:
         for directory in quarantined(self._path):
             if not is_replaced(cluster_of(directory), record, self._recovering_groups):
                 logger.warning(
-                    "%s is kept: it may be of another cluster; delete it if nobody needs it", directory
+                    "%s is kept: it may have data that this cluster lacks; delete it if nobody needs it",
+                    directory,
                 )
                 continue
             try:

@@ -53,6 +53,14 @@ def keep_for_ever(store: Path, node: int) -> Path:
     return target
 
 
+def protect(store: Path) -> None:
+    """Keep the stores that are in quarantine now: the cluster has lost entries, so it may not give everything back."""
+    for target in quarantined(store):
+        with contextlib.suppress(OSError):  # then `discard` will fail too
+            (target / LABEL).unlink()
+            sync_directory(target)
+
+
 def quarantined(store: Path) -> list[Path]:
     """The stores that were moved away from this path and are still kept."""
     return [target for target in _quarantine_paths(store) if target.exists()]

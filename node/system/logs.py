@@ -35,6 +35,7 @@ AREAS = {
         "who has changed what",
         (
             "node.management.administration",
+            "node.management.api",
             "node.management.backups",
             "node.runtime.default_user",
             "node.management.definitions",

@@ -8,6 +8,12 @@ from node.control.reconciler import SYNCED_MAX
 from tests.node.single_node import FIRST_UID, SHARD, SingleNode
 
 
+def advance_uids(node: SingleNode) -> None:
+    """The metadata gives out a uid above `FIRST_UID`."""
+    node.core.submit(METADATA_GROUP, changes.add_vhost(0, "later"))
+    node.turn()
+
+
 def test_missing_queues_are_created() -> None:
     node = SingleNode()
     node.declare("a", "b")
@@ -21,6 +27,7 @@ def test_missing_queues_are_created() -> None:
 def test_orphans_are_deleted() -> None:
     """A queue whose declaration this node has not applied yet is no orphan."""
     node = SingleNode()
+    advance_uids(node)
     unseen = 1 << 40
     for uid in (FIRST_UID, unseen):
         node.core.submit(SHARD, commands.create_queue(0, uid, commands.QueueConfig().encode()))
@@ -89,6 +96,7 @@ def test_expired_auto_delete_queue_is_deleted_without_waiting_for_a_pass() -> No
 def test_orphaned_transient_queue_is_deleted() -> None:
     """A node is not notified of the exclusive queues that end with its epoch."""
     node = SingleNode()
+    advance_uids(node)
     core, transient = node.core, TRANSIENT_GROUP + 1
     core.submit(transient, commands.create_queue(0, FIRST_UID, commands.QueueConfig(exclusive=True).encode()))
     core.submit(transient, commands.enqueue(0, commands.targets([FIRST_UID]), 1, [bytes(30)]))

@@ -13,7 +13,18 @@ from tests.cluster import upgrade_mutants
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
-from tests.sim.mutants import clocks, disks, divergence, general, members, partitions, queues, read_ahead
+from tests.sim.mutants import (
+    clocks,
+    disks,
+    divergence,
+    general,
+    members,
+    partitions,
+    queues,
+    read_ahead,
+    recovery,
+)
+from tests.sim.recovery import failure as recovery_failure
 from tests.sim.run import EVENTS, Run
 
 MUTANTS = {
@@ -30,6 +41,7 @@ MUTANTS = {
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
     "replica": divergence.MUTANTS,
+    "recovery": recovery.MUTANTS,
 }
 PLANTED = [
     (where, number, mutant.__name__)
@@ -81,6 +93,7 @@ RUNS = {
     "core": _core_failure,
     "upgrade": upgrade_failure,
     "replica": _replica_failure,
+    "recovery": recovery_failure,
 }
 
 

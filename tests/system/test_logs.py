@@ -15,6 +15,7 @@ ROOT = Path(__file__).parents[2]
 LOGGERS = {
     "changes": [
         "node.management.administration",
+        "node.management.api.resources.recovery",
         "node.management.backups",
         "node.management.definitions.importer",
         "node.management.stats.cluster",

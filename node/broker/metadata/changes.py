@@ -52,6 +52,8 @@ class ChangeKind(IntEnum):
     SET_LIMITS = 19
     SET_VHOST_METADATA = 20
     COUNT_CONNECTION = 21
+    SKIP_UIDS = 22
+    ADOPT_QUEUE = 23
     SET_POLICY = 32
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
@@ -80,6 +82,8 @@ FIELDS: dict[int, str] = {
     ChangeKind.SET_LIMITS: "QBsx",
     ChangeKind.SET_VHOST_METADATA: "Qsss",
     ChangeKind.COUNT_CONNECTION: "QQssB",
+    ChangeKind.SKIP_UIDS: "Q",
+    ChangeKind.ADOPT_QUEUE: "QQQx",
     ChangeKind.SET_POLICY: "QBsssxsQx",
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
@@ -331,6 +335,16 @@ def set_parameter(request_id: int, vhost: str, component: str, name: str, value:
 def clear_parameter(request_id: int, vhost: str, component: str, name: str) -> Parts:
     """Reply: None, or 404."""
     return _command(ChangeKind.CLEAR_PARAMETER, request_id, vhost, component, name)
+
+
+def skip_uids() -> Parts:
+    """Leave a gap for the uids that lost entries may have given out (state/uid_gaps.py). No reply."""
+    return _command(ChangeKind.SKIP_UIDS, 0)
+
+
+def adopt_queue(uid: int, group: int, arguments: bytes) -> Parts:
+    """Enter a queue that a shard has, if its uid is in a gap. No reply."""
+    return _command(ChangeKind.ADOPT_QUEUE, 0, uid, group, arguments)
 
 
 def _command(kind: ChangeKind, *values: Any) -> Parts:

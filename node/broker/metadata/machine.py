@@ -24,6 +24,7 @@ from node.broker.metadata.state.parameters import Parameters
 from node.broker.metadata.state.policies import Policies
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.state.topology_commands import TopologyCommands
+from node.broker.metadata.state.uid_gaps import UidGaps
 from node.broker.metadata.state.vhosts import Vhosts
 from node.broker.version import NEWEST
 from node.errors import AmqpError
@@ -68,6 +69,7 @@ class MetadataMachine:
         self.limits = ResourceLimits(context, self.accounts)
         self.policies = Policies(context)
         self.parameters = Parameters(context)
+        self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
         topology = TopologyCommands(context, self.topology, self.limits)
         self._handlers: dict[int, Callable[..., Any]] = {
             ChangeKind.DECLARE_EXCHANGE: topology.apply_declare_exchange,
@@ -91,6 +93,8 @@ class MetadataMachine:
             ChangeKind.CLEAR_TOPIC_PERMISSIONS: self.accounts.apply_clear_topic_permissions,
             ChangeKind.SET_LIMITS: self.limits.apply_set,
             ChangeKind.COUNT_CONNECTION: self.limits.apply_count_connection,
+            ChangeKind.SKIP_UIDS: self.uid_gaps.apply_skip,
+            ChangeKind.ADOPT_QUEUE: self.uid_gaps.apply_adopt_queue,
             ChangeKind.SET_POLICY: self.policies.apply_set,
             ChangeKind.CLEAR_POLICY: self.policies.apply_clear,
             ChangeKind.SET_PARAMETER: self.parameters.apply_set,
@@ -109,7 +113,7 @@ class MetadataMachine:
 
     @property
     def revision(self) -> int:
-        """Rises with every change of a queue's effective arguments, whatever caused it."""
+        """The highest uid so far. It rises with every change of a queue's effective arguments, whatever caused it."""
         return self._context.last_uid
 
     # -- cluster.replication.state_machine.StateMachine
@@ -169,7 +173,15 @@ class MetadataMachine:
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Replace the state by what the rows describe. No rows stand for the state of a new cluster."""
         decoded, context = decode_rows(rows), self._context
-        parts = (self.vhosts, self.topology, self.accounts, self.limits, self.policies, self.parameters)
+        parts = (
+            self.vhosts,
+            self.topology,
+            self.accounts,
+            self.limits,
+            self.policies,
+            self.parameters,
+            self.uid_gaps,
+        )
         context.clear()
         for part in parts:
             part.clear()

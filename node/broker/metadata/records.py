@@ -18,7 +18,9 @@ from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, settings_
 OUTSIDE_METADATA = 1 << 63
 """If a uid has this bit, the metadata does not know the queue. Such a queue is for direct replies to one consumer."""
 UID_INDEX_SHIFT = 16
-"""A uid's bits above this are the index of the metadata entry that created it."""
+"""A uid's bits above this are the index of the metadata entry that created it, until a recovery skips uids."""
+RECOVERED_VHOST = "recovered"
+"""Has the queues whose declarations a recovery has lost."""
 RESERVED_PREFIX = "amq."
 """Clients cannot create queues and exchanges whose names begin with it."""
 NAME_SIZE_MAX = 255

@@ -44,6 +44,7 @@ class RowKind(IntEnum):
     LIMITS = 10
     VHOST_METADATA = 11
     CONNECTION = 12
+    UID_GAP = 13
     POLICY = 32
     PARAMETER = 33
 
@@ -121,6 +122,7 @@ FIELDS: dict[int, str] = {
     RowKind.LIMITS: "Bsx",
     RowKind.VHOST_METADATA: "sss",
     RowKind.CONNECTION: "QQss",
+    RowKind.UID_GAP: "Q",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
 }
@@ -179,6 +181,7 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.LIMITS: lambda row: (row.scope is Scope.USER, row.name, encode_table(row.limits)),
     RowKind.VHOST_METADATA: lambda row: (row.vhost, row.metadata.description, ",".join(row.metadata.tags)),
     RowKind.CONNECTION: lambda row: (*row.owner, row.user, row.vhost),
+    RowKind.UID_GAP: tuple,
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
 }
@@ -236,8 +239,12 @@ class MetadataRows:
 
     def mark_restored(self) -> None:
         """End a restore: bring the entities, which came kind by kind, into uid order, and mark all as clean."""
-        self._entities = dict(sorted(self._entities.items(), key=lambda item: item[0] & _UID_MASK))
+        self.sort()
         self._dirty.clear()
+
+    def sort(self) -> None:
+        """Restore the uid order, after an entity has come that has not the highest uid."""
+        self._entities = dict(sorted(self._entities.items(), key=lambda item: item[0] & _UID_MASK))
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         """Checksums of `size` rows, from row number `start` on; see `StateMachine.checksums`."""

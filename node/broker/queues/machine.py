@@ -66,6 +66,7 @@ HANDLERS: Mapping[int, Handler] = {
     CommandKind.FENCE: internal.fence,
     CommandKind.DEAD_LETTERS_DONE: internal.dead_letters_done,
     CommandKind.DROP_SOURCE: internal.drop_source,
+    CommandKind.DROP_ALL_SOURCES: internal.drop_all_sources,
     # Only transient groups act on these two.
     CommandKind.PROBE: internal.tick,
     CommandKind.ANSWER: internal.tick,

@@ -18,6 +18,7 @@ from node.cli.commands.messages import add_messages
 from node.cli.commands.permissions import add_permissions
 from node.cli.commands.policies import add_policies
 from node.cli.commands.queues import add_queues
+from node.cli.commands.recover import add_recover
 from node.cli.commands.top import add_top
 from node.cli.commands.users import add_users
 from node.cli.commands.vhosts import add_vhosts
@@ -25,7 +26,7 @@ from node.cli.commands.vhosts import add_vhosts
 COMMANDS = (
     *(add_members, add_queues, add_exchanges, add_bindings, add_messages, add_browse, add_message_ops),
     *(add_connections, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
-    *(add_definitions, add_backup, add_logs, add_bench, add_completion),
+    *(add_definitions, add_backup, add_recover, add_logs, add_bench, add_completion),
 )
 
 

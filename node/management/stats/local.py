@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from cluster.types import transient_group_of
 from node.core import NodeCore
+from node.management import recovery
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
@@ -47,6 +48,11 @@ class LocalStats:
         """The rows for a query, in batches. A query that this release does not know yields none."""
         if query == {"about": "totals"}:
             yield [await own_totals(self.core)]
+            return
+        if "recovery" in query:
+            reply = recovery.answer(self.core, query["recovery"])
+            self.wake()
+            yield [reply]
             return
         part: list[Any] = []
         for row in self._rows(query):

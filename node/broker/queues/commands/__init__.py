@@ -38,7 +38,15 @@ from node.broker.queues.commands.consuming import (
     unsent,
 )
 from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, Range, request_ids
-from node.broker.queues.commands.internal import answer, dead_letters_done, drop_source, fence, probe, tick
+from node.broker.queues.commands.internal import (
+    answer,
+    dead_letters_done,
+    drop_all_sources,
+    drop_source,
+    fence,
+    probe,
+    tick,
+)
 from node.broker.queues.commands.publishing import (
     EntryTraits,
     MessageOptions,
@@ -77,6 +85,7 @@ __all__ = [
     "delete_queue",
     "detach",
     "discard",
+    "drop_all_sources",
     "drop_source",
     "enqueue",
     "enqueue_layout",

@@ -52,6 +52,7 @@ class CommandKind(IntEnum):
     SET_READ_AHEAD = 24
     MESSAGE_OP = 25
     PAUSE = 26
+    DROP_ALL_SOURCES = 27
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -67,6 +68,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.TICK,
         CommandKind.DEAD_LETTERS_DONE,
         CommandKind.DROP_SOURCE,
+        CommandKind.DROP_ALL_SOURCES,
         CommandKind.BACKFILL,
         CommandKind.SET_READ_AHEAD,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it

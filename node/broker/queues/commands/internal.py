@@ -31,3 +31,8 @@ def dead_letters_done(uid: int, last: int) -> Parts:
 def drop_source(uid: int) -> Parts:
     """Drop the deduplication state for a deleted source queue, none of whose dead letters is in flight."""
     return frame(CommandKind.DROP_SOURCE, U64.pack(uid))
+
+
+def drop_all_sources() -> Parts:
+    """Drop all deduplication state for dead letters, because a recovery makes their sources use numbers again."""
+    return frame(CommandKind.DROP_ALL_SOURCES, b"")

@@ -19,7 +19,15 @@ def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: 
 
 
 def drop_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    uid = decode_one(data, body, end)
+    _drop_source(engine, decode_one(data, body, end))
+
+
+def drop_all_sources(engine: Engine, _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
+    for uid in sorted(engine.targets):
+        _drop_source(engine, uid)
+
+
+def _drop_source(engine: Engine, uid: int) -> None:
     for target in engine.targets.pop(uid, {}):
         queue = engine.queues[target]
         del queue.sources[uid]

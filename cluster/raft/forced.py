@@ -1,0 +1,45 @@
+"""A forced configuration: how a group goes on when its majority is lost for good. It is outside Raft's guarantees.
+
+One member, the source, appends a complete configuration in which it alone votes, and declares its whole log committed.
+Then it wins an ordinary election. The configuration is an entry like any other, so whoever replays the log arrives at
+it, whichever configuration came before.
+
+The caller guarantees that the lost members are fenced, that all others are held, that the source has every entry which
+one of them has committed, and that the term is above all of theirs. Then their logs differ from that of the source only
+in entries that they may truncate. Entries that only the lost members had are gone, committed or not.
+"""
+
+from collections.abc import Collection, Sequence
+from typing import TYPE_CHECKING
+
+from cluster.raft.membership import MembershipChange, Operation, encode_change
+from cluster.types import Entry, EntryKind
+
+if TYPE_CHECKING:
+    from cluster.raft.core import Raft
+
+HOLD_ELECTIONS = 10
+"""A hold ends by itself after so many election timeouts: whoever asked for it may have died."""
+CAMPAIGN_TICKS = 2
+
+
+def hold(raft: "Raft") -> None:
+    """Neither lead nor campaign for a while. Once all members are held, their logs stand still."""
+    raft.become_follower(raft.term, 0)
+    raft.no_campaign_until = raft.ticks + HOLD_ELECTIONS * raft.options.election_ticks
+
+
+def force(
+    raft: "Raft", term: int, members: Collection[int], entries: Sequence[tuple[int, bytes]] = ()
+) -> None:
+    """Make this member the only voter of `members`. `entries`, as kind and data, are committed in the same write."""
+    assert term > raft.term
+    learners = [(Operation.ADD_LEARNER, node) for node in sorted(members) if node != raft.id]
+    change = MembershipChange(((Operation.RESET, raft.id), *learners))
+    log, ts = raft.log, raft.time.stamp()
+    raft.become_follower(term, 0)
+    for kind, data in ((EntryKind.MEMBERSHIP, encode_change(change)), *entries):
+        log.append([Entry(log.last_index + 1, term, kind, ts, data)])
+    log.commit_to(log.last_index)
+    raft.recovering = False
+    raft.no_campaign_until, raft.campaign_in = 0, CAMPAIGN_TICKS

@@ -1,0 +1,92 @@
+"""The steps of a recovery, on the node that the operator has asked.
+
+1. Survey: all members that answer report their replicas, and the plan is made.
+2. Fence: every survivor stores the roster without the lost nodes, and holds the groups that lack a quorum. The other
+   groups apply their repairs.
+3. Survey again, now that no log of these groups can move. Only if that gives the same plan:
+4. Force: each source restarts its groups (cluster/raft/forced.py).
+
+The coordinator stores nothing. Whatever a run has left undone shows in the next survey, so it is resumed by a new run.
+
+Each procedure is a generator without IO. It yields a request for all members, itself included, and is sent the replies
+that came. It repeats a request until it can go on, so its caller sets a deadline.
+"""
+
+from collections.abc import Collection, Generator
+from typing import TypeAlias
+
+from cluster.host import Host
+from cluster.membership.roster_changes import ChangeRefused
+from cluster.recovery.participant import Message, Repairs
+from cluster.recovery.plan import Plan, Report, make_plan
+from cluster.recovery.survey import Replica
+from cluster.roster import Roster
+from cluster.types import METADATA_GROUP
+
+Procedure: TypeAlias = Generator[Message, list[Message], Plan]
+"""Raises ChangeRefused."""
+
+CHANGED = "the cluster has changed since the plan was shown: run the command again"
+
+
+def survey(host: Host, names: Collection[str], held: Collection[int] = ()) -> Procedure:
+    """Make the plan, once all nodes that answer have the same roster. Without `held`, no replica changes."""
+    while True:
+        roster = host.roster
+        replies = yield _request(host, hold=list(held))
+        rosters = [
+            Roster.decode(reply["roster"].encode()) for reply in replies if reply["node"] in roster.members
+        ]
+        for each in rosters:
+            host.adopt_roster(each)
+        if all(each.revision == roster.revision for each in rosters):
+            return make_plan(roster, names, _reports(roster, replies))
+
+
+def recover(host: Host, names: Collection[str], plan_id: str, repairs: Repairs) -> Procedure:
+    """Carry out the plan with this id. It returns when all groups are restarted, which is before they serve."""
+    plan = yield from survey(host, names)
+    if plan.id != plan_id:
+        raise ChangeRefused(CHANGED)
+    if not plan.restarts:
+        return plan
+    host.adopt_roster(plan.roster)
+    held = [restart.group for restart in plan.restarts]
+    repairing = {gid: (0, 0) for gid in host.groups if gid not in held and gid != METADATA_GROUP}
+    while True:
+        _repair(host, repairing, repairs)
+        plan = yield from survey(host, names, held)
+        if plan.id != plan_id:
+            raise ChangeRefused(CHANGED)
+        if not repairing:
+            break
+    reports = _reports(plan.roster, (yield _request(host, force=list(plan.restarts))))
+    for group, source, _, term, _ in plan.restarts:
+        if source not in reports or reports[source].replicas[group].end[0] < term:
+            raise ChangeRefused(
+                f"{plan.roster.members[source].name} has not restarted all of its groups: run the command again"
+            )
+    return plan
+
+
+def _repair(host: Host, positions: dict[int, tuple[int, int]], repairs: Repairs) -> None:
+    """Submit the repairs of these groups, by epoch and position in the stream, and drop those that are applied."""
+    for gid, (epoch, position) in list(positions.items()):
+        stream = host.stream(gid)
+        if epoch != stream.epoch:
+            host.submit(gid, (repairs(gid),))
+            positions[gid] = (stream.epoch, stream.submitted)
+        elif stream.applied >= position:
+            del positions[gid]
+
+
+def _request(host: Host, **orders: object) -> Message:
+    return {"roster": host.roster.encode().decode(), **orders}
+
+
+def _reports(roster: Roster, replies: list[Message]) -> dict[int, Report]:
+    return {
+        reply["node"]: Report(reply["contacts"], list(map(Replica.decode, reply["replicas"])))
+        for reply in replies
+        if reply["node"] in roster.members
+    }

@@ -1,0 +1,183 @@
+"""The plan of a recovery: a pure function of the roster, the names of the lost nodes, and the reports of the others."""
+
+import zlib
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import NamedTuple
+
+from cluster.membership import planner, roster_changes
+from cluster.membership.roster_changes import MEMBERS_MAX, ChangeRefused, UnknownMember
+from cluster.raft.membership import is_voter
+from cluster.raft.quorum import joint_value
+from cluster.recovery.survey import Replica
+from cluster.replication import version
+from cluster.roster import GENERATION_SHIFT, NODE_ID_MAX, Departure, Roster, State
+from cluster.types import METADATA_GROUP, Configuration
+
+
+class Report(NamedTuple):
+    """Of one node. `contacts`: the peers that it is in contact with. `replicas`: by group."""
+
+    contacts: Collection[int]
+    replicas: Sequence[Replica]
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether the node runs on a new disk, and has got nothing of some group."""
+        return any(not replica.is_whole and not replica.last_index for replica in self.replicas)
+
+
+class Loss(StrEnum):
+    """What a group loses if it goes on from its source."""
+
+    NONE = "none"  # no majority could commit without a survivor
+    NEWEST = "newest"  # whatever the lost nodes have committed among themselves
+    UNKNOWN = "unknown"  # the survivors were still copying the group, so any amount may be missing
+
+
+class Restart(NamedTuple):
+    """A group goes on from the log of `source`, which has the `end` of `Replica`, in a new term."""
+
+    group: int
+    source: int
+    end: tuple[int, int]
+    term: int
+    loss: Loss
+
+
+@dataclass(slots=True, frozen=True)
+class Plan:
+    """Args: roster: the one that fences the lost nodes. is_begun: an earlier run has made that roster."""
+
+    lost: tuple[str, ...]
+    roster: Roster
+    is_begun: bool
+    restarts: tuple[Restart, ...]
+
+    @property
+    def id(self) -> str:
+        """Plans with the same id are the same to an operator."""
+        restarts = [(each.group, each.source, each.loss.value) for each in self.restarts]
+        shown = (self.lost, self.roster.generation, list(self.roster.members), restarts)
+        return f"{zlib.crc32(ascii(shown).encode()):08x}"
+
+
+def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Report]) -> Plan:
+    """`reports`: of the members that have answered, by id. Raises ChangeRefused."""
+    lost = _lost_members(roster, names, reports)
+    survivors = [node for node in roster.members if node not in lost]
+    _check_survivors(roster, survivors, reports)
+    by_group = zip(*[reports[node].replicas for node in survivors], strict=True)
+    planned = [_plan_group(gid, replicas) for gid, replicas in enumerate(by_group)]
+    restarts = tuple([each for each in planned if each is not None])
+    if lost and not restarts:
+        gone = " ".join([roster.members[node].name for node in lost])
+        raise ChangeRefused(
+            f"every group still has a majority, so there is nothing to recover: `warren drain {gone}` "
+            "removes nodes without any loss"
+        )
+    return Plan(tuple(sorted(set(names))), _without(roster, lost) if lost else roster, not lost, restarts)
+
+
+def _lost_members(roster: Roster, names: Collection[str], reports: Mapping[int, Report]) -> list[int]:
+    """The ids to fence. A name that is fenced already may belong to a new member by now."""
+    fenced = {each.name for each in roster.tombstones if each.departure is Departure.LOST}
+    lost = []
+    for name in sorted(set(names)):
+        member = roster.named(name)
+        if member is None:
+            if not any(each.name == name for each in roster.tombstones):
+                raise UnknownMember(name)
+            continue
+        report = reports.get(member.id)
+        is_heard = any(member.id in each.contacts for each in reports.values())
+        is_alive = not report.is_blank if report is not None else is_heard
+        if name in fenced and (is_alive or member.state is State.JOINING):
+            continue
+        if is_alive:
+            raise ChangeRefused(f"{name} is alive: leave it out of --lost, or stop it for good first")
+        lost.append(member.id)
+    return lost
+
+
+def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int, Report]) -> None:
+    if not survivors:
+        raise ChangeRefused("no node would be left: restore a backup into a new cluster")
+    if silent := [roster.members[node].name for node in survivors if node not in reports]:
+        raise ChangeRefused(
+            f"no answer from {', '.join(silent)}: start every node that still has its data, "
+            "and name all others in --lost"
+        )
+    replicas = [replica for node in survivors for replica in reports[node].replicas]
+    if max([replica.version for replica in replicas]) < version.ROSTER and any(
+        r.last_index for r in replicas
+    ):
+        raise ChangeRefused(
+            "this cluster cannot be recovered, because not all of its nodes ever ran this release: "
+            "bring a lost node back, or restore the data directories (docs/operations/recovery.md)"
+        )
+
+
+def _plan_group(gid: int, replicas: Sequence[Replica]) -> Restart | None:
+    """None: the group goes on by itself."""
+    if any(_can_lead(replica, replicas) for replica in replicas):
+        return None
+    source = choose_source(replicas)
+    if not source.last_index:
+        group = "the definitions" if gid == METADATA_GROUP else f"shard {gid}"
+        raise ChangeRefused(
+            f"no surviving node has a copy of {group}: bring a lost node back, or restore a backup"
+        )
+    whole = [replica.node for replica in replicas if replica.is_whole]
+    if all(_needs_one_of(configuration, whole) for configuration in source.configurations):
+        loss = Loss.NONE
+    else:
+        loss = Loss.NEWEST if whole else Loss.UNKNOWN
+    return Restart(gid, source.node, source.end, max([replica.term for replica in replicas]) + 1, loss)
+
+
+def choose_source(replicas: Sequence[Replica]) -> Replica:
+    """The most advanced replica of those that have all that any survivor has committed.
+
+    A recovering replica comes first only if it is ahead. It then has all that the whole ones have committed, and has
+    applied entries that they lack.
+    """
+    covering = [replica for replica in replicas if all(replica.covers(other) for other in replicas)]
+    return max(covering, key=lambda replica: (replica.end, replica.is_whole, -replica.node))
+
+
+def _can_lead(candidate: Replica, replicas: Sequence[Replica]) -> bool:
+    """Whether the survivors would elect this replica, and stay a quorum through the changes in its log."""
+    votes = {each.node: 1 for each in replicas if each.is_whole and each.end <= candidate.end}
+    whole = {each.node: 1 for each in replicas if each.is_whole}
+    current, *pending = candidate.configurations
+    return (
+        candidate.is_whole
+        and is_voter(current, candidate.node)
+        and joint_value(current.voters, current.outgoing, votes) > 0
+        and all(joint_value(each.voters, each.outgoing, whole) for each in pending)
+    )
+
+
+def _needs_one_of(configuration: Configuration, nodes: Collection[int]) -> bool:
+    """Whether every quorum has one of these nodes."""
+    others = {node: 1 for node in (*configuration.voters, *configuration.outgoing) if node not in nodes}
+    return not joint_value(configuration.voters, configuration.outgoing, others)
+
+
+def _without(roster: Roster, lost: list[int]) -> Roster:
+    """The next generation of a roster. Any survivor may have to vote now, so joins and drains end."""
+    # The lost nodes may have given out ids that no survivor knows of.
+    roster = replace(
+        roster,
+        revision=roster.revision + (1 << GENERATION_SHIFT) - 1,
+        next_id=min(roster.next_id + MEMBERS_MAX, NODE_ID_MAX + 1),
+    )
+    for node, member in roster.members.items():
+        if node in lost:
+            roster = roster_changes.remove(roster, node, Departure.LOST)
+        elif member.state is not State.ACTIVE:
+            roster = roster_changes.set_state(roster, node, State.ACTIVE)
+    placements = planner.plan(roster, roster.members, dict.fromkeys(range(len(roster.placements)), ()))
+    return replace(roster, revision=roster.revision + 1, placements=placements)

@@ -1,0 +1,109 @@
+"""What a node reports of its replicas for a recovery. Reports travel as JSON."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from cluster.ports import RepairPending
+from cluster.raft import membership
+from cluster.raft.core import Raft
+from cluster.raft.log import RaftLog
+from cluster.replication import version
+from cluster.types import Configuration, Entry, EntryKind
+
+SCAN_BYTES_MAX = 1 << 20
+
+
+@dataclass(slots=True, frozen=True)
+class Replica:
+    """One node's replica of one group.
+
+    Args:
+        terms: (index, term) of the entry at `commit`, and of each later entry that begins a term.
+        configurations: as of `commit`, and after each later change in the log.
+        is_whole: it has all that it has ever acknowledged, so it is not recovering (cluster/raft/recovering.py).
+        version: the highest that its state or its log names.
+    """
+
+    node: int
+    term: int
+    commit: int
+    last_index: int
+    terms: tuple[tuple[int, int], ...]
+    configurations: tuple[Configuration, ...]
+    is_whole: bool
+    version: int
+
+    @property
+    def end(self) -> tuple[int, int]:
+        """Term and index of the last entry: this orders logs by how up to date they are (Raft 5.4.1)."""
+        return self.terms[-1][1], self.last_index
+
+    def covers(self, other: "Replica") -> bool:
+        """Whether this replica has every entry that the other one knows to be committed."""
+        if other.commit <= self.commit:
+            return True
+        term = max([term for index, term in self.terms if index <= other.commit])
+        return other.commit <= self.last_index and term == other.terms[0][1]
+
+    def encode(self) -> dict[str, Any]:
+        return asdict(self)
+
+    @classmethod
+    def decode(cls, fields: dict[str, Any]) -> "Replica":
+        configurations = [
+            Configuration(tuple(each["voters"]), outgoing=tuple(each["outgoing"]))
+            for each in fields["configurations"]
+        ]
+        return cls(
+            node=fields["node"],
+            term=fields["term"],
+            commit=fields["commit"],
+            last_index=fields["last_index"],
+            terms=tuple([(index, term) for index, term in fields["terms"]]),
+            configurations=tuple(configurations),
+            is_whole=fields["is_whole"],
+            version=fields["version"],
+        )
+
+
+def describe(raft: Raft, applied_version: int) -> Replica:
+    """It reads the entries that are not applied: after a restart, a replica may not know that they are committed."""
+    log = raft.log
+    terms, configurations, newest = (
+        [(log.commit, log.term(log.commit))],
+        [raft.configuration],
+        applied_version,
+    )
+    for entry in _unapplied(log):
+        if entry.index > log.commit and entry.term != terms[-1][1]:
+            terms.append((entry.index, entry.term))
+        if entry.kind == EntryKind.VERSION:
+            newest = max(newest, version.decode(entry.data))
+        elif entry.kind == EntryKind.MEMBERSHIP:
+            with suppress(membership.MembershipRefused):
+                changed = membership.changed(configurations[-1], membership.decode_change(entry.data))
+                configurations = [*configurations, changed] if entry.index > log.commit else [changed]
+    return Replica(
+        raft.id,
+        raft.term,
+        log.commit,
+        log.last_index,
+        tuple(terms),
+        tuple(configurations),
+        not raft.recovering,
+        newest,
+    )
+
+
+def _unapplied(log: RaftLog) -> Iterator[Entry]:
+    index = log.applied + 1
+    while index <= log.last_index:
+        try:
+            entries = log.entries(index, log.last_index + 1, SCAN_BYTES_MAX)
+        except RepairPending:
+            index += 1
+        else:
+            yield from entries
+            index += len(entries)

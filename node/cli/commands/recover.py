@@ -1,0 +1,149 @@
+"""`warren recover`: goes on from a minority, after the other nodes are lost for good."""
+
+import argparse
+import sys
+import time
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command
+from node.cli.http_client import RequestError
+from node.cli.output import print_line, print_note, show_list
+
+POLL_S = 0.25
+REMINDER_S = 10.0
+"""Progress is printed when it changes, and at least so often."""
+
+_LOSSES = {
+    "none": "nothing",
+    "newest": "what only the lost nodes had stored",
+    "unknown": "any amount: the copy is incomplete",
+}
+_QUEUE_COLUMNS = {"VHOST": "vhost", "QUEUE": "name", "SHARD": "shard"}
+
+
+def add_recover(commands: Commands) -> None:
+    parser = add_command(
+        commands,
+        "recover",
+        _recover,
+        "go on without a majority that is lost for good",
+        "warren recover --lost n2,n3",
+    )
+    parser.add_argument(
+        "--lost",
+        required=True,
+        nargs="+",
+        action="extend",
+        metavar="NAMES",
+        help="all nodes that are lost, with commas or spaces between them",
+    )
+    parser.add_argument("--yes", "-y", action="store_true", help="do not ask before the plan is carried out")
+
+
+def _recover(api: ApiClient, options: argparse.Namespace) -> None:
+    lost = " ".join(options.lost).replace(",", " ").split()
+    if not lost:
+        raise RequestError("--lost: name the nodes that are lost")
+    plan = api.post("cluster", "recovery", "plan", body={"lost": lost})
+    if plan["groups"]:
+        _show_plan(plan)
+        if not options.yes and not _is_confirmed():
+            raise RequestError("nothing was changed: answer yes, or use --yes")
+    else:
+        print_line(f"the cluster has gone on without {', '.join(plan['lost'])} already")
+    try:
+        if plan["groups"]:
+            print_line(f"fencing {', '.join(plan['lost'])}, and restarting {len(plan['groups'])} groups")
+            api.post("cluster", "recovery", body={"lost": lost, "plan": plan["plan"]})
+        outcome = _await_service(api)
+    except KeyboardInterrupt:
+        print_note("interrupted: run the same command again to finish the recovery")
+        raise
+    _show_outcome(plan, outcome)
+
+
+def _show_plan(plan: dict[str, Any]) -> None:
+    if plan["is_begun"]:
+        print_line("An earlier run has begun this recovery. This is what is left to do.")
+    print_line(f"Lost, and fenced for good: {', '.join(plan['lost'])}")
+    print_line(f"The cluster goes on with: {', '.join(plan['survivors'])}")
+    if plan["cancelled_drains"]:
+        print_line(f"No longer drained: {', '.join(plan['cancelled_drains'])}")
+    print_line("These groups have no majority:")
+    rows: dict[tuple[str, str], list[int]] = {}
+    for each in plan["groups"]:
+        rows.setdefault((each["source"], each["loss"]), []).append(each["group"])
+    show_list(
+        [
+            {"groups": _groups(ids), "source": source, "loss": _LOSSES[loss]}
+            for (source, loss), ids in rows.items()
+        ],
+        {"GROUPS": "groups", "GO ON FROM": "source", "MAY LOSE": "loss"},
+        of="groups",
+    )
+    if plan["are_definitions_at_risk"]:
+        print_line(
+            "The newest changes to definitions may be lost: queues, bindings, users, permissions, policies."
+        )
+    if plan["queues_at_risk"]:
+        print_line("These queues may have lost confirmed messages, and may deliver acknowledged ones again:")
+        show_list(plan["queues_at_risk"], _QUEUE_COLUMNS, of="queues")
+    else:
+        print_line("No known queue loses a confirmed message.")
+
+
+def _groups(ids: list[int]) -> str:
+    """Such as "definitions, shards 1-4, 7"."""
+    spans: list[list[int]] = []
+    for shard in filter(None, ids):
+        if spans and spans[-1][-1] == shard - 1:
+            spans[-1][1:] = [shard]
+        else:
+            spans.append([shard])
+    shards = ", ".join(["-".join(map(str, span)) for span in spans])
+    return ", ".join(filter(None, ["definitions" if 0 in ids else "", shards and f"shards {shards}"]))
+
+
+def _is_confirmed() -> bool:
+    print("This cannot be undone. Go on? (yes/no) ", end="", flush=True)
+    answer = sys.stdin.buffer.readline() if sys.stdin is not None else b""
+    if not answer.endswith(b"\n") or not sys.stdin.isatty():
+        print()
+    return answer.strip().lower() in (b"yes", b"y")
+
+
+def _await_service(api: ApiClient) -> dict[str, Any]:
+    shown, shown_s = "", 0.0
+    while True:
+        progress: dict[str, Any] = api.get("cluster", "recovery")
+        count = progress["group_count"]
+        if not any(progress["waiting"].values()):
+            return progress
+        line = ", ".join(
+            f"{name} serves {count - len(groups)} of {count} groups"
+            for name, groups in progress["waiting"].items()
+        )
+        if line != shown or time.monotonic() - shown_s >= REMINDER_S:
+            print_line(line if line != shown else f"{line}; if this stays so, interrupt and run it again")
+            shown, shown_s = line, time.monotonic()
+        time.sleep(POLL_S)
+
+
+def _show_outcome(plan: dict[str, Any], outcome: dict[str, Any]) -> None:
+    """The plan was made from definitions that a restarted node may not have applied in full."""
+    shown = [*(plan["queues_at_risk"] if plan["groups"] else ()), *outcome["recovered_queues"]]
+    known = {(queue["vhost"], queue["name"]) for queue in shown}
+    if further := [
+        queue for queue in outcome["queues_at_risk"] if (queue["vhost"], queue["name"]) not in known
+    ]:
+        print_line(f"These queues may have lost confirmed messages{', too' if plan['groups'] else ''}:")
+        show_list(further, _QUEUE_COLUMNS, of="queues")
+    if outcome["recovered_queues"]:
+        print_line("The declarations of these queues were lost. Their messages are kept under new names:")
+        show_list(outcome["recovered_queues"], _QUEUE_COLUMNS, of="queues")
+    print_line(f"the cluster serves on {', '.join(outcome['waiting'])}")
+    if (missing := outcome["replicas"] - len(outcome["waiting"])) > 0:
+        print_line(
+            f"add {missing} more with empty data directories to have {outcome['replicas']} replicas again"
+        )

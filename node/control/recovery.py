@@ -1,0 +1,23 @@
+"""The broker's repairs in a recovery (cluster/recovery/), in which the groups go back by different amounts."""
+
+from cluster.types import METADATA_GROUP
+from node.broker.argument_tables import decode_table, encode_table
+from node.broker.metadata import changes
+from node.broker.queue_arguments import QUEUE_ARGUMENTS
+from node.broker.queues import commands
+
+
+def repairs(group: int) -> bytes:
+    """See `cluster.recovery.participant.Repairs`.
+
+    The metadata must not give out a uid again. And a shard that went back uses the numbers of its dead letters again,
+    which their targets would drop as duplicates.
+    """
+    return b"".join(changes.skip_uids() if group == METADATA_GROUP else commands.drop_all_sources())
+
+
+def adopt_command(uid: int, group: int, arguments: bytes) -> changes.Parts:
+    """Enter a queue whose declaration is lost. It loses its limits and times to live, so its messages wait."""
+    limits = {name for name, argument in QUEUE_ARGUMENTS.items() if argument.online}
+    kept = {name: value for name, value in decode_table(arguments).items() if name not in limits}
+    return changes.adopt_queue(uid, group, encode_table(kept))

@@ -1,0 +1,74 @@
+"""Recovery from the loss of a majority. These resources need no quorum."""
+
+import logging
+from typing import Any
+
+from cluster.membership.roster_changes import ChangeRefused
+from cluster.recovery import coordinator
+from cluster.recovery.coordinator import Procedure
+from cluster.recovery.plan import Plan
+from node.control.recovery import repairs
+from node.management import recovery
+from node.management.api import errors
+from node.management.api.parsing.models import Model, takes
+from node.management.api.request import ApiRequest, Tag
+from node.management.api.resource import Resource
+
+logger = logging.getLogger(__name__)
+
+
+class LostBody(Model):
+    lost: list[str]
+
+
+class RecoveryBody(LostBody):
+    plan: str
+
+
+class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINISTRATOR, is_long=True):
+    """The plan for going on without nodes that are lost for good."""
+
+    @takes(LostBody)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
+        core = request.node.core
+        plan = await _run(request, coordinator.survey(core.host, _names(request.body(LostBody))))
+        return recovery.describe_plan(core, plan)
+
+
+class Recovery(
+    Resource, path="cluster/recovery", read_tag=Tag.ADMINISTRATOR, write_tag=Tag.ADMINISTRATOR, is_long=True
+):
+    """Recovery from the loss of a majority."""
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """The groups that each node does not serve yet, and what the last recovery may have lost."""
+        replies = await request.node.stats.query({"recovery": None})
+        return recovery.describe_progress(request.node.core, replies.rows)
+
+    @takes(RecoveryBody)
+    async def post(self, request: ApiRequest) -> None:
+        """Carry out the plan with the id `plan`. Confirmed messages may be lost. 400 if the plan is out of date."""
+        body, core = request.body(RecoveryBody), request.node.core
+        plan = await _run(request, coordinator.recover(core.host, _names(body), body.plan, repairs))
+        for group, source, (_, index), _, loss in plan.restarts:
+            logger.warning(
+                "user %r has recovered group %d without %s: it goes on from entry %d of %s (possible loss: %s)",
+                *(request.caller.name, group, list(plan.lost), index, core.names[source], loss),
+            )
+
+
+def _names(body: LostBody) -> list[str]:
+    if not body.lost:
+        raise errors.bad_request("lost must name at least one node")
+    return body.lost
+
+
+async def _run(request: ApiRequest, procedure: Procedure) -> Plan:
+    async def ask_all(query: dict[str, Any]) -> list[Any]:
+        return (await request.node.stats.query(query)).rows
+
+    try:
+        return await recovery.run(procedure, ask_all)
+    except ChangeRefused as refusal:
+        raise errors.bad_request(str(refusal)) from None

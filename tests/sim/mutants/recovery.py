@@ -1,0 +1,67 @@
+"""Planted bugs of the recovery from a lost majority, for the stories of tests/sim/recovery.py."""
+
+from dataclasses import replace
+
+import pytest
+
+from cluster.membership import roster_changes
+from cluster.raft import forced, membership
+from cluster.recovery import plan
+from node.broker.metadata import changes
+from node.broker.metadata.state.uid_gaps import UidGaps
+from node.broker.queues import commands
+
+Patch = pytest.MonkeyPatch
+
+
+def any_survivor_is_the_source(patch: Patch) -> None:
+    patch.setattr(plan, "choose_source", lambda replicas: replicas[0])
+
+
+def a_plan_conceals_losses(patch: Patch) -> None:
+    restart = plan.Restart
+    patch.setattr(plan, "Restart", lambda *fields: restart(*fields)._replace(loss=plan.Loss.NONE))
+
+
+def a_forced_configuration_is_not_in_the_log(patch: Patch) -> None:
+    """A restart or a new member goes back to the lost voters."""
+    force, encode = forced.force, membership.encode_change
+
+    def in_memory(raft, term, members, entries=()):
+        force(raft, term, members, entries)
+        raft.configuration = membership.Configuration((raft.id,), tuple(sorted(set(members) - {raft.id})))
+
+    patch.setattr(forced, "force", in_memory)
+    patch.setattr(forced, "encode_change", lambda change: encode(membership.LEAVE_JOINT))
+
+
+def a_recovered_roster_has_only_the_next_revision(patch: Patch) -> None:
+    patch.setattr(plan, "GENERATION_SHIFT", 0)
+
+
+def lost_nodes_stay_members(patch: Patch) -> None:
+    patch.setattr(roster_changes, "remove", lambda roster, node, departure: replace(roster))
+
+
+def uids_are_given_out_again(patch: Patch) -> None:
+    patch.setattr(changes, "skip_uids", lambda: ())
+
+
+def unknown_queues_are_orphans(patch: Patch) -> None:
+    patch.setattr(UidGaps, "__contains__", lambda gaps, uid: False)
+
+
+def targets_remember_the_numbers_of_lost_dead_letters(patch: Patch) -> None:
+    patch.setattr(commands, "drop_all_sources", commands.tick)
+
+
+MUTANTS = [
+    (any_survivor_is_the_source, 0),
+    (a_plan_conceals_losses, 0),
+    (a_forced_configuration_is_not_in_the_log, 0),
+    (a_recovered_roster_has_only_the_next_revision, 0),
+    (lost_nodes_stay_members, 0),
+    (uids_are_given_out_again, 0),
+    (unknown_queues_are_orphans, 0),
+    (targets_remember_the_numbers_of_lost_dead_letters, 0),
+]

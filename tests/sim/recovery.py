@@ -1,0 +1,278 @@
+"""Random stories in which a majority is lost and an operator recovers: `python -m tests.sim.recovery FIRST LAST`.
+
+The checks of run.py do not apply, because committed entries get lost. What must hold instead: all that a survivor had
+is kept, and all that was confirmed to a queue that the plan does not name; no uid is given out twice; new dead letters
+arrive; the lost nodes change nothing when they return; and the cluster grows back to equal replicas.
+"""
+
+import json
+import random
+import sys
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import Any
+
+from cluster.membership.roster_changes import ChangeRefused, set_replicas
+from cluster.recovery import coordinator
+from cluster.recovery.coordinator import Procedure
+from cluster.recovery.plan import Loss, Plan
+from node.control import recovery as broker
+from node.management import recovery
+from tests.amqp_client import Confirmed
+from tests.sim.checks.history import Violation
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_membership import settle
+from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, wait
+
+ROUNDS_MAX = 400
+TO_GRAVEYARD = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "graveyard"}
+
+
+class Interrupted(Exception):
+    """The coordinator has died."""
+
+
+def ask_all(cluster: SimCluster, node: int, request: Any, skipped: Collection[int] = ()) -> list[Any]:
+    """As a query of the node, through JSON."""
+    world, replies = cluster.world, []
+    for other in (node, *cluster.cores[node].host.peers):
+        if other not in cluster.running() or other in skipped:
+            continue
+        if other == node or not (world.rules[node, other].cut or world.rules[other, node].cut):
+            reply = recovery.answer(cluster.cores[other], json.loads(json.dumps(request)))
+            replies.append(json.loads(json.dumps(reply)))
+            world.wake(world.nodes[other])
+            wait(cluster, 1)
+    return replies
+
+
+def run(
+    cluster: SimCluster, node: int, procedure: Procedure, before: Callable[[Any], None] = lambda _: None
+) -> Plan:
+    """`before` is called with each request."""
+    request = next(procedure)
+    for _ in range(ROUNDS_MAX):
+        before(request)
+        try:
+            request = procedure.send(ask_all(cluster, node, request))
+        except StopIteration as end:
+            return end.value
+        wait(cluster, 50)
+    raise Violation("a recovery does not end", str(request))
+
+
+def plan_at(cluster: SimCluster, node: int, *lost: str) -> Plan:
+    return run(cluster, node, coordinator.survey(cluster.cores[node].host, lost))
+
+
+def carry_out(
+    cluster: SimCluster, node: int, plan: Plan, before: Callable[[Any], None] = lambda _: None
+) -> None:
+    run(
+        cluster,
+        node,
+        coordinator.recover(cluster.cores[node].host, plan.lost, plan.id, broker.repairs),
+        before,
+    )
+
+
+def await_service(cluster: SimCluster, node: int) -> dict[str, Any]:
+    for _ in range(ROUNDS_MAX):
+        wait(cluster, 100)
+        progress = recovery.describe_progress(cluster.cores[node], ask_all(cluster, node, None))
+        if not any(progress["waiting"].values()):
+            return progress
+    raise Violation("no service after a recovery", str(progress["waiting"]))
+
+
+def recover(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
+    """What `warren recover --yes` does."""
+    carry_out(cluster, node, plan_at(cluster, node, *lost))
+    return await_service(cluster, node)
+
+
+def depths(cluster: SimCluster, node: int) -> dict[int, int]:
+    """The messages in a node's shards, by the uid of their queue."""
+    shards = cluster.cores[node].shards.values()
+    return {uid: shard.counts(uid)[0] for shard in shards for uid in shard.queue_uids()}
+
+
+class Story:
+    def __init__(self, seed: int) -> None:
+        self.random = chance = random.Random(seed)
+        nodes = chance.choice((3, 3, 4, 5, 5))
+        self.cluster = SimCluster(
+            seed, nodes, shards=chance.choice((2, 4)), replicas=chance.choice((2, 3, 3))
+        )
+        self.lost = sorted(chance.sample(range(1, nodes + 1), chance.randint(2, nodes - 1)))
+        self.survivors = [node for node in range(1, nodes + 1) if node not in self.lost]
+        self.names = [f"n{node}" for node in self.lost]
+        self.queues: dict[int, tuple[str, int]] = {}  # every uid that was given out: name and shard
+        self.confirmed: dict[int, int] = {}  # by uid
+        self.at_risk: set[int] = set()
+
+    def tell(self) -> None:
+        cluster = self.cluster
+        wait(cluster, 2_500)
+        self._begin()
+        self._diverge()
+        held = [depths(cluster, node) for node in self.survivors]
+        self._restart_some()
+        if not self._recover():
+            return
+        self._check_messages(held)
+        self._check_service()
+        self._return_of_the_lost()
+        self._grow_back()
+
+    def _declare(self, client: SimClient, name: str, arguments: Any = None) -> None:
+        declare(self.cluster, client, name, arguments, durable=True)
+        record = self.cluster.cores[client.node].metadata.topology.queue("/", name)
+        if record is not None and self.queues.setdefault(record.uid, (name, record.group))[0] != name:
+            raise Violation("uid given out twice", f"{name} has that of {self.queues[record.uid][0]}")
+
+    def _publish(self, client: SimClient, name: str) -> None:
+        record = self.cluster.cores[client.node].metadata.topology.queue("/", name)
+        sent = [client.amqp.publish(1, "", name, b"x") for _ in range(self.random.randint(1, 4))]
+        step(self.cluster, client, 150)
+        confirms = [event for event in client.events if isinstance(event, Confirmed) and event.ok]
+        if record is not None and not name.startswith("dying"):
+            count = sum([seq in sent for event in confirms for seq in event.seqs])
+            self.confirmed[record.uid] = self.confirmed.get(record.uid, 0) + count
+
+    def _begin(self) -> None:
+        clients = [client_of(self.cluster, node) for node in self.random.sample(self.cluster.running(), 2)]
+        self._declare(clients[0], "graveyard")
+        for number, client in enumerate(clients):
+            self._declare(client, f"dying{number}", TO_GRAVEYARD)
+            self._declare(client, f"old{number}")
+            self._publish(client, f"old{number}")
+            self._publish(client, f"dying{number}")
+
+    def _diverge(self) -> None:
+        """The lost nodes go on without the survivors, in each group from another moment."""
+        cluster, chance = self.cluster, self.random
+        client = client_of(cluster, chance.choice(self.lost))
+        if chance.random() < 0.3:
+            cluster.request(client.node, partial(set_replicas, replicas=chance.randint(1, 5)))
+            wait(cluster, chance.randint(50, 900))
+        for node in chance.sample(self.survivors, len(self.survivors)):
+            cut(cluster, *[(node, other) for other in cluster.running() if other != node])
+            wait(cluster, chance.choice((0, 2_500)))
+            self._declare(client, f"late{node}")
+            for name in chance.sample((f"late{node}", "old0", "old1", "dying0", "dying1"), 4):
+                self._publish(client, name)
+        for node in self.lost:
+            cluster.retire(node)
+        cluster.world.heal()
+
+    def _restart_some(self) -> None:
+        for node in self.survivors:
+            if self.random.random() < 0.3:
+                self.cluster.crash(node)
+                wait(self.cluster, 10)
+                self.cluster.world.start(node)
+        wait(self.cluster, self.random.choice((100, 3_000, 6_000)))
+
+    def _recover(self) -> bool:
+        """Run the command until it succeeds. False: it is not needed."""
+        cluster, chance = self.cluster, self.random
+
+        def interrupt(request: Any) -> None:
+            if chance.random() < 0.15:
+                ask_all(
+                    cluster, node, request, skipped=chance.sample(self.survivors, len(self.survivors) // 2)
+                )
+                self._restart_some()
+                raise Interrupted
+
+        for _ in range(30):
+            node = chance.choice(self.survivors)
+            try:
+                plan = plan_at(cluster, node, *self.names)
+                self.at_risk |= {each.group for each in plan.restarts if each.loss is not Loss.NONE}
+                carry_out(cluster, node, plan, interrupt)
+            except Interrupted:
+                continue
+            except ChangeRefused as refusal:
+                if "warren drain" in str(refusal):
+                    return False
+                wait(cluster, 500)
+            else:
+                await_service(cluster, node)
+                return True
+        raise Violation("a recovery is refused again and again", str(self.names))
+
+    def _check_messages(self, held: list[dict[int, int]]) -> None:
+        wait(self.cluster, 1_500)
+        node = self.survivors[0]
+        found, topology = depths(self.cluster, node), self.cluster.cores[node].metadata.topology
+        for uid, (name, group) in self.queues.items():
+            least = max([each.get(uid, 0) for each in held])
+            if group not in self.at_risk:
+                least = max(least, self.confirmed.get(uid, 0))
+            if found.get(uid, 0) < least or (least and topology.queue_by_uid(uid) is None):
+                raise Violation("lost without notice", f"{name} has {found.get(uid)} of {least} messages")
+
+    def _check_service(self) -> None:
+        cluster, node = self.cluster, self.random.choice(self.survivors)
+        client = client_of(cluster, node)
+        for number in range(4):
+            self._declare(client, f"new{number}")
+        graveyard = cluster.cores[node].metadata.topology.queue("/", "graveyard").uid
+        before = depths(cluster, node)[graveyard]
+        confirms = publish(cluster, client, "dying0", 2, ms=1_500) + publish(
+            cluster, client, "dying1", 2, ms=1_500
+        )
+        if confirms != [True] * 4 or depths(cluster, node)[graveyard] != before + 4:
+            raise Violation(
+                "dead letters dropped", f"{depths(cluster, node)[graveyard] - before} of {confirms}"
+            )
+
+    def _return_of_the_lost(self) -> None:
+        """They elect leaders among themselves before they meet a survivor."""
+        cluster = self.cluster
+        before = depths(cluster, self.survivors[0])
+        for node in self.lost:
+            cluster.bring_back(node)
+        cut(cluster, *[(node, other) for node in self.lost for other in self.survivors])
+        wait(cluster, 3_000)
+        cluster.world.heal()
+        wait(cluster, 2_000)
+        if sorted(cluster.world.nodes) != self.survivors or depths(cluster, self.survivors[0]) != before:
+            raise Violation("lost nodes are not fenced", str(cluster.roster))
+
+    def _grow_back(self) -> None:
+        cluster = self.cluster
+        for name in self.names[:2]:
+            cluster.join(name)
+        settle(cluster, *[f"n{node}" for node in self.survivors], *self.names[:2])
+        self._restart_some()
+        wait(cluster, 4_000)
+        states = [
+            (core.metadata.checksums(0, 1000), [shard.state_bytes() for shard in core.shards.values()])
+            for core in cluster.cores.values()
+        ]
+        if any(state != states[0] for state in states):
+            raise Violation("replicas differ", str(sorted(cluster.cores)))
+
+
+def failure(seed: int) -> str:
+    """Empty if the story of this seed ends well."""
+    try:
+        Story(seed).tell()
+    except Exception as error:  # whatever it is, the seed shows it
+        return f"{type(error).__name__}: {error}"
+    return ""
+
+
+if __name__ == "__main__":
+    seeds = range(int(sys.argv[1]), int(sys.argv[2]) + 1)
+    failed = 0
+    for seed in seeds:
+        if text := failure(seed):
+            failed += 1
+            print(f"seed {seed}: {text[:300]}", flush=True)
+    print(f"{failed} of {len(seeds)} seeds failed")
+    sys.exit(bool(failed))
