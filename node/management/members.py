@@ -59,4 +59,7 @@ class Members:
     def copied(self) -> CopyProgress:
         groups = self._host.groups
         caught_up = sum([not group.raft.recovering for group in groups.values()])
-        return CopyProgress(caught_up, sum(map(self._log_bytes, groups)))
+        # Each is a lower bound: entries of a snapshot leave the log when they move into LMDB, and the counter misses
+        # what came as a log or before a restart.
+        size_bytes = max(sum(map(self._log_bytes, groups)), self._host.receivers.received_bytes)
+        return CopyProgress(caught_up, size_bytes)

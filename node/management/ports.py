@@ -55,7 +55,7 @@ class MoveStatus:
 
 
 class CopyProgress(NamedTuple):
-    """What a node has: the groups in which it has caught up, and the size of all its logs."""
+    """What a node has: the groups in which it has caught up, and at least so many bytes."""
 
     groups: int
     bytes: int
