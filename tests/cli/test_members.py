@@ -1,11 +1,13 @@
 """How `warren drain` and `warren replicas` decide that they are done, against a server with prepared answers."""
 
+import argparse
 import json
 from typing import Any
 
 import pytest
 
 from node.cli import moves
+from node.cli.arguments import complete
 from node.cli.main import main
 from tests.cli.test_commands import Peer, peer
 
@@ -87,3 +89,11 @@ def test_replicas_says_what_fewer_cost_and_when_nodes_are_missing(
     out, err = capsys.readouterr()
     assert "a shard survives no failure" in err
     assert out.startswith("replicas: 2 wanted, 1 until more nodes join")
+
+
+def test_shell_completes_the_names_of_members(peer: type[Peer]) -> None:
+    argument: Any = argparse.ArgumentParser().add_argument("name")
+    complete(argument, "members")
+    peer.responses.append((200, '[{"name": "n1"}]'))
+    assert argument.completer(argparse.Namespace()) == ["n1"]
+    assert peer.requests == ["GET /api/cluster/members?columns=name"]
