@@ -244,8 +244,10 @@ class Driver:
         if turn.expired_sessions:
             self._on_sessions_expired(turn.expired_sessions)
         if turn.resets:
-            logger.warning(
-                "groups %s took this node for dead: clients with state there are cut off", turn.resets
+            logger.info(
+                "this node starts afresh in groups %s, after a snapshot or because they took it for dead: "
+                "any clients with state there are closed",
+                turn.resets,
             )
         if turn.more:
             self.wake()
