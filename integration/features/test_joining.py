@@ -104,7 +104,7 @@ def test_members_move_and_are_renamed_while_their_settings_stay_stale(cluster: C
     wait_members(n2, {"n1": 1, "n2": 2, "third": 3})
 
 
-def test_joiners_are_told_why_they_are_refused(cluster: Cluster) -> None:
+def test_refused_joiner_is_told_why_and_joins_with_corrected_settings(cluster: Cluster) -> None:
     n1, n2, n3, n4 = cluster.nodes
     start(n1)
     start(n2, seeds=address(n1), cluster_name="other")
@@ -119,6 +119,8 @@ def test_joiners_are_told_why_they_are_refused(cluster: Cluster) -> None:
         assert not node.status()["is_ready"] and reason in node.status()["alarms"][0]["text"]
         assert node.stop() == 0
     wait_members(n1, {"n1": 1})
+    start(n2, seeds=address(n1), name="second")
+    cluster.wait_ready([n2])
 
 
 def test_dead_node_is_replaced_and_joins_again_when_it_wakes(cluster: Cluster) -> None:
@@ -162,3 +164,37 @@ def test_single_nodes_with_a_secret_start_although_they_share_the_cluster_port(c
     start(n2, cluster=address(n1))
     cluster.wait_ready([n2])
     assert "no node can join this one: cluster address" in n2.log()
+
+
+@pytest.mark.long
+def test_only_a_seed_can_tell_a_node_that_it_was_drained_while_it_was_down(cluster: Cluster) -> None:
+    n1, n2, n3, _ = cluster.nodes
+    start(n1, replicas=1)
+    start(n2, seeds=address(n1))
+    cluster.wait_ready([n1, n2])
+    n2.api("PUT", "cluster/members/n2/drain")
+    assert n2.process is not None and n2.process.wait(END_S_MAX) == 0
+    # Without this file it knows nothing of its removal, and no member but n1.
+    (n2.home / "data/warren.roster.json").unlink()
+    start(n3, seeds=address(n1))
+    cluster.wait_ready([n3])
+    n3.api("PUT", "cluster/members/n1/drain")
+    assert n1.process is not None and n1.process.wait(END_S_MAX) == 0
+    start(n2, seeds=address(n3))
+    wait_logged(n2, "was drained, and is no member any more: stop it")
+
+
+@pytest.mark.long
+def test_node_that_wakes_after_another_has_taken_its_name_stays_outside(cluster: Cluster) -> None:
+    n1, n2, n3, n4 = cluster.nodes
+    for node in (n1, n2, n3):
+        start(node, peers=peers(n1, n2, n3))
+    cluster.wait_ready([n1, n2, n3])
+    assert wait_for(lambda: all(each["host"] for each in n1.status()["members"]), READY_S_MAX)
+    n3.pause()
+    start(n4, name="n3", seeds=address(n1))
+    cluster.wait_ready([n4])
+    n3.resume()
+    wait_logged(n3, "another node of the name 'n3' is running")
+    wait_members(n1, {"n1": 1, "n2": 2, "n3": 3})
+    assert n4.status()["is_ready"]

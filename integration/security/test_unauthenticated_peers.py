@@ -112,7 +112,6 @@ def garbage_inputs() -> list[bytes]:
 def test_an_unauthenticated_peer_gets_nothing_in_any_way(cluster: Cluster) -> None:
     """Fourteen ways; meanwhile and afterwards the cluster serves, with the nodes that it had."""
     target = cluster.nodes[0]
-    members = target.status()["members"]
 
     async def run() -> None:
         for way in unauthenticated_calls():
@@ -131,7 +130,8 @@ def test_an_unauthenticated_peer_gets_nothing_in_any_way(cluster: Cluster) -> No
             while untrusted.recv(4096):
                 pass
     assert target.is_running
-    assert target.status()["members"] == members
+    members = [(each["name"], each["is_up"]) for each in target.status()["members"]]
+    assert members == [(node.name, True) for node in cluster.nodes]
     with connected(target) as channel:
         channel.queue_declare("undisturbed", durable=True)
         channel.confirm_delivery()

@@ -16,7 +16,7 @@ from cluster.roster import Formation, Profile, State
 from cluster.transport.discovery import Discovery
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.join import JoinReply
-from cluster.transport.seeds import Seeds
+from cluster.transport.seeds import Answers, Seeds
 from cluster.types import METADATA_GROUP
 from node.broker.version import NEWEST
 from node.config.addresses import Address
@@ -168,29 +168,31 @@ class Bootstrap:
         return DiscoveryResult(record, [], is_complete=True)
 
     async def _query_members(self) -> list[DiscoveryReply]:
-        """Ask the members what they remember of this node. If none answers, the seeds may know why."""
+        """Ask the members what they remember of this node. Raises DamagedStore if it is more than the store holds."""
         local = self.local
         replies = {} if local.is_removed else await self._query(local.peers)
-        if not replies and not local.is_removed and (seeds := local.addresses.seeds(local.roster)):
-            answers = await Seeds(self.identity()).inquire(seeds)
-            if local.learn(answers):
-                replies = await self._query(local.peers)
-            elif foreign := {
-                s: each for s, each in answers.items() if isinstance(each, JoinReply) and each.cluster
-            }:
-                logger.warning(
-                    "%s: this node stays in its own; it joins only with an empty data directory",
-                    describe_answers(dict(foreign)),
-                )
-        if (
-            self._records.bootstrap_record is not None
-            and not self._history.is_trusted
-            and not local.is_removed
-        ):
-            for node, reply in replies.items():
-                if reply.mark > self.store.mark:
-                    raise stale_store_error(local.name_of(node))
+        if not replies and not local.is_removed and await self._learn_from_seeds():
+            replies = await self._query(local.peers)
+        is_checked = self._records.bootstrap_record is not None and not self._history.is_trusted
+        for node, reply in replies.items():
+            if is_checked and not local.is_removed and reply.mark > self.store.mark:
+                raise stale_store_error(local.name_of(node))
         return list(replies.values())
+
+    async def _learn_from_seeds(self) -> bool:
+        """The members in the stored roster may all have moved or left. Returns whether a seed knows more."""
+        answers = await Seeds(self.identity()).inquire(self.local.addresses.seeds(self.local.roster))
+        if self.local.learn(answers):
+            return True
+        foreign: Answers = {
+            seed: reply for seed, reply in answers.items() if isinstance(reply, JoinReply) and reply.cluster
+        }
+        if foreign:
+            logger.warning(
+                "%s: this node stays in its own, and can join another only with an empty data directory",
+                describe_answers(foreign),
+            )
+        return False
 
     async def _query(self, peers: Mapping[int, Address]) -> dict[int, DiscoveryReply]:
         replies = await Discovery(self.identity(), peers).query()
@@ -262,6 +264,7 @@ class Bootstrap:
             node=self._directory.identity.store_name,
             map_bytes=config.store_size_bytes_max,
             now_ms=self._now_ms,
+            is_unclaimed=self._history.member_of is None,
         )
         return LmdbStore(environment, config.cache_bytes_max)
 
@@ -269,7 +272,7 @@ class Bootstrap:
         """Continue above the boot and mark that peers remember, and create the groups that the store lacks."""
         environment, local = self.environment, self.local
         local.enter(result.record.cluster, local.node, local.roster)
-        local.check_name()
+        local.check()
         self._address = result.address or await advertised_address(self._config, local.hosts)
         environment.begin_above(max((reply.boot for reply in result.replies), default=0))
         mark = max((reply.mark for reply in result.replies), default=0)
@@ -291,6 +294,9 @@ class Bootstrap:
                 logger.warning(
                     "the store is empty, but the cluster is not new: this node resyncs from the others"
                 )
+        elif not self._records.node:
+            with contextlib.suppress(DiskFull):  # the directory has the id too
+                self._records.set_bootstrap_record(result.record, local.node)
         self._directory.keep_identity(result.record.cluster, local.roster.formation)
         for group, configuration in enumerate(first_configurations(local.roster.formation)):
             self.store.form(group, configuration, recovering=not is_initial_member)

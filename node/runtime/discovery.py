@@ -197,7 +197,7 @@ class Discoverer:
                 f"and waits for a node with its data ({others}): {self._history.advice}"
             )
         if self._identity.node == ANYBODY:
-            hint = "; a single node opens its cluster port only if it has a cluster_secret"
+            hint = "; a seed needs a cluster_secret, and listens at the address in its setting cluster"
             is_silent = all(answer == NO_ANSWER for answer in answers.values())
             return (
                 f"waits for a seed that has a cluster: {describe_answers(answers)}{hint if is_silent else ''}"

@@ -13,9 +13,9 @@ from cluster.transport.seeds import Answers
 from node.config.addresses import Address
 from node.config.settings import Config
 from node.runtime.address_book import AddressBook
-from node.storage.data_directory import DataDirectory, StartupError, describe
+from node.storage.data_directory import IDENTITY, DataDirectory, StartupError, describe
 from node.storage.quarantine import protect
-from node.storage.roster_file import StoredRoster, read_roster, write_roster
+from node.storage.roster_file import ROSTER_FILE, StoredRoster, read_roster, write_roster
 
 logger = logging.getLogger(__name__)
 
@@ -125,8 +125,12 @@ class LocalRoster:
         else:
             self._stored, self._error = stored, ""
 
-    def check_name(self) -> None:
-        """Raises StartupError if the configured name is that of another member."""
+    def check(self) -> None:
+        """Raises StartupError if the roster is only a guess from the settings, or another member has this name."""
+        if self.node not in self.roster.members and not self._identity.cluster_id:
+            raise StartupError(
+                f"data directory {self._path} has lost {IDENTITY} and {ROSTER_FILE}: set seeds to a running member"
+            )
         namesake = self.roster.named(self._config.name)
         if namesake is not None and namesake.id != self.node and self.node in self.roster.members:
             raise StartupError(

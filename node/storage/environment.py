@@ -64,6 +64,7 @@ class Environment:
         map_bytes: int = MAP_BYTES,
         segment_bytes: int = SEGMENT_BYTES,
         now_ms: int | None = None,
+        is_unclaimed: bool = False,
     ) -> None:
         self.path = Path(path)
         self.sync = sync
@@ -78,7 +79,7 @@ class Environment:
                 self.lmdb, file_bytes = integrity.open_environment(self.path, sync=sync, map_bytes=map_bytes)
                 opened.callback(self.lmdb.close)
                 self.meta = MetaTable(self.path, self.lmdb)
-                self._identify(cluster, node)
+                self._identify(cluster, node, is_unclaimed=is_unclaimed)
                 self._load(file_bytes, now_ms)
                 self.journal = self._open_journal(segment_bytes)
                 opened.callback(self.journal.close)
@@ -209,8 +210,11 @@ class Environment:
         self.space.refresh()
         return self.space.free_bytes
 
-    def _identify(self, cluster: str, node: str) -> None:
-        """Verify format, cluster and node. A new directory becomes this node's."""
+    def _identify(self, cluster: str, node: str, *, is_unclaimed: bool) -> None:
+        """Verify format, cluster and node. A new directory becomes this node's.
+
+        So does one without groups that `is_unclaimed`: its node has found no cluster, perhaps because of these names.
+        """
         stored_format = self.meta.format()
         if stored_format is None:
             if (self.path / "journal.0").exists():
@@ -224,6 +228,8 @@ class Environment:
             migrate(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
             raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
+        if is_unclaimed and self.meta.require(b"groups") == "0":
+            self.meta.put({b"cluster": cluster, b"node": node})
         for what, expected in ((b"cluster", cluster), (b"node", node)):
             if (stored := self.meta.require(what)) != expected:
                 raise StoreError(

@@ -1,0 +1,188 @@
+"""The join call, rosters in the handshake, and links that follow the members."""
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from cluster.membership import roster_changes
+from cluster.membership.bootstrap import BootstrapRecord
+from cluster.replication.envelope import Envelope
+from cluster.replication.version import FIRST
+from cluster.roster import Departure, Profile, Roster
+from cluster.transport import resolver
+from cluster.transport.hello import ANYBODY, PeerIdentity
+from cluster.transport.join import JoinReply
+from cluster.transport.network import Network
+from cluster.transport.seeds import NO_ANSWER, Seed, Seeds
+from node.net.tls.ca import CertificateAuthority
+from tests.cluster.transport.test_certificates import HOST, make
+from tests.cluster.transport.test_discovery import QUIET, RECORD, identity
+from tests.cluster.transport.test_network import free_ports, until
+from tests.rosters import roster_of
+
+FIRST_ROSTER = roster_of(1, 1)
+PROFILE = Profile("n2", "n2:7672", "machine", "zone", "s2")
+GROWN = replace(roster_changes.admit(FIRST_ROSTER, PROFILE, []), revision=1)
+SHRUNK = replace(roster_changes.remove(GROWN, 2, Departure.DRAINED), revision=2)
+
+
+class Member:
+    """A node whose links follow its roster. Node N listens on `ports[N - 1]`."""
+
+    def __init__(self, node: int, roster: Roster, ports: list[int], **fields: Any) -> None:
+        self.roster, self._node, self._ports = roster, node, ports
+        self.received: list[Envelope] = []
+        own = replace(
+            identity(node, mark=99, remembers=7, record=fields.pop("record", RECORD)),
+            cluster_name="c",
+            roster=lambda: self.roster,
+            on_roster=self.follow,
+            **fields,
+        )
+        self.network = Network(
+            own, (HOST, ports[node - 1]), {}, self.received.append, QUIET, admit=self._admit
+        )
+        self.follow(roster)
+
+    def follow(self, roster: Roster) -> None:
+        self.roster = roster
+        others = [node for node in roster.members if node != self._node and self._node in roster.members]
+        self.network.set_peers({node: (HOST, self._ports[node - 1]) for node in others})
+
+    async def _admit(self, profile: Profile) -> int:
+        self.follow(replace(roster_changes.admit(self.roster, profile, [1]), revision=1))
+        return max(self.roster.members)
+
+
+@asynccontextmanager
+async def running(*members: Member) -> AsyncIterator[None]:
+    try:
+        for member in members:
+            await member.network.start()
+        yield
+    finally:
+        for member in members:
+            await member.network.close()
+
+
+def joiner(**fields: Any) -> PeerIdentity:
+    return replace(identity(ANYBODY, record=None), **{"cluster_name": "c", **fields})
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_inquiry_changes_nothing_and_admission_gives_an_id(has_tls: bool, tmp_path: Path) -> None:
+    ca, ports = CertificateAuthority(tmp_path), free_ports(2)
+    one, two = [make(ca, name) if has_tls else None for name in ("n1", "n2")]
+
+    async def run() -> None:
+        member, seeds = Member(1, FIRST_ROSTER, ports, certificate=one), Seeds(joiner(certificate=two))
+        async with running(member):
+            ((seed, reply),) = (await seeds.inquire([(HOST, ports[0])])).items()
+            assert isinstance(reply, JoinReply)
+            assert (reply.discovery.record, reply.roster, member.roster) == (
+                RECORD,
+                FIRST_ROSTER,
+                FIRST_ROSTER,
+            )
+            reply = await seeds.request_admission(seed, PROFILE, RECORD.cluster)
+            assert isinstance(reply, JoinReply)
+            assert (reply.admitted, reply.roster, reply.discovery.mark, reply.discovery.boot) == (
+                2,
+                GROWN,
+                7,
+                5,
+            )
+
+    asyncio.run(run())
+
+
+@pytest.mark.parametrize(
+    ("fields", "name", "cluster", "reason"),
+    [
+        ({"secret": b"another secret"}, "n2", "c1", "has another cluster_secret"),
+        ({"cluster_name": "other"}, "n2", "c1", "it has the cluster_name 'other', the cluster has 'c'"),
+        ({"version": FIRST}, "n2", "c1", "it runs an older Warren"),
+        ({}, "n2", "c2", "another cluster of the same name"),
+        ({}, "n1", "c1", "another node of the name 'n1' is running"),
+    ],
+)
+def test_refused_node_gets_the_reason(fields: dict[str, Any], name: str, cluster: str, reason: str) -> None:
+    async def run() -> None:
+        ports = free_ports(2)
+        member = Member(1, FIRST_ROSTER, ports, version=FIRST + 1, reached=lambda: FIRST + 1)
+        seeds = Seeds(joiner(**{"version": FIRST + 1, **fields}))
+        async with running(member):
+            reply = await seeds.request_admission(
+                Seed(HOST, ports[0], HOST), replace(PROFILE, name=name), cluster
+            )
+        assert isinstance(reply, str) and reason in reply
+        assert member.roster == FIRST_ROSTER
+
+    asyncio.run(run())
+
+
+def test_name_stands_for_all_its_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The only member is the last of more addresses than a link would try."""
+    dead = [f"127.0.0.{number}" for number in range(2, resolver.ADDRESSES_MAX + 3)]
+
+    def resolve(host: str) -> list[str]:
+        if host != "many":
+            raise OSError("no such name")
+        return [*dead, HOST]
+
+    async def run() -> None:
+        port = (ports := free_ports(1))[0]
+        async with running(Member(1, FIRST_ROSTER, ports)):
+            answers = await Seeds(joiner()).inquire([("many", port), ("none", port)])
+        assert isinstance(answers.pop(Seed("many", port, HOST)), JoinReply)
+        assert answers.pop(Seed("none", port, "")) == "has no address in DNS"
+        assert answers == {Seed("many", port, ip): NO_ANSWER for ip in dead}
+
+    monkeypatch.setattr(resolver, "resolve", resolve)
+    asyncio.run(run())
+
+
+def test_member_learns_of_a_new_node_from_its_hello_and_that_node_of_its_removal() -> None:
+    async def run() -> None:
+        ports = free_ports(2)
+        one, two = Member(1, FIRST_ROSTER, ports), Member(2, GROWN, ports)
+        async with running(one, two):
+            await until(lambda: one.network.send(2, Envelope(1, 11, 12)) and two.network.links[1].is_up)
+            assert one.roster == GROWN
+            one.follow(SHRUNK)
+            assert two.network.send(1, Envelope(2, 12, 11))
+            await until(lambda: two.roster == SHRUNK)
+            assert (one.received, one.network.links, two.network.links) == ([], {}, {})
+
+    asyncio.run(run())
+
+
+def test_roster_of_another_cluster_is_ignored() -> None:
+    async def run() -> None:
+        ports = free_ports(2)
+        one = Member(1, GROWN, ports)
+        two = Member(2, replace(GROWN, revision=9), ports, record=BootstrapRecord("c2", ()))
+        async with running(one, two):
+            await until(lambda: bool(one.network.refusals() and two.network.refusals()))
+        assert one.roster == GROWN
+
+    asyncio.run(run())
+
+
+def test_link_follows_a_peer_to_the_address_that_it_announces() -> None:
+    async def run() -> None:
+        here, old, new = free_ports(3)
+
+        def on_address(node: int, address: str) -> None:
+            one.network.set_peers({node: (HOST, int(address.rpartition(":")[2]))})
+
+        one = Member(1, GROWN, [here, old], on_address=on_address)
+        async with running(one, Member(2, GROWN, [here, new], address=f"{HOST}:{new}")):
+            await until(lambda: one.network.links[2].is_up)
+
+    asyncio.run(run())
