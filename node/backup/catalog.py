@@ -10,6 +10,7 @@ from node.backup.manifest import (
     decode,
     manifest_name,
     number_of,
+    part_folder,
 )
 from node.backup.targets.target import Target
 
@@ -90,6 +91,15 @@ def delete_old(target: Target, *, lineage: str, keep: int) -> tuple[list[str], i
             target.delete(manifest_name(backup_id))
             deleted.append(backup_id)
     return deleted, seen[False]
+
+
+def delete_unfinished(target: Target) -> None:
+    """Delete what interrupted backups have written. Needs the lock, but reads no manifest."""
+    catalog = Catalog(target)
+    folders = tuple(map(part_folder, catalog.unfinished))
+    for name in catalog.files:
+        if name.startswith(folders) and PART_NAME.fullmatch(name):
+            target.delete(name)
 
 
 def delete_unused_parts(target: Target) -> None:

@@ -11,7 +11,7 @@ from typing import Protocol
 
 import node
 from cluster.backup.stream import Entries, Header, Live, Lost, Record, Rows
-from node.backup.catalog import Catalog, delete_old, delete_unused_parts
+from node.backup.catalog import Catalog, delete_old, delete_unfinished, delete_unused_parts
 from node.backup.errors import BackupError, Damaged
 from node.backup.group_writer import Base, GroupWriter
 from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
@@ -42,7 +42,7 @@ def take_backup(
     source.require_access()  # first, so that a wrong URL or password leaves no folder behind
     Catalog(target).require_dedicated()
     with target.lock() as require_lock:
-        delete_unused_parts(target)
+        delete_unfinished(target)
         try:
             catalog = Catalog(target)
             previous = None if is_full else _previous(catalog, progress)
@@ -50,13 +50,13 @@ def take_backup(
                 manifest = _copy(source, catalog, previous, progress)
             except Damaged as error:
                 progress.note(f"cannot build on the previous backup: {error}; taking a full one")
-                delete_unused_parts(target)
+                delete_unfinished(target)
                 manifest = _copy(source, catalog, None, progress)
             require_lock()
         except BaseException:
             with contextlib.suppress(BackupError):  # then the next backup deletes them
                 require_lock()
-                delete_unused_parts(target)
+                delete_unfinished(target)
             raise
         target.write(manifest_name(manifest.id), encode(manifest))
         source.record(manifest)

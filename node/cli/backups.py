@@ -1,6 +1,8 @@
 """What `warren backup` and its subcommands do and print."""
 
 import argparse
+import signal
+import sys
 import time
 from typing import Any
 
@@ -28,6 +30,8 @@ COLUMNS = {
 def _create(options: argparse.Namespace) -> None:
     started = time.monotonic()
     target = open_target(options.target)
+    # A scheduler ends a job with SIGTERM. As after Ctrl-C, the unfinished files and the lock are then deleted.
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     with ProgressLine() as progress:
         source = ApiSource(ApiClient(options.url), progress)
         manifest = take_backup(source, target, progress, is_full=options.full, keep=options.keep)

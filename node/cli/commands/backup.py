@@ -13,7 +13,8 @@ def add_backup(commands: Commands) -> None:
         "backup",
         help="back up messages and definitions of a running cluster",
         description="Take, list, verify and delete backups. `warren backup TARGET` is short for "
-        "`warren backup create TARGET`, and `warren backup list TARGET` shows the backups there.",
+        "`warren backup create TARGET`, which takes --url, --keep and --full. "
+        f"TARGET is {TARGET_HELP}. `warren backup list TARGET` shows the backups there.",
         allow_abbrev=False,
     )
     group = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
