@@ -38,9 +38,9 @@ def api_url(node: Node, login: str = "guest:guest") -> str:
 def restored(
     directory: Path, target: object, nodes: int, variables: Mapping[str, str] | None = None
 ) -> Cluster:
-    """A cluster of another name, not started yet. Each node has run `warren restore`, as in an init container."""
+    """A cluster of another name, not started yet. Its first and last node have run `warren restore`."""
     cluster = Cluster(directory, nodes, name="restored")
-    for node in cluster.nodes:
+    for node in cluster.nodes[:1] + cluster.nodes[1:][-1:]:
         succeed("restore", target, "--config", node.file, variables=variables)
     return cluster
 

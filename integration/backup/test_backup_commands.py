@@ -1,0 +1,121 @@
+"""The commands for backups against real nodes: S3, wrong logins, `warren dev --restore`, and the operator's page."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from integration.backup.commands import (
+    FEW_SHARDS,
+    RUN_S_MAX,
+    api_url,
+    channel_of,
+    restored,
+    succeed,
+    take_all,
+    warren,
+)
+from integration.docs.test_operations_pages import commands
+from integration.harness import HOST, Cluster, Node, claim_ports
+from node.storage.data_directory import has_data
+from tests.backup.golden import GOLDEN, MESSAGES, PASSWORD
+from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
+
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with Cluster(tmp_path_factory.mktemp("source"), nodes=1, settings=FEW_SHARDS) as cluster:
+        yield cluster.nodes[0]
+
+
+@pytest.mark.skipif(not find(), reason=ABSENT)
+def test_an_increment_in_s3_is_restored(node: Node, tmp_path: Path) -> None:
+    target, large = f"s3://{BUCKET}/shop", os.urandom(9 << 20)
+    with s3_server(tmp_path / "s3") as variables, channel_of(node.url) as channel:
+        variables["WARREN_URL"] = api_url(node)
+        channel.queue_declare("orders", durable=True)
+        for body in (b"consumed", b"unacked", large):
+            channel.basic_publish("", "orders", body)
+        succeed("backup", target, variables=variables)
+        channel.basic_get("orders", auto_ack=True)
+        channel.basic_get("orders")
+        channel.basic_publish("", "orders", b"new")
+        succeed("backup", target, "--keep", 1, variables=variables)
+        [listed] = json.loads(succeed("backup", "list", target, "--json", variables=variables))
+        assert listed["added_bytes"] < 100_000 < len(large) < listed["size_bytes"]
+        assert "can be restored: 3 messages in 1 queue" in succeed(
+            "backup", "verify", target, variables=variables
+        )
+        cluster = restored(tmp_path / "new", target, 1, variables)
+        channel.queue_delete("orders")
+    with cluster, channel_of(cluster.nodes[0].url) as channel:
+        assert take_all(channel, "orders") == [b"unacked", large, b"new"]
+    assert "has data" in succeed("restore", "s3://gone", "--config", cluster.nodes[0].file)
+
+
+@pytest.mark.parametrize(
+    ("login", "line"),
+    [
+        ("guest:wrong", "refuses the password of 'guest'"),
+        ("watcher:secret", "a backup needs an administrator"),
+    ],
+)
+def test_a_wrong_login_gets_one_line_and_leaves_nothing(
+    node: Node, tmp_path: Path, login: str, line: str
+) -> None:
+    node.api("PUT", "users/watcher", {"password": "secret", "tags": "monitoring"})
+    done = warren("backup", tmp_path / "backups", "--url", api_url(node, login))
+    assert (done.returncode, done.stderr.count("\n"), line in done.stderr) == (1, 1, True), done.stderr
+    assert os.listdir(tmp_path) == []
+
+
+@pytest.mark.parametrize("backup", sorted(GOLDEN.iterdir()), ids=lambda path: path.name)
+def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -> None:
+    lock, base = claim_ports(2)
+    ports = ("--amqp-port", base, "--http-port", base + 1000, "--cluster-port", base + 2000)
+    arguments = ("dev", "--restore", backup, "--nodes", 2, "--data", tmp_path, *ports)
+    command = [sys.executable, "-m", "node", *map(str, arguments)]
+    with lock, subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as dev:
+        try:
+            assert dev.stdout is not None and any(line.startswith("ready") for line in dev.stdout)
+            with channel_of(f"amqp://anna:{PASSWORD}@{HOST}:{base + 1}/shop") as channel:
+                channel.basic_publish("events", "order.new", b"new")
+                found = {queue: take_all(channel, queue) for queue in MESSAGES}
+        finally:
+            dev.terminate()
+            dev.communicate()
+    assert found == MESSAGES | {"orders": [*MESSAGES["orders"], b"new"]}
+    again = warren(*arguments)
+    assert (again.returncode, "holds a cluster" in again.stderr) == (2, True)
+
+
+def test_the_commands_of_the_page_succeed(node: Node, tmp_path: Path) -> None:
+    """The page speaks of a file warren.toml. What it says of S3 and `warren dev` has the tests above."""
+    (tmp_path / "warren.toml").write_text(f'data = "{tmp_path}/data"\n')
+    variables = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "WARREN_URL": api_url(node)}
+    for block in commands("backup"):
+        done = subprocess.run(
+            ["bash", "-euo", "pipefail", "-c", block],
+            cwd=tmp_path, env=os.environ | variables, capture_output=True, text=True, timeout=RUN_S_MAX, check=False,
+        )  # fmt: skip
+        assert done.returncode == 0, f"{block}{done.stderr}"
+    assert has_data(tmp_path / "data")
+
+
+def test_sigterm_ends_a_backup_as_an_error_does(tmp_path: Path) -> None:
+    """An exit that unwinds deletes the unfinished files and the lock; tests/backup shows that."""
+    with socket.create_server((HOST, 0)) as silent:
+        silent.settimeout(RUN_S_MAX)
+        url = f"http://{HOST}:{silent.getsockname()[1]}"
+        command = [sys.executable, "-m", "node", "backup", str(tmp_path), "--url", url]
+        with subprocess.Popen(command) as backup, silent.accept()[0]:
+            backup.terminate()
+            assert backup.wait() == 128 + signal.SIGTERM
