@@ -138,6 +138,7 @@ class BackupClient:
                 is_over = self.rng.random() < 0.005 or self._read_some(backup, taken, begun_step)
             except BackupFailed as error:
                 world.note(f"n{self._sim.id}", "backup fails", error)
+                require(bool(world.damaged) or "damaged" not in str(error), "cut is not held", str(error))
                 is_over = True
             if is_over:
                 self._manager.end(backup)
@@ -248,6 +249,8 @@ class BackupRun(Run):
             record.name for record in core.metadata.topology.queues() if record.group not in core.shards
         ]
         require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
+        members = [member.name for member in core.host.roster.members.values()]
+        require(core.host.roster.formation.founders == tuple(members) == ("n1",), "restore keeps old members", "")
         client = client_of(cluster, FOUNDER)
         for relay in self.relays:
             require(publish(cluster, client, relay.name) == [True], "restore does not serve", relay.name)

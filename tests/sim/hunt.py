@@ -13,7 +13,9 @@ from tests.cluster import upgrade_mutants
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
+from tests.sim.backups import failure as backup_failure
 from tests.sim.mutants import (
+    backups,
     clocks,
     disks,
     divergence,
@@ -38,6 +40,7 @@ MUTANTS = {
     ],
     "liveness": partitions.LIVENESS_MUTANTS,
     "members": members.MUTANTS,
+    "backup": backups.MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
     "replica": divergence.MUTANTS,
@@ -90,6 +93,7 @@ RUNS = {
     "cluster": _cluster_failure,
     "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
+    "backup": backup_failure,
     "core": _core_failure,
     "upgrade": upgrade_failure,
     "replica": _replica_failure,

@@ -1,0 +1,202 @@
+"""Backups of whole nodes: under random faults, and in the situations that a seed seldom meets."""
+
+from collections.abc import Callable
+from itertools import pairwise
+
+import pytest
+
+from cluster.backup import manager
+from cluster.backup.cut import SEARCH_MS_MAX
+from cluster.backup.export import Pause
+from cluster.backup.manager import STALLED_MS_MAX, Backup
+from cluster.backup.stream import BackupFailed
+from cluster.replication.envelope import Health
+from tests.amqp_client import Confirmed, Received
+from tests.sim import backups
+from tests.sim.backups import RestoredCluster, Taken
+from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_membership import settle
+from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+
+
+@pytest.mark.parametrize("seed", range(1, 7))
+def test_restore_equals_the_cut_whatever_fails(seed: int) -> None:
+    assert backups.failure(seed) == ""
+
+
+class Load:
+    """A publisher that never lets its shard come to rest."""
+
+    def __init__(self, cluster: SimCluster, node: int) -> None:
+        self.cluster, self.client = cluster, client_of(cluster, node)
+        self.confirmed_ms: list[int] = []
+        declare(cluster, self.client, f"load{node}", durable=True)
+        self.client.on_event = self._on_event
+        self._publish(f"load{node}")
+
+    def _publish(self, queue: str) -> None:
+        self.client.amqp.publish(1, "", queue, b"x")
+        self.client.flush()
+        self.cluster.world.after(3, lambda: self._publish(queue))
+
+    def _on_event(self, event: object) -> None:
+        if isinstance(event, Confirmed):
+            self.confirmed_ms += [self.cluster.world.now_ms] * len(event.seqs)
+
+    @property
+    def gap_ms_max(self) -> int:
+        return max(b - a for a, b in pairwise([*self.confirmed_ms, self.cluster.world.now_ms]))
+
+
+def begin(cluster: SimCluster, node: int) -> Backup:
+    return cluster.cores[node].host.backups.begin(cluster_id="c", cluster_name="c")
+
+
+def run_until(cluster: SimCluster, holds: Callable[[], object]) -> None:
+    for _ in range(5_000):
+        if holds():
+            return
+        wait(cluster, 1)
+    raise AssertionError("it never happened")
+
+
+def finish(cluster: SimCluster, node: int, backup: Backup) -> Taken:
+    taken, backups_ = Taken(), cluster.cores[node].host.backups
+    try:
+        while (record := backups_.read(backup)) is not None:
+            if record is Pause.WAIT:
+                wait(cluster, 50)
+            elif record is not Pause.YIELD:
+                taken.add(record)
+    finally:
+        backups_.end(backup)
+    return taken
+
+
+def holds_nothing(cluster: SimCluster, node: int) -> bool:
+    compactors = [group.compactor for group in cluster.cores[node].host.groups.values()]
+    return not any(each.is_checkpoint_held or each._held_index for each in compactors)
+
+
+def with_messages(count: int, nodes: int = 3) -> SimCluster:
+    cluster = started(nodes)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    assert publish(cluster, client, "q", count) == [True] * count
+    return cluster
+
+
+@pytest.mark.parametrize("is_degraded", [False, True], ids=["all up", "one down"])
+def test_backups_under_load_have_all_that_was_confirmed_and_pause_briefly(is_degraded: bool) -> None:
+    cluster = started()
+    if is_degraded:
+        cluster.crash(3)
+        wait(cluster, 2_000)
+    loads = [Load(cluster, node) for node in (1, 2)]
+    wait(cluster, 100)
+    confirmed = sum(len(load.confirmed_ms) for load in loads)
+    running = {node: begin(cluster, node) for node in (1, 2)}
+    for node, backup in running.items():
+        header = finish(cluster, node, backup).header
+        assert sum(position.messages for position in header.groups) >= confirmed > 0
+        assert 0 < header.pause_ms < 100
+    wait(cluster, 100)
+    assert max(load.gap_ms_max for load in loads) < 100
+
+
+def test_freeze_ends_by_itself_when_its_requester_is_cut_off() -> None:
+    cluster = started()
+    load = Load(cluster, 1)
+    record = cluster.cores[1].metadata.topology.queue("/", "load1")
+    group = cluster.cores[1].host.groups[record.group]
+    assert group.leads
+    begin(cluster, 2)
+    run_until(cluster, lambda: group._frozen is not None)
+    cut(cluster, (2, 1), (2, 3))
+    wait(cluster, 600)
+    assert 200 <= load.gap_ms_max < 300
+
+
+def test_freezes_grow_until_slow_disks_come_to_rest() -> None:
+    cluster = started()
+    Load(cluster, 1)
+    for sim in cluster.world.nodes.values():
+        sim.sync_ms = (150, 150)
+    wait(cluster, 300)
+    assert finish(cluster, 2, begin(cluster, 2)).header.pause_ms > 200
+
+
+def test_node_without_a_majority_freezes_nobody_and_says_why() -> None:
+    cluster = started()
+    cluster.crash(2)
+    cluster.crash(3)
+    backup = begin(cluster, 1)
+    wait(cluster, SEARCH_MS_MAX - 100)
+    assert all(group._frozen is None for group in cluster.cores[1].host.groups.values())
+    with pytest.raises(BackupFailed, match="reaches no leader of, or lags behind in, groups 0, 1, 2, 3"):
+        finish(cluster, 1, backup)
+    assert cluster.cores[1].host.backups.running is None
+
+
+def test_cluster_in_an_upgrade_refuses() -> None:
+    cluster = SimCluster(1, is_upgraded=True)
+    wait(cluster, 1_500)
+    with pytest.raises(BackupFailed, match="finish the upgrade"):
+        begin(cluster, 1)
+
+
+@pytest.mark.parametrize("reason", ["read nothing", "low on disk", "logs grew"])
+def test_backup_that_would_hold_the_disk_is_ended(reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = with_messages(1, nodes=1)
+    backup = begin(cluster, 1)
+    run_until(cluster, lambda: backup.export)
+    assert not holds_nothing(cluster, 1)
+    if reason == "low on disk":
+        cluster.cores[1].host.shortage = Health.LOW_ON_DISK
+    elif reason == "logs grew":
+        monkeypatch.setattr(manager, "PINNED_BYTES_MAX", 100)
+        publish(cluster, client_of(cluster, 1), "q", 20)
+    wait(cluster, 100 + STALLED_MS_MAX * (reason == "read nothing"))
+    assert holds_nothing(cluster, 1)
+    with pytest.raises(BackupFailed, match=reason):
+        finish(cluster, 1, backup)
+
+
+def test_damaged_entry_comes_from_another_node_or_is_reported_as_lost() -> None:
+    cluster = with_messages(1)
+    whole = finish(cluster, 1, begin(cluster, 1))
+    (key,) = whole.entries
+    cluster.world.nodes[1].disk.damage(*key)
+    assert finish(cluster, 1, begin(cluster, 1)).entries == whole.entries
+    for _ in range(2):  # out of Raft's log, which could not do without the entry
+        for core in cluster.cores.values():
+            core.host.groups[key[0]].compact_soon()
+        wait(cluster, 200)
+    for sim in cluster.world.nodes.values():
+        sim.disk.damage(*key)
+    assert finish(cluster, 1, begin(cluster, 1)).lost == {key}
+
+
+def test_cluster_that_has_changed_is_restored_into_one_that_grows() -> None:
+    cluster = with_messages(5)
+    cluster.join("a")
+    settle(cluster, "n1", "n2", "n3", "a")
+    holder = client_of(cluster, 4)
+    declare(cluster, holder, "mine", exclusive=True)
+    declare(cluster, holder, "used", {"x-expires": 20_000}, durable=True)
+    holder.amqp.consume(1, "used")
+    holder.amqp.consume(1, "q")
+    step(cluster, holder, 200)
+    restored = RestoredCluster(finish(cluster, 4, begin(cluster, 4)))
+    for name in "bcde":
+        restored.join(name)
+    settle(restored, "n1", *"bcde")
+    assert list(restored.roster.members) == [1, 2, 3, 4, 5]
+    restored.crash(1)
+    wait(restored, 2_000)
+    assert sorted(record.name for record in restored.cores[4].metadata.topology.queues()) == ["q", "used"]
+    client = client_of(restored, 4)
+    client.amqp.consume(1, "q")
+    step(restored, client, 300)
+    assert [each.method.redelivered for each in client.events if isinstance(each, Received)] == [True] * 5
