@@ -259,7 +259,8 @@ class Group:
             self._apply(self._postponed, output)
             self._postponed = []
         stream = self.stream
-        if stream.leader != self.raft.leader:
+        # An Expect may come before the first Raft message of its term, as it does to a node that has just joined.
+        if stream.leader != self.raft.leader and self._expected[1] <= self.raft.term:
             stream.leader = 0
         for batch in stream.form(turn):
             if stream.leader:

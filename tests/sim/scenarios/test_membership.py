@@ -104,3 +104,12 @@ def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
     cluster.world.break_link(1, 2)
     wait(cluster, 500)
     assert sorted(cluster.world.nodes) == [2, 3, 4]
+
+
+def test_node_that_has_just_joined_answers_without_a_resend():
+    cluster = started()
+    declare(cluster, client_of(cluster, 1), "q", durable=True)
+    cluster.join("a")
+    settle(cluster, "n1", "n2", "n3", "a")
+    assert all(group.stream.leader for group in cluster.cores[4].host.groups.values())
+    assert publish(cluster, client_of(cluster, 4), "q", ms=50) == [True]
