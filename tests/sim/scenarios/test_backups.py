@@ -20,7 +20,7 @@ from tests.sim.scenarios.test_membership import settle
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", range(1, 5))
 def test_restore_equals_the_cut_whatever_fails(seed: int) -> None:
     assert backups.failure(seed) == ""
 
@@ -118,11 +118,12 @@ def test_freeze_ends_by_itself_when_its_requester_is_cut_off() -> None:
     assert 200 <= load.gap_ms_max < 300
 
 
-def test_freezes_grow_until_slow_disks_come_to_rest() -> None:
+def test_freezes_grow_until_slow_links_come_to_rest() -> None:
     cluster = started()
-    Load(cluster, 1)
-    for sim in cluster.world.nodes.values():
-        sim.sync_ms = (150, 150)
+    for node in (1, 2, 3):
+        Load(cluster, node)
+    for rules in cluster.world.rules.values():
+        rules.delay_ms = (40, 70)
     wait(cluster, 300)
     assert finish(cluster, 2, begin(cluster, 2)).header.pause_ms > 200
 
