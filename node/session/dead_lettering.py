@@ -181,6 +181,7 @@ class DeadLetterForwarder:
             batch.is_abandoned = True
         self._in_flight.clear()
         self._in_flight_bytes = self._sent = 0
+        self._cache.clear()  # the creation of a target may be lost with them, and only `_prepare` repeats it
 
     def forward(self, outbox: "Outbox") -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""

@@ -375,3 +375,18 @@ def test_message_with_bcc_is_stored_while_older_nodes_run() -> None:
         machine.version = Behaviour.BLOCKS
     client.publish("none", b"x", properties=BasicProperties(headers={"BCC": [SOURCE]}))
     assert _got(client, SOURCE).body == b"x"
+
+
+def test_dead_letter_creates_its_target_again_after_the_end_of_an_epoch() -> None:
+    """The first creation ends with the epoch. A group that does not know the target would drop the dead letter."""
+    broker = Loopback()
+    client = _open(broker, {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": TARGET}, TARGET)
+    group = broker.place("/", TARGET)
+    assert not broker.machines[group].queue_uids(), "nobody has used the target yet"
+    client.publish(SOURCE, b"body")
+    broker.held[group] = None
+    _reject(client)
+    broker.drop_held(group)
+    broker.frontend.on_group_reset(group)
+    broker.run()
+    assert _got(broker.connect().login().open(), TARGET).body == b"body"
