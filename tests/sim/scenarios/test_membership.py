@@ -7,6 +7,8 @@ import pytest
 from cluster.membership.reconfiguration import is_placed
 from cluster.membership.roster_changes import set_profile, set_replicas
 from cluster.roster import Profile, State
+from cluster.replication.envelope import Expect
+from cluster.replication.turn import GroupOutput
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
@@ -106,10 +108,12 @@ def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
     assert sorted(cluster.world.nodes) == [2, 3, 4]
 
 
-def test_node_that_has_just_joined_answers_without_a_resend():
+def test_expect_that_comes_before_the_first_raft_message_is_not_forgotten():
+    """So it comes to a node that has just joined. Its first command would wait a second for the resend."""
     cluster = started()
-    declare(cluster, client_of(cluster, 1), "q", durable=True)
-    cluster.join("a")
-    settle(cluster, "n1", "n2", "n3", "a")
-    assert all(group.stream.leader for group in cluster.cores[4].host.groups.values())
-    assert publish(cluster, client_of(cluster, 4), "q", ms=50) == [True]
+    host = cluster.cores[2].host
+    group = host.groups[0]
+    leader = 1 if group.raft.leader == 3 else 3
+    group.receive_expect(leader, Expect(0, group.raft.term + 1, 0, 0), host.now_ms, GroupOutput())
+    group.collect(1, host.now_ms, GroupOutput())
+    assert group.raft.leader != leader == group.stream.leader
