@@ -250,7 +250,9 @@ class BackupRun(Run):
         ]
         require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
         members = [member.name for member in core.host.roster.members.values()]
-        require(core.host.roster.formation.founders == tuple(members) == ("n1",), "restore keeps old members", "")
+        require(
+            core.host.roster.formation.founders == tuple(members) == ("n1",), "restore keeps old members", ""
+        )
         client = client_of(cluster, FOUNDER)
         for relay in self.relays:
             require(publish(cluster, client, relay.name) == [True], "restore does not serve", relay.name)

@@ -6,9 +6,9 @@ import pytest
 
 from cluster.membership.reconfiguration import is_placed
 from cluster.membership.roster_changes import set_profile, set_replicas
-from cluster.roster import Profile, State
 from cluster.replication.envelope import Expect
 from cluster.replication.turn import GroupOutput
+from cluster.roster import Profile, State
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
