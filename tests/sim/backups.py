@@ -242,17 +242,14 @@ class BackupRun(Run):
 
     def _check_restore(self, taken: Taken) -> None:
         cluster = RestoredCluster(taken)
-        wait(cluster, 1_500)
         core = cluster.cores[FOUNDER]
+        require(core.host.roster == cluster.first_roster, "restore keeps old members", f"{core.host.roster}")
+        wait(cluster, 1_500)
         consumers = [key for machine in core.queues.values() for key in machine._engine.consumers.by_key]
         exclusive = [
             record.name for record in core.metadata.topology.queues() if record.group not in core.shards
         ]
         require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
-        members = [member.name for member in core.host.roster.members.values()]
-        require(
-            core.host.roster.formation.founders == tuple(members) == ("n1",), "restore keeps old members", ""
-        )
         client = client_of(cluster, FOUNDER)
         for relay in self.relays:
             require(publish(cluster, client, relay.name) == [True], "restore does not serve", relay.name)

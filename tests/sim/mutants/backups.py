@@ -1,11 +1,13 @@
 """Planted bugs of backup and restore. `tests/sim/backups.py` finds them."""
 
+from typing import Any
+
 import pytest
 
 from cluster.backup import restore
 from cluster.backup.cut import Round
 from cluster.backup.export import GroupCut
-from cluster.replication import checkpoint, group, origin
+from cluster.replication import group, origin
 from cluster.replication.compactor import Compactor
 
 Patch = pytest.MonkeyPatch
@@ -22,15 +24,30 @@ def a_cut_trusts_the_freeze(patch: Patch) -> None:
 
 
 def a_checkpoint_changes_under_a_backup(patch: Patch) -> None:
-    patch.setattr(Compactor, "hold", lambda compactor, index: setattr(compactor, "_held_index", index))
+    original = Compactor.hold
+
+    def hold(compactor: Compactor, index: int) -> None:
+        original(compactor, index)
+        compactor.release_checkpoint()
+
+    patch.setattr(Compactor, "hold", hold)
 
 
 def entries_are_trimmed_under_a_backup(patch: Patch) -> None:
-    patch.setattr(Compactor, "hold", lambda compactor, index: setattr(compactor, "is_checkpoint_held", True))
+    original = Compactor.hold
+    patch.setattr(Compactor, "hold", lambda compactor, index: original(compactor, 0))
 
 
 def gathered_rows_miss_the_next_checkpoint(patch: Patch) -> None:
-    patch.setattr(Compactor, "gather", lambda compactor: dict(checkpoint.changed_rows(compactor._state)))
+    original = Compactor.gather
+
+    def gather(compactor: Compactor) -> Any:
+        gathered: Any = original(compactor)
+        rows = dict(gathered)
+        gathered.clear()
+        return rows
+
+    patch.setattr(Compactor, "gather", gather)
 
 
 def a_backup_is_never_released(patch: Patch) -> None:
@@ -54,7 +71,7 @@ MUTANTS = [
     (groups_are_cut_independently, 1),
     (a_cut_trusts_the_freeze, 1),
     (a_checkpoint_changes_under_a_backup, 2),
-    (entries_are_trimmed_under_a_backup, 1),
+    (entries_are_trimmed_under_a_backup, 6),
     (gathered_rows_miss_the_next_checkpoint, 1),
     (a_backup_is_never_released, 1),
     (old_origins_outlive_a_restore, 1),

@@ -111,8 +111,11 @@ def test_freeze_ends_by_itself_when_its_requester_is_cut_off() -> None:
     record = cluster.cores[1].metadata.topology.queue("/", "load1")
     group = cluster.cores[1].host.groups[record.group]
     assert group.leads
-    begin(cluster, 2)
-    run_until(cluster, lambda: group._frozen is not None)
+    while group._frozen is None:  # a cut may succeed without a freeze
+        backup = begin(cluster, 2)
+        run_until(cluster, lambda backup=backup: backup.export or group._frozen is not None)
+        if backup.export:
+            cluster.cores[2].host.backups.end(backup)
     cut(cluster, (2, 1), (2, 3))
     wait(cluster, 600)
     assert 200 <= load.gap_ms_max < 300
