@@ -188,8 +188,11 @@ class Limits:
         self.constants += [(module, name, rng.choice(values)) for module, name, values in MEMBERSHIP]
         if is_calm:  # a tiny log sends snapshots to healthy followers, which ends their sessions
             self.constants = [each for each in self.constants if each[0] is not cluster.replication.compactor]
-        self.dead_node_ms = rng.choice((0, 100, 100, 500))
+        dead_node_ms = rng.choice(
+            (0, 100, 100, None)
+        )  # None: longer than the grace period, as in the product
         self.silent_ms_max = rng.choice((400, 1_000))
+        self.dead_node_ms = self.silent_ms_max + 100 if dead_node_ms is None else dead_node_ms
         self.fault_ms = rng.choice((60, 150, 400))
         self.actor_ms = rng.choice((80, 200))
 

@@ -52,7 +52,7 @@ CALM_EVERY = 7
 """Every so many seeds change their members, and have no faults."""
 CHANGE_MS_PER_EVENT = 1.5
 """A run that changes its members goes by time, because a larger cluster has more events in which nothing happens."""
-CONVERGE_MS = 30_000
+CONVERGE_MS = 20_000
 REST_MS = 600
 """Longer than the pause between two passes of the planner."""
 ELECTIONS_MAX = 30

@@ -172,15 +172,15 @@ class RaftChecks:
             raise Violation("state machine safety", f"n{sim.id} g{gid} compacted what nobody committed")
         for index in range(model.commit + 1, log.commit + 1):
             self.model.learn(gid, _held(sim, group, index), group.raft.term)
-        if not self.model.has_quorum(gid, log.commit, applied):
-            raise Violation(
-                "commit without a majority",
-                f"g{gid} {log.commit} is on the disks of {self.model.holders(gid, log.commit)} only",
-            )
         if not self.model.is_durable(gid, log.commit):
             raise Violation(
                 "commit does not survive",
                 f"g{gid} {log.commit} is on {self.model.holders(gid, log.commit)}, in {model.configuration}",
+            )
+        if not self.model.has_quorum(gid, log.commit, applied):
+            raise Violation(
+                "commit without a majority",
+                f"g{gid} {log.commit} is on the disks of {self.model.holders(gid, log.commit)} only",
             )
 
     def _durable(self, sim: SimNode, group: Group) -> None:

@@ -13,6 +13,7 @@ from cluster.raft import candidate, leader
 from cluster.raft.core import Raft
 from cluster.raft.membership import MembershipChange, Operation, is_voter
 from cluster.raft.quorum import majority_value
+from cluster.raft.ready import Role
 from cluster.replication.group import Group
 from cluster.roster import Placement, State
 from node import core
@@ -30,28 +31,24 @@ def found_as(name: str) -> Callable[[Mutant], Mutant]:
 
 
 @found_as("commit without a majority")
-def a_joint_commit_needs_only_the_old_voters(patch: Patch) -> None:
+def a_joint_commit_needs_only_the_new_voters(patch: Patch) -> None:
+    patch.setattr(leader, "joint_value", lambda voters, outgoing, values: majority_value(voters, values))
+
+
+@found_as("commit does not survive")
+def a_joint_commit_needs_only_the_stores_that_leave(patch: Patch) -> None:
     patch.setattr(
         leader, "joint_value", lambda voters, outgoing, values: majority_value(outgoing or voters, values)
     )
 
 
-@found_as("commit does not survive")
-def the_store_of_a_removed_node_has_the_only_copy(patch: Patch) -> None:
-    """The wanted voters count as the actual ones, so a node goes before its data are elsewhere."""
-    patch.setattr(
-        Lifecycle,
-        "groups_holding",
-        lambda self, roster, member: [
-            gid for gid, each in enumerate(roster.placements) if member.id in each.voters
-        ],
-    )
-    patch.setattr(Lifecycle, "has_clients", lambda self, node: False)
-
-
 @found_as("voter removed")
 def a_member_is_removed_once_no_vote_is_planned_for_it(patch: Patch) -> None:
-    the_store_of_a_removed_node_has_the_only_copy(patch)
+    def groups_holding(self, roster, member):
+        return [gid for gid, each in enumerate(roster.placements) if member.id in each.voters]
+
+    patch.setattr(Lifecycle, "groups_holding", groups_holding)
+    patch.setattr(Lifecycle, "has_clients", lambda self, node: False)
 
 
 @found_as("removed before the fence")
@@ -66,13 +63,14 @@ def a_member_is_removed_while_a_stale_leader_could_promote_it(patch: Patch) -> N
 
 @found_as("id used again")
 def the_id_of_a_removed_member_is_free(patch: Patch) -> None:
-    original = roster_changes.remove
+    original = roster_changes.admit
 
-    def remove(roster, node, departure):
-        roster = original(roster, node, departure)
-        return replace(roster, next_id=max(roster.members) + 1)
+    def admit(roster, profile, running):
+        free = min(set(range(1, roster.next_id + 1)) - roster.members.keys())
+        admitted = original(replace(roster, next_id=free), profile, running)
+        return replace(admitted, next_id=max(admitted.next_id, roster.next_id))
 
-    patch.setattr(roster_changes, "remove", remove)
+    patch.setattr(roster_changes, "admit", admit)
 
 
 @found_as("two rosters")
@@ -88,6 +86,14 @@ def a_proposal_need_not_follow_the_newest_roster(patch: Patch) -> None:
 
 @found_as("promoted too early")
 def every_replica_counts_as_caught_up(patch: Patch) -> None:
+    original = Lifecycle.next_roster
+
+    def next_roster(self, roster, now_ms):
+        for node in roster.ids(State.JOINING):
+            roster = roster_changes.set_state(roster, node, State.ACTIVE)
+        return original(self, roster, now_ms)
+
+    patch.setattr(Lifecycle, "next_roster", next_roster)
     patch.setattr(Raft, "keeps_up", lambda raft, peer: raft.is_leader and not raft.transferee)
 
 
@@ -106,8 +112,11 @@ def a_move_demotes_before_it_promotes(patch: Patch) -> None:
 
 
 @found_as("spread worsens")
-def the_planner_knows_no_hosts_and_zones(patch: Patch) -> None:
-    patch.setattr(planner, "crowding", lambda roster, voters: (0, 0))
+def the_planner_prefers_shared_hosts_and_zones(patch: Patch) -> None:
+    original = planner.crowding
+    patch.setattr(
+        planner, "crowding", lambda roster, voters: tuple(-each for each in original(roster, voters))
+    )
 
 
 @found_as("staying node disturbed")
@@ -159,7 +168,7 @@ def a_removed_node_is_heard_and_needs_no_pre_vote(patch: Patch) -> None:
 
     def campaign_at_once(raft):
         campaign(raft)
-        if raft.term and candidate.can_campaign(raft):
+        if raft.term and raft.role is Role.PRE_CANDIDATE:
             candidate.become_candidate(raft, transfer=True)
 
     patch.setattr(Host, "adopt_roster", adopt_roster)
@@ -193,19 +202,19 @@ def the_plan_is_no_fixed_point(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_joint_commit_needs_only_the_old_voters, 0),
-    (the_store_of_a_removed_node_has_the_only_copy, 0),
-    (a_member_is_removed_once_no_vote_is_planned_for_it, 0),
-    (a_member_is_removed_while_a_stale_leader_could_promote_it, 0),
-    (the_id_of_a_removed_member_is_free, 0),
-    (a_proposal_need_not_follow_the_newest_roster, 0),
-    (every_replica_counts_as_caught_up, 0),
-    (a_move_demotes_before_it_promotes, 0),
-    (the_planner_knows_no_hosts_and_zones, 0),
-    (a_drain_closes_the_clients_of_all_nodes, 0),
-    (a_node_that_loses_its_vote_loses_its_sessions, 0),
+    (a_joint_commit_needs_only_the_new_voters, 2),
+    (a_joint_commit_needs_only_the_stores_that_leave, 3),
+    (a_member_is_removed_once_no_vote_is_planned_for_it, 1),
+    (a_member_is_removed_while_a_stale_leader_could_promote_it, 3),
+    (the_id_of_a_removed_member_is_free, 3),
+    (a_proposal_need_not_follow_the_newest_roster, 4),
+    (every_replica_counts_as_caught_up, 10),
+    (a_move_demotes_before_it_promotes, 1),
+    (the_planner_prefers_shared_hosts_and_zones, 5),
+    (a_drain_closes_the_clients_of_all_nodes, 14),
+    (a_node_that_loses_its_vote_loses_its_sessions, 7),
     (a_removed_node_is_heard_and_needs_no_pre_vote, 0),
-    (silent_members_are_replaced_however_many_they_are, 0),
-    (the_oldest_voter_leads, 0),
-    (the_plan_is_no_fixed_point, 0),
+    (silent_members_are_replaced_however_many_they_are, 138),
+    (the_oldest_voter_leads, 2),
+    (the_plan_is_no_fixed_point, 1),
 ]
