@@ -35,6 +35,7 @@ class Lifecycle:
         self._peers = peers
         self._detector = detector
         self.dead_node_ms = dead_node_ms
+        self._last_fences: dict[int, int] = {}  # by leaving member: see `_remove`
         self._planned: object = None  # the input of the last plan that changed nothing
 
     def next_roster(self, roster: Roster, now_ms: int) -> Roster:
@@ -58,13 +59,24 @@ class Lifecycle:
             return roster_changes.set_state(roster, node, State.ACTIVE)
         if member.departure is not None:
             is_released = not self.groups_holding(roster, member) and not self.has_clients(node)
-            return roster_changes.remove(roster, node, member.departure) if is_released else roster
+            return self._remove(roster, member, member.departure) if is_released else roster
         if member.state is State.JOINING and self._has_caught_up(node):
             return roster_changes.set_state(roster, node, State.ACTIVE)
         is_dead = 0 < self.dead_node_ms <= self.silent_ms(node, now_ms)
         if is_dead and not self.why_not_replaced(roster, member):
             return roster_changes.set_state(roster, node, State.LEAVING, Departure.DEAD)
         return roster
+
+    def _remove(self, roster: Roster, member: Member, departure: Departure) -> Roster:
+        """Remove a member that no group holds any more, but first make all groups pass one more fence.
+
+        This replica knows that the member's last demotion is committed. The voters may not, or not on their disks, and
+        after a crash they would need its vote. The entry of the fence brings the commit index to a majority of disks.
+        """
+        if self._last_fences.pop(member.id, None) == member.since:
+            return roster_changes.remove(roster, member.id, departure)
+        self._last_fences[member.id] = roster.revision + 1
+        return roster_changes.set_state(roster, member.id, State.LEAVING, departure)
 
     def _has_caught_up(self, node: int) -> bool:
         reports = self._detector.reports_health

@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 
+from cluster.membership import manager
 from cluster.membership.reconfiguration import is_placed
 from cluster.membership.roster_changes import set_profile, set_replicas
 from cluster.replication.envelope import Expect
@@ -94,6 +95,26 @@ def test_damaged_entry_comes_from_members_that_have_joined_after_it():
     cluster.world.start(2)
     wait(cluster, 2_000)
     assert not cluster.world.nodes[2].disk.has_damage
+
+
+@pytest.mark.parametrize("seed", [4, 6])
+def test_all_groups_elect_leaders_after_a_power_cut_at_the_moment_of_a_removal(seed, monkeypatch):
+    monkeypatch.setattr(manager, "IDLE_TICKS", 1)
+    cluster = SimCluster(seed, shards=2)
+    world = cluster.world
+    wait(cluster, 1_500)
+    for name in "abc":
+        cluster.join(name)
+    settle(cluster, "n1", "n2", "n3", *"abc")
+    drain(cluster, 4, "n1", "n2", "n3")
+    while len(cluster.roster.members) > 3:
+        world.run(steps=1)
+    for node in list(world.nodes):
+        world.crash(node, kept=0)
+    for node in cluster.roster.members:
+        world.start(node)
+    wait(cluster, 2_500)
+    assert all(group.raft.leader for group in cluster.cores[4].host.groups.values())
 
 
 def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
