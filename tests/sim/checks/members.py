@@ -74,6 +74,25 @@ class MemberChecks:
                     raise Violation(
                         "removed before the fence", f"a leader of g{gid} could still promote n{node}"
                     )
+                self._check_independence(gid, node)
+
+    def _check_independence(self, gid: int, node: int) -> None:
+        """Each quorum has a disk which knows that the node's demotion is committed, so no election needs the node."""
+        configurations = self._model.groups[gid].configurations
+        votes = [i for i, (_, each) in enumerate(configurations) if is_voter(each, node)]
+        if not votes:
+            return
+        demoted, newest = configurations[votes[-1] + 1][0], configurations[-1][1]
+
+        def knows(voter: int) -> bool:
+            disk = self._world.machines[voter].disk
+            images = [each[gid] for each in (disk.durable, *disk.forgotten)]
+            return any(max(image.hard_state.commit, image.snapshot.index) >= demoted for image in images)
+
+        if not any(
+            2 * sum(map(knows, half)) >= len(half) for half in (newest.voters, newest.outgoing) if half
+        ):
+            raise Violation("voters depend on a removed node", f"on n{node} in g{gid}, demoted at {demoted}")
 
     def _count(self, before: Roster, roster: Roster) -> None:
         counts = self._counts

@@ -61,6 +61,21 @@ def a_member_is_removed_while_a_stale_leader_could_promote_it(patch: Patch) -> N
     )
 
 
+@found_as("voters depend on a removed node")
+def a_member_is_removed_before_its_demotion_is_known_to_the_disks(patch: Patch) -> None:
+    original = Lifecycle.next_roster
+
+    def next_roster(self, roster, now_ms):
+        wanted = original(self, roster, now_ms)
+        for node in roster.ids(State.LEAVING):
+            member = wanted.members.get(node)
+            if member is not None and member.departure and member.since > roster.revision:
+                wanted = roster_changes.remove(wanted, node, member.departure)
+        return wanted
+
+    patch.setattr(Lifecycle, "next_roster", next_roster)
+
+
 @found_as("id used again")
 def the_id_of_a_removed_member_is_free(patch: Patch) -> None:
     original = roster_changes.admit
@@ -158,12 +173,13 @@ def a_node_that_loses_its_vote_loses_its_sessions(patch: Patch) -> None:
 
 @found_as("removed node disturbs")
 def a_removed_node_is_heard_and_needs_no_pre_vote(patch: Patch) -> None:
-    """Either guard alone keeps it from disturbing the others."""
+    """Nor does it stop. Each of these guards alone keeps it from disturbing the others."""
     adopt, campaign = Host.adopt_roster, candidate.campaign
 
     def adopt_roster(host, roster):
         peers = dict(host.peers)
-        adopt(host, roster)
+        if host.node in roster.members:
+            adopt(host, roster)
         host.peers.update(peers)
 
     def campaign_at_once(raft):
@@ -206,6 +222,7 @@ MUTANTS = [
     (a_joint_commit_needs_only_the_stores_that_leave, 3),
     (a_member_is_removed_once_no_vote_is_planned_for_it, 1),
     (a_member_is_removed_while_a_stale_leader_could_promote_it, 3),
+    (a_member_is_removed_before_its_demotion_is_known_to_the_disks, 0),
     (the_id_of_a_removed_member_is_free, 3),
     (a_proposal_need_not_follow_the_newest_roster, 4),
     (every_replica_counts_as_caught_up, 10),
