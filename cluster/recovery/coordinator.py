@@ -40,7 +40,20 @@ def survey(host: Host, names: Collection[str], held: Collection[int] = ()) -> Pr
         for each in rosters:
             host.adopt_roster(each)
         if all(each.revision == roster.revision for each in rosters):
-            return make_plan(roster, names, _reports(roster, replies))
+            reports = _reports(roster, replies)
+            plan = make_plan(roster, names, reports)
+            _check_coordinator(host.node, plan, reports)
+            return plan
+
+
+def _check_coordinator(node: int, plan: Plan, reports: dict[int, Report]) -> None:
+    """A node that is still copying the metadata may not know the cluster's users, and so its administrators."""
+    members = plan.roster.members
+    fit = [each for each in members if reports[each].replicas[METADATA_GROUP].is_whole] or list(members)
+    if plan.restarts and node not in fit:
+        raise ChangeRefused(
+            f"this node does not have the cluster's data: run the command at {members[fit[0]].name}"
+        )
 
 
 def recover(host: Host, names: Collection[str], plan_id: str, repairs: Repairs) -> Procedure:

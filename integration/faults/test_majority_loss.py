@@ -65,6 +65,7 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
     """The survivor was down for the last messages, and is restarted alone. With -s it prints what the operator sees."""
     with Cluster(tmp_path, settings=SETTINGS) as cluster:
         survivor, *lost = cluster.nodes
+        survivor.api("PUT", "users/watcher", {"password": "secret", "tags": "monitoring"})
         publish(survivor, range(50))
         await_copy(cluster, survivor)
         survivor.stop()
@@ -74,6 +75,8 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
         survivor.start()
         assert wait_for(lambda: survivor.status()["shards"], READY_S_MAX)
 
+        watcher = f"--url http://watcher:secret@{HOST}:{survivor.http}"
+        assert "Not administrator" in refusal(survivor, f"warren recover --lost n2,n3 --yes {watcher}")
         assert "no answer from n3" in refusal(survivor, "warren recover --lost n2")
         assert "nothing was changed" in refusal(survivor, "warren recover --lost n2 n3")
         begun_s = time.monotonic()

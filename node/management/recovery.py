@@ -12,7 +12,7 @@ from cluster.recovery.participant import Message
 from cluster.recovery.plan import Loss, Plan
 from cluster.roster import State
 from cluster.types import METADATA_GROUP
-from node.broker.metadata.records import RECOVERED_VHOST, QueueRecord
+from node.broker.metadata.records import RECOVERED_VHOST
 from node.control.recovery import repairs
 from node.core import NodeCore
 
@@ -21,6 +21,9 @@ PROCEDURE_S_MAX = 40.0
 ROUND_S = 0.05
 """Between two requests of a procedure."""
 
+QueueName = tuple[str, str, int]
+"""Vhost, name and shard."""
+
 
 async def run(procedure: Procedure, ask_all: Callable[[Message], Awaitable[list[Message]]]) -> Plan:
     """Raises ChangeRefused."""
@@ -28,7 +31,7 @@ async def run(procedure: Procedure, ask_all: Callable[[Message], Awaitable[list[
     try:
         async with asyncio.timeout(PROCEDURE_S_MAX):
             while True:
-                request = procedure.send(await ask_all({"recovery": request}))
+                request = procedure.send(await ask_all(request))
                 await asyncio.sleep(ROUND_S)
     except StopIteration as end:
         plan: Plan = end.value
@@ -40,27 +43,37 @@ async def run(procedure: Procedure, ask_all: Callable[[Message], Awaitable[list[
         ) from None
 
 
-def answer(core: NodeCore, request: Message | None) -> Message:
-    """This node's reply to a request of a procedure. Without a request, how far it is from serving."""
-    if request is not None:
-        return participant.answer(core.host, request, repairs)
-    host, gaps = core.host, core.metadata.uid_gaps
-    uids_in = core.metadata.topology.uids_in
-    adopting = [
-        gid
-        for gid, each in core.shards.items()
-        if any(uid in gaps for uid in each.queue_uids() - uids_in(gid))
-    ]
-    waiting = {*host.leases.lapsed, *adopting}
+def answer(core: NodeCore, request: Message) -> Message:
+    """This node's reply to a query: for its `progress`, for its `queues_in` some groups, or of a procedure."""
+    if "progress" in request:
+        return {"node": core.node_id, "waiting": _waiting_groups(core)}
+    if "queues_in" in request:
+        return {"queues": _queues_in(core, set(request["queues_in"]))}
+    return participant.answer(core.host, request, repairs)
+
+
+def _waiting_groups(core: NodeCore) -> list[int]:
+    """The groups that this node does not serve yet, or that have queues which are not adopted yet."""
+    host, metadata = core.host, core.metadata
+    waiting = set(host.leases.lapsed)
+    for gid, shard in core.shards.items():
+        if any(uid in metadata.uid_gaps for uid in shard.queue_uids() - metadata.topology.uids_in(gid)):
+            waiting.add(gid)
     is_committed = host.groups[METADATA_GROUP].register.revision >= host.roster.revision
     if not is_committed or host.availability.readiness is not Readiness.SERVING:
         waiting.add(METADATA_GROUP)
-    return {"node": host.node, "waiting": sorted(waiting)}
+    return sorted(waiting)
 
 
-def describe_plan(core: NodeCore, plan: Plan) -> dict[str, Any]:
+def groups_at_risk(core: NodeCore, plan: Plan) -> list[int]:
+    """Those that may lose committed entries, also if an earlier run of this recovery has restarted them."""
+    planned = {each.group for each in plan.restarts if each.loss is not Loss.NONE}
+    return sorted(planned | _groups_with_losses(core) if plan.is_begun else planned)
+
+
+def describe_plan(core: NodeCore, plan: Plan, replies: list[Message]) -> dict[str, Any]:
+    """`replies`: the `queues_in` the `groups_at_risk`. Other nodes may know newer queues than this one."""
     names = {node: member.name for node, member in plan.roster.members.items()}
-    at_risk = {each.group for each in plan.restarts if each.loss is not Loss.NONE}
     return {
         "plan": plan.id,
         "lost": list(plan.lost),
@@ -71,15 +84,16 @@ def describe_plan(core: NodeCore, plan: Plan) -> dict[str, Any]:
             {"group": each.group, "source": names[each.source], "loss": each.loss.value}
             for each in plan.restarts
         ],
-        **_describe_risk(core, at_risk | _groups_with_losses(core) if plan.is_begun else at_risk),
+        "are_definitions_at_risk": METADATA_GROUP in groups_at_risk(core, plan),
+        "queues_at_risk": _describe_queues([queue for reply in replies for queue in reply["queues"]]),
     }
 
 
 def describe_progress(core: NodeCore, replies: list[Message]) -> dict[str, Any]:
-    """`replies`: of `answer`. Nodes that have joined since the recovery are not waited for."""
-    roster = core.host.roster
+    """`replies`: the `progress` of the nodes. Those that are joining are not waited for."""
+    roster, groups, at_risk = core.host.roster, list(core.host.groups), _groups_with_losses(core)
     waiting = {reply["node"]: reply["waiting"] for reply in replies}
-    groups = list(core.host.groups)
+    recovered = core.metadata.topology.queues(RECOVERED_VHOST)
     return {
         "generation": roster.generation,
         "group_count": len(groups),
@@ -87,8 +101,9 @@ def describe_progress(core: NodeCore, replies: list[Message]) -> dict[str, Any]:
             roster.members[node].name: waiting.get(node, groups) for node in roster.ids(State.ACTIVE)
         },
         "replicas": roster.replicas,
-        "recovered_queues": list(map(_describe_queue, core.metadata.topology.queues(RECOVERED_VHOST))),
-        **_describe_risk(core, _groups_with_losses(core)),
+        "recovered_queues": _describe_queues([(each.vhost, each.name, each.group) for each in recovered]),
+        "are_definitions_at_risk": METADATA_GROUP in at_risk,
+        "queues_at_risk": _describe_queues(_queues_in(core, at_risk)),
     }
 
 
@@ -97,15 +112,14 @@ def _groups_with_losses(core: NodeCore) -> set[int]:
     return {gid for gid, group in host.groups.items() if participant.has_lost_entries(group, host.roster)}
 
 
-def _describe_risk(core: NodeCore, groups: Collection[int]) -> dict[str, Any]:
-    records = [record for record in core.metadata.topology.queues() if record.group in groups]
-    return {
-        "are_definitions_at_risk": METADATA_GROUP in groups,
-        "queues_at_risk": list(
-            map(_describe_queue, sorted(records, key=lambda each: (each.vhost, each.name)))
-        ),
-    }
+def _queues_in(core: NodeCore, groups: Collection[int]) -> list[QueueName]:
+    return [
+        (each.vhost, each.name, each.group)
+        for each in core.metadata.topology.queues()
+        if each.group in groups
+    ]
 
 
-def _describe_queue(record: QueueRecord) -> dict[str, Any]:
-    return {"vhost": record.vhost, "name": record.name, "shard": record.group}
+def _describe_queues(queues: list[QueueName]) -> list[dict[str, Any]]:
+    distinct = {(vhost, name, shard) for vhost, name, shard in queues}
+    return [{"vhost": vhost, "name": name, "shard": shard} for vhost, name, shard in sorted(distinct)]

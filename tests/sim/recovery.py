@@ -16,6 +16,7 @@ from cluster.membership.roster_changes import ChangeRefused, set_replicas
 from cluster.recovery import coordinator
 from cluster.recovery.coordinator import Procedure
 from cluster.recovery.plan import Loss, Plan
+from cluster.replication.envelope import Envelope
 from node.control import recovery as broker
 from node.management import recovery
 from tests.amqp_client import Confirmed
@@ -24,6 +25,7 @@ from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_membership import settle
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, wait
+from tests.sim.world import SimNode
 
 ROUNDS_MAX = 400
 TO_GRAVEYARD = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "graveyard"}
@@ -66,6 +68,13 @@ def plan_at(cluster: SimCluster, node: int, *lost: str) -> Plan:
     return run(cluster, node, coordinator.survey(cluster.cores[node].host, lost))
 
 
+def shown_at(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
+    """The plan as the operator gets it."""
+    core, plan = cluster.cores[node], plan_at(cluster, node, *lost)
+    replies = ask_all(cluster, node, {"queues_in": recovery.groups_at_risk(core, plan)})
+    return recovery.describe_plan(core, plan, replies)
+
+
 def carry_out(
     cluster: SimCluster, node: int, plan: Plan, before: Callable[[Any], None] = lambda _: None
 ) -> None:
@@ -80,7 +89,7 @@ def carry_out(
 def await_service(cluster: SimCluster, node: int) -> dict[str, Any]:
     for _ in range(ROUNDS_MAX):
         wait(cluster, 100)
-        progress = recovery.describe_progress(cluster.cores[node], ask_all(cluster, node, None))
+        progress = recovery.describe_progress(cluster.cores[node], ask_all(cluster, node, {"progress": True}))
         if not any(progress["waiting"].values()):
             return progress
     raise Violation("no service after a recovery", str(progress["waiting"]))
@@ -157,15 +166,26 @@ class Story:
         if chance.random() < 0.3:
             cluster.request(client.node, partial(set_replicas, replicas=chance.randint(1, 5)))
             wait(cluster, chance.randint(50, 900))
-        for node in chance.sample(self.survivors, len(self.survivors)):
-            cut(cluster, *[(node, other) for other in cluster.running() if other != node])
-            wait(cluster, chance.choice((0, 2_500)))
-            self._declare(client, f"late{node}")
-            for name in chance.sample((f"late{node}", "old0", "old1", "dying0", "dying1"), 4):
+        starved: set[tuple[int, int]] = set()  # (survivor, group)
+
+        def starve(sim: SimNode, envelope: Envelope) -> None:
+            envelope.messages = [
+                (group, message)
+                for group, message in envelope.messages
+                if not starved & {(sim.id, group), (message.target, group)}
+            ]
+
+        cluster.world.on_send.append(starve)
+        for number in range(2):
+            replicas = [(node, group) for node in self.survivors for group in range(cluster.shards + 1)]
+            starved.update([each for each in replicas if chance.random() < 0.5])
+            wait(cluster, chance.choice((0, 3_000, 3_000)))
+            self._declare(client, f"late{number}")
+            for name in chance.sample((f"late{number}", "old0", "old1", "dying0", "dying1"), 4):
                 self._publish(client, name)
         for node in self.lost:
             cluster.retire(node)
-        cluster.world.heal()
+        cluster.world.on_send.remove(starve)
 
     def _restart_some(self) -> None:
         for node in self.survivors:

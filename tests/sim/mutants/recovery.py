@@ -1,10 +1,7 @@
 """Planted bugs of the recovery from a lost majority, for the stories of tests/sim/recovery.py."""
 
-from dataclasses import replace
-
 import pytest
 
-from cluster.membership import roster_changes
 from cluster.raft import forced, membership
 from cluster.recovery import plan
 from node.broker.metadata import changes
@@ -39,10 +36,6 @@ def a_recovered_roster_has_only_the_next_revision(patch: Patch) -> None:
     patch.setattr(plan, "GENERATION_SHIFT", 0)
 
 
-def lost_nodes_stay_members(patch: Patch) -> None:
-    patch.setattr(roster_changes, "remove", lambda roster, node, departure: replace(roster))
-
-
 def uids_are_given_out_again(patch: Patch) -> None:
     patch.setattr(changes, "skip_uids", lambda: ())
 
@@ -56,12 +49,11 @@ def targets_remember_the_numbers_of_lost_dead_letters(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (any_survivor_is_the_source, 0),
-    (a_plan_conceals_losses, 0),
-    (a_forced_configuration_is_not_in_the_log, 0),
-    (a_recovered_roster_has_only_the_next_revision, 0),
-    (lost_nodes_stay_members, 0),
-    (uids_are_given_out_again, 0),
-    (unknown_queues_are_orphans, 0),
-    (targets_remember_the_numbers_of_lost_dead_letters, 0),
+    (any_survivor_is_the_source, 5),
+    (a_plan_conceals_losses, 1),
+    (a_forced_configuration_is_not_in_the_log, 1),
+    (a_recovered_roster_has_only_the_next_revision, 1),
+    (uids_are_given_out_again, 4),
+    (unknown_queues_are_orphans, 4),
+    (targets_remember_the_numbers_of_lost_dead_letters, 11),
 ]

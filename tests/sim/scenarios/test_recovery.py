@@ -6,9 +6,8 @@ import pytest
 
 from cluster.membership.roster_changes import ChangeRefused
 from node.broker.metadata.records import RECOVERED_VHOST
-from node.management.recovery import describe_plan
 from tests.sim.cluster import SimCluster
-from tests.sim.recovery import Interrupted, ask_all, carry_out, depths, failure, plan_at, recover
+from tests.sim.recovery import Interrupted, ask_all, carry_out, depths, failure, plan_at, recover, shown_at
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
 
 
@@ -38,7 +37,7 @@ def test_survivor_that_restarts_alone_knows_the_last_definitions():
     wait(cluster, 1_200)
     lose(cluster, 2, 3)
     restart(cluster, 1)
-    plan = describe_plan(cluster.cores[1], plan_at(cluster, 1, "n2", "n3"))
+    plan = shown_at(cluster, 1, "n2", "n3")
     assert [queue["name"] for queue in plan["queues_at_risk"]] == ["last"]
 
 
@@ -118,7 +117,7 @@ def test_second_run_names_the_queues_of_the_groups_that_the_first_has_restarted(
     with pytest.raises(Interrupted):
         carry_out(cluster, 1, plan_at(cluster, 1, "n2", "n3"), force_one)
     wait(cluster, 100)
-    plan = describe_plan(cluster.cores[1], plan_at(cluster, 1, "n2", "n3"))
+    plan = shown_at(cluster, 1, "n2", "n3")
     assert group not in [each["group"] for each in plan["groups"]]
     assert [queue["name"] for queue in plan["queues_at_risk"]] == ["q"]
     assert recover(cluster, 1, "n2", "n3")["generation"] == 1
@@ -135,3 +134,32 @@ def test_cluster_is_recovered_twice():
     outcome = recover(cluster, 2, "n1")
     assert (outcome["generation"], outcome["queues_at_risk"]) == (2, []), "two voters confirm only together"
     assert list(depths(cluster, 2).values()) == [2]
+
+
+def test_survivor_that_is_behind_names_the_queues_that_another_one_knows():
+    cluster = started(nodes=5)
+    cut(cluster, *[(1, other) for other in range(2, 6)])
+    wait(cluster, 3_000)
+    declare(cluster, client_of(cluster, 5), "q", durable=True)
+    for node in (3, 4, 5):
+        cluster.retire(node)
+    wait(cluster, 3_000)
+    lose(cluster)
+    plan = shown_at(cluster, 1, "n3", "n4", "n5")
+    assert cluster.cores[1].metadata.topology.queue("/", "q") is None
+    assert [queue["name"] for queue in plan["queues_at_risk"]] == ["q"]
+
+
+@pytest.mark.parametrize("lost", [("n2", "n3"), ("n3",)])
+def test_blank_replacement_sends_the_operator_to_a_survivor(lost):
+    """It would take the password of a new cluster."""
+    cluster = started()
+    lose(cluster, 3)
+    cluster.crash(2)
+    wait(cluster, 3_000)
+    cluster.resync(cluster.world.nodes[2])
+    cluster.world.start(2)
+    wait(cluster, 500)
+    with pytest.raises(ChangeRefused, match="run the command at n1"):
+        plan_at(cluster, 2, *lost)
+    assert not any(recover(cluster, 1, *lost)["waiting"].values())

@@ -1,6 +1,7 @@
 """Recovery from the loss of a majority. These resources need no quorum."""
 
 import logging
+from functools import partial
 from typing import Any
 
 from cluster.membership.roster_changes import ChangeRefused
@@ -33,7 +34,8 @@ class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINIS
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
         core = request.node.core
         plan = await _run(request, coordinator.survey(core.host, _names(request.body(LostBody))))
-        return recovery.describe_plan(core, plan)
+        replies = await _ask_all(request, {"queues_in": recovery.groups_at_risk(core, plan)})
+        return recovery.describe_plan(core, plan, replies)
 
 
 class Recovery(
@@ -43,8 +45,7 @@ class Recovery(
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """The groups that each node does not serve yet, and what the last recovery may have lost."""
-        replies = await request.node.stats.query({"recovery": None})
-        return recovery.describe_progress(request.node.core, replies.rows)
+        return recovery.describe_progress(request.node.core, await _ask_all(request, {"progress": True}))
 
     @takes(RecoveryBody)
     async def post(self, request: ApiRequest) -> None:
@@ -65,10 +66,11 @@ def _names(body: LostBody) -> list[str]:
 
 
 async def _run(request: ApiRequest, procedure: Procedure) -> Plan:
-    async def ask_all(query: dict[str, Any]) -> list[Any]:
-        return (await request.node.stats.query(query)).rows
-
     try:
-        return await recovery.run(procedure, ask_all)
+        return await recovery.run(procedure, partial(_ask_all, request))
     except ChangeRefused as refusal:
         raise errors.bad_request(str(refusal)) from None
+
+
+async def _ask_all(request: ApiRequest, query: dict[str, Any]) -> list[Any]:
+    return (await request.node.stats.query({"recovery": query})).rows
