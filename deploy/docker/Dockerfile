@@ -40,14 +40,17 @@ COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
 COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
-# Strip the debug symbols from the wheels, and remove the build tools.
+# Strip the debug symbols from the wheels, and remove the build tools. Only backups in S3 use botocore and what it
+# imports: these get no bytecode, and botocore keeps only the models of S3 and of the services that give credentials.
 RUN mkdir cluster && touch README.md cluster/__init__.py node/message/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
     && rm -rf README.md pyproject.toml ./*.egg-info node/message/_codec.c node/protocols/amqp091/wire/_codec.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
-    && /opt/warren/bin/python -m compileall -q -j 0 /opt/warren/lib
+    && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \
+        ! -name s3 ! -name sts ! -name 'sso*' ! -name signin -exec rm -r {} + \
+    && /opt/warren/bin/python -m compileall -q -j 0 -x '/(botocore|dateutil|jmespath|urllib3)/' /opt/warren/lib
 COPY deploy/docker/make-data.c /
 RUN gcc -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /make-data.c
 

@@ -1,5 +1,6 @@
 """Targets of both kinds. No test here can reach any host but this one."""
 
+import os
 import secrets
 import socket
 from collections.abc import Iterator
@@ -10,7 +11,7 @@ import pytest
 
 from node.backup.targets.address import open_target
 from node.backup.targets.target import Target
-from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
+from tests.backup.s3_server import ABSENT, BUCKET, ISOLATION, find, s3_server
 
 
 @pytest.fixture(autouse=True)
@@ -22,7 +23,10 @@ def only_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
         return resolve(host, *arguments, **options)
 
     monkeypatch.setattr(socket, "getaddrinfo", guarded)
-    monkeypatch.setenv("no_proxy", "*")
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        monkeypatch.delenv(name)
+    for name, value in ISOLATION.items():
+        monkeypatch.setenv(name, value)
 
 
 @pytest.fixture(scope="session")

@@ -17,6 +17,12 @@ CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "warren
 ABSENT = "there is no S3 server: put minio on the PATH, or run python3 tests/backup/s3_server.py"
 BUCKET = "backups"
 READY_S_MAX = 60
+ISOLATION = {
+    "AWS_EC2_METADATA_DISABLED": "true",
+    **dict.fromkeys(("AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "BOTO_CONFIG"), os.devnull),
+    "no_proxy": "*",
+}
+"""With these, a client looks for credentials neither in this user's files nor at a metadata address."""
 
 
 def find() -> str | None:
@@ -53,7 +59,7 @@ def s3_server(directory: Path) -> Iterator[dict[str, str]]:
             "AWS_ACCESS_KEY_ID": settings["ROOT_USER"],
             "AWS_SECRET_ACCESS_KEY": settings["ROOT_PASSWORD"],
             "AWS_SESSION_TOKEN": "",
-            "no_proxy": "*",
+            **ISOLATION,
         }
     finally:
         server.kill()

@@ -1,48 +1,43 @@
 """What is special about S3: addresses, errors, long listings and the lease."""
 
 import threading
+from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import Any
+from pathlib import Path
 
 import pytest
 
 from node.backup.catalog import Catalog
 from node.backup.errors import BackupError
-from node.backup.targets import s3, s3_client
+from node.backup.targets import s3
 from node.backup.targets.address import open_target
-from node.backup.targets.s3_client import S3Client
 from node.config.settings import ConfigError
 from tests.backup.fake_cluster import FakeCluster
 
 KEYS = {"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"}
-
-
-@pytest.mark.parametrize(
-    ("bucket", "variables", "url"),
-    [
-        ("b", {}, "https://b.s3.us-east-1.amazonaws.com"),
-        ("a.b", {"AWS_DEFAULT_REGION": "eu-west-1"}, "https://s3.eu-west-1.amazonaws.com/a.b"),
-        ("b", {"AWS_ENDPOINT_URL": "http://x:9000/"}, "http://x:9000/b"),
-        ("b", {"AWS_ENDPOINT_URL": "http://x", "AWS_ENDPOINT_URL_S3": "https://y"}, "https://y/b"),
-    ],
-)
-def test_the_url_of_a_bucket(bucket: str, variables: dict[str, str], url: str) -> None:
-    assert S3Client(bucket, KEYS | variables).url == url
+ROLE = b"""<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
+<AccessKeyId>of-the-role</AccessKeyId><SecretAccessKey>b</SecretAccessKey><SessionToken>c</SessionToken>
+<Expiration>2999-01-01T00:00:00Z</Expiration>
+</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"""
 
 
 @pytest.mark.parametrize(
     ("variables", "line"),
     [
-        ({"AWS_SECRET_ACCESS_KEY": ""}, "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
-        ({"AWS_ENDPOINT_URL": "minio:9000"}, "AWS_ENDPOINT_URL is not http://host:port"),
-        ({"AWS_ENDPOINT_URL": "http://minio:port"}, "AWS_ENDPOINT_URL is not http://host:port"),
-        ({"AWS_REGION": "a/b"}, "is not a region"),
-        ({"AWS_CA_BUNDLE": "/nowhere"}, "cannot read certificates from /nowhere"),
+        ({}, "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"),
+        ({"AWS_ACCESS_KEY_ID": "a"}, "AWS_SECRET_ACCESS_KEY"),
+        (KEYS | {"AWS_ENDPOINT_URL": "minio:9000"}, "Invalid endpoint: minio:9000"),
+        (KEYS | {"AWS_REGION": "a/b"}, "a/b"),
+        ({"AWS_PROFILE": "missing"}, "missing"),
     ],
 )
-def test_bad_variables_are_refused_without_a_request(variables: dict[str, str], line: str) -> None:
+def test_bad_variables_are_refused_without_a_request(
+    variables: dict[str, str], line: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
     with pytest.raises(ConfigError, match=line):
-        S3Client("b", KEYS | variables)
+        open_target("s3://bucket")
 
 
 @pytest.mark.parametrize(
@@ -56,22 +51,21 @@ def test_bad_addresses_are_refused(address: str) -> None:
 def test_a_wrong_key_and_a_missing_bucket_get_advice(
     s3_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with pytest.raises(BackupError, match="NoSuchBucket for GET: create the bucket first"):
+    with pytest.raises(BackupError, match="NoSuchBucket for ListObjectsV2: create the bucket first"):
         open_target("s3://missing/prefix").files()
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
-    with pytest.raises(BackupError, match="SignatureDoesNotMatch for GET: check AWS_ACCESS_KEY_ID"):
+    with pytest.raises(BackupError, match="SignatureDoesNotMatch for ListObjectsV2: check AWS_ACCESS_KEY_ID"):
         open_target(s3_address).files()
 
 
 def test_a_listing_follows_its_pages_and_keeps_to_its_prefix(
     s3_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    request = S3Client.request
-
-    def in_short_pages(*arguments: Any, query: dict[str, str] | None = None, **options: Any) -> Any:
-        return request(*arguments, query=query and query | {"max-keys": "2"}, **options)
-
-    monkeypatch.setattr(S3Client, "request", in_short_pages)
+    client = s3.connect()
+    client.meta.events.register(
+        "provide-client-params.s3.ListObjectsV2", lambda params, **_: params.update(MaxKeys=2)
+    )
+    monkeypatch.setattr(s3, "connect", lambda: client)
     target = open_target(f"{s3_address}/")
     written = {f"parts/{number}": target.write(f"parts/{number}", b"x" * number) for number in range(5)}
     open_target(f"{s3_address}-other").write("parts/9", b"")
@@ -112,24 +106,49 @@ def test_a_lease_is_renewed(s3_address: str, monkeypatch: pytest.MonkeyPatch) ->
         require_lock()
 
 
-def test_server_errors_are_repeated_and_redirects_are_not_followed(monkeypatch: pytest.MonkeyPatch) -> None:
-    statuses = [503, 500, 200, 307]
+class MockAws(BaseHTTPRequestHandler):
+    """Gives a role for a web identity, and lists one object for that role. To others it is some web server."""
 
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            self.send_response_only(statuses.pop(0))
-            self.send_header("Location", "/elsewhere")
-            self.end_headers()
+    def do_POST(self) -> None:
+        assert b"WebIdentityToken=a-token" in self.rfile.read(int(self.headers["Content-Length"]))
+        self._reply(200, ROLE)
 
-    monkeypatch.setattr(s3_client, "BACKOFF_S", (0, 0))
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+    def do_GET(self) -> None:
+        item = b"<Key>x</Key><Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>"
+        if "of-the-role" in self.headers["Authorization"]:
+            self._reply(200, b"<ListBucketResult><Contents>%s</Contents></ListBucketResult>" % item)
+        else:
+            self._reply(404, b"<html><body>Not found</body></html>")
+
+    def _reply(self, status: int, body: bytes) -> None:
+        self.send_response_only(status)
+        self.end_headers()
+        self.wfile.write(body)
+
+
+@pytest.fixture
+def mock_aws(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    with HTTPServer(("127.0.0.1", 0), MockAws) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        client = S3Client("b", KEYS | {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.server_port}"})
-        try:
-            assert client.request("GET", "key") is not None
-            with pytest.raises(BackupError, match="status 307 for GET: does S3 answer at"):
-                client.request("GET", "key")
-        finally:
-            server.shutdown()
-    with pytest.raises(BackupError, match="no S3 answers at http"):
-        client.request("GET", "key")
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{server.server_port}")
+        yield
+        server.shutdown()
+
+
+def test_a_web_identity_needs_no_keys(
+    mock_aws: None, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    (tmp_path / "token").write_text("a-token")
+    monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(tmp_path / "token"))
+    monkeypatch.setenv("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/backups")
+    assert list(open_target("s3://bucket").files()) == ["x"]
+    (tmp_path / "token").unlink()
+    with pytest.raises(BackupError, match="token"):
+        open_target("s3://bucket").files()
+
+
+def test_another_server_gets_one_line(mock_aws: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in KEYS.items():
+        monkeypatch.setenv(name, value)
+    with pytest.raises(BackupError, match=r"^s3://bucket: 404 for .*: does S3 answer there"):
+        open_target("s3://bucket").files()

@@ -1,12 +1,9 @@
 """Finds the target that a user names."""
 
-import os
 import re
 from pathlib import Path
 
 from node.backup.targets.folder import Folder
-from node.backup.targets.s3 import S3Prefix
-from node.backup.targets.s3_client import S3Client
 from node.backup.targets.target import Target
 from node.config.settings import ConfigError
 
@@ -19,4 +16,6 @@ def open_target(address: str) -> Target:
     parts = [part for part in (found[2] or "").split("/") if part] if found else []
     if not found or not address.isprintable() or {".", ".."} & set(parts):
         raise ConfigError(f"{address!r} is neither a folder nor s3://bucket/prefix")
-    return S3Prefix(S3Client(found[1], os.environ), bucket=found[1], prefix="/".join(parts))
+    from node.backup.targets.s3 import S3Prefix  # noqa: PLC0415  # botocore is slow to import
+
+    return S3Prefix(bucket=found[1], prefix="/".join(parts))

@@ -13,10 +13,11 @@ from datetime import datetime
 from typing import NamedTuple
 
 from node.backup.errors import BackupError
-from node.backup.targets.s3_client import S3Client
+from node.backup.targets.s3_client import connect, explained
 from node.backup.targets.target import Stored
 
 LOCKS = "locks/"
+LEASE = b"A backup is writing here.\n"
 RENEW_S = 10.0
 LEASE_S = 60.0
 
@@ -28,8 +29,8 @@ class _Object(NamedTuple):
 
 
 class S3Prefix:
-    def __init__(self, client: S3Client, *, bucket: str, prefix: str) -> None:
-        self._client = client
+    def __init__(self, *, bucket: str, prefix: str) -> None:
+        self._client = connect()
         self._bucket = bucket
         self._prefix = f"{prefix}/" if prefix else ""
 
@@ -42,38 +43,36 @@ class S3Prefix:
         return {each.name: each.stored for each in objects if not each.name.startswith(LOCKS)}
 
     def _list(self, folder: str) -> Iterator[_Object]:
-        query = {"list-type": "2", "prefix": self._prefix + folder}
-        while reply := self._client.request("GET", "", query=query):
-            page = self._client.parse(reply)
-            for item in page.iterfind("{*}Contents"):
-                yield _Object(
-                    item.findtext("{*}Key", "").removeprefix(self._prefix),
-                    Stored(int(item.findtext("{*}Size", "0")), item.findtext("{*}ETag", "").strip('"')),
-                    datetime.fromisoformat(item.findtext("{*}LastModified", "")),
-                )
-            if not (token := page.findtext("{*}NextContinuationToken")):
-                return
-            query["continuation-token"] = token
+        paginator = self._client.get_paginator("list_objects_v2")
+        with explained(str(self)):
+            for page in paginator.paginate(Bucket=self._bucket, Prefix=self._prefix + folder):
+                for item in page.get("Contents", ()):
+                    stored = Stored(item["Size"], item.get("ETag", "").strip('"'))
+                    yield _Object(item["Key"].removeprefix(self._prefix), stored, item["LastModified"])
 
     def read(self, name: str) -> bytes | None:
-        reply = self._client.request("GET", self._prefix + name)
-        return None if reply is None else reply.body
+        with explained(f"{self}/{name}"):
+            try:
+                reply = self._client.get_object(Bucket=self._bucket, Key=self._prefix + name)
+            except self._client.exceptions.NoSuchKey:
+                return None
+            return bytes(reply["Body"].read())
 
     def write(self, name: str, data: bytes) -> Stored:
-        reply = self._client.request("PUT", self._prefix + name, body=data)
-        if reply is None:
-            raise BackupError(f"{self}: the store did not take {name}")
-        return Stored(len(data), reply.headers.get("ETag", "").strip('"'))
+        with explained(f"{self}/{name}"):
+            reply = self._client.put_object(Bucket=self._bucket, Key=self._prefix + name, Body=data)
+        return Stored(len(data), reply.get("ETag", "").strip('"'))
 
     def delete(self, name: str) -> None:
-        self._client.request("DELETE", self._prefix + name)
+        with explained(f"{self}/{name}"), contextlib.suppress(self._client.exceptions.NoSuchKey):
+            self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
 
     @contextlib.contextmanager
     def lock(self) -> Iterator[Callable[[], None]]:
         name = LOCKS + secrets.token_hex(8)
         ended = threading.Event()
         renewer = threading.Thread(target=self._renew, args=(name, ended), daemon=True)
-        self.write(name, b"")
+        self.write(name, LEASE)
         renewer.start()
         try:
             self._evict_expired(name)
@@ -105,7 +104,7 @@ class S3Prefix:
         while not ended.wait(RENEW_S):
             with contextlib.suppress(BackupError):  # `_require_lease` finds out whether it mattered
                 if self.read(name) is not None:
-                    self.write(name, b"")
+                    self.write(name, LEASE)
 
     def _require_lease(self, name: str) -> None:
         if self.read(name) is None:
