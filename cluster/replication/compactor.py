@@ -102,10 +102,8 @@ class Compactor:
         self._touch()
 
     def release_entries(self) -> None:
-        if self._held_trims:
-            self._trims = sorted({*self._held_trims, *self._trims})
-            self._touch()
-        self._held_index, self._held_trims = 0, array("Q")
+        self._held_index = 0
+        self._touch()
 
     def check_idle(self, applied: int) -> None:
         """A group that has applied nothing since the last call gets a checkpoint, so a restart replays nothing."""
@@ -131,7 +129,7 @@ class Compactor:
         elif self._is_idle or self._gathered or (self._machine.is_save_due and not self._trims):
             self._write_checkpoint(applied, term, ts, output)
             self._find_trims(self._first_index() - 1)
-        elif self._trims:
+        elif self._trims or (self._held_trims and not self._held_index):
             self._trim(output)
 
     def on_persisted(self) -> None:
@@ -142,12 +140,15 @@ class Compactor:
         return self._store.view(self._group).first_index()
 
     def _trim(self, output: GroupOutput) -> None:
+        if not self._trims:  # a few at a time: a backup may have held millions
+            self._trims = sorted(set(self._held_trims[-TRIMS_MAX:]))
+            del self._held_trims[-TRIMS_MAX:]
         held = bisect_right(self._trims, self._held_index)
         self._held_trims.extend(self._trims[:held])
         if trims := self._trims[held : held + TRIMS_MAX]:
             output.open_write(self._group).trims = trims
         del self._trims[: held + TRIMS_MAX]
-        if self._trims:
+        if self._trims or self._held_trims:
             self._touch()
 
     def _write_checkpoint(self, applied: int, term: int, ts: int, output: GroupOutput) -> GroupWrite:

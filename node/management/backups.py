@@ -31,7 +31,7 @@ class Backups:
             BackupFailed: only before the first frame. A later failure is the last frame.
         """
         backup = self._manager.begin(cluster_id=self.cluster_id, cluster_name=self._cluster_name, base=base)
-        sent_bytes, failure = 0, "its client has gone"
+        sent_bytes, failure = 0, "its client has gone, or has stopped reading"
         try:
             while (record := await self._read(backup)) is not None:
                 _log(user, record)

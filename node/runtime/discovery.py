@@ -95,7 +95,11 @@ class Discoverer:
         local = self._local
         answers = await self._inquire()
         members = self._members_among(answers)
-        if any(reply.discovery.revision for reply in members.values()):
+        # A cluster with other founders, such as a restored one, would reject a founder's query.
+        formations = {reply.roster.formation for reply in members.values() if reply.roster is not None}
+        if formations - {local.roster.formation} or any(
+            reply.discovery.revision for reply in members.values()
+        ):
             return await self._join(members)
         replies = await self._discovery.query()
         received = [reply for reply in replies.values() if isinstance(reply, DiscoveryReply)]

@@ -74,7 +74,7 @@ MUTANTS = [
     (entries_are_trimmed_under_a_backup, 6),
     (gathered_rows_miss_the_next_checkpoint, 1),
     (a_backup_is_never_released, 1),
-    (old_origins_outlive_a_restore, 1),
-    (a_restore_keeps_old_epochs, 1),
+    (old_origins_outlive_a_restore, 2),
+    (a_restore_keeps_old_epochs, 2),
     (a_restore_keeps_the_old_roster, 1),
 ]

@@ -204,3 +204,26 @@ def test_cluster_that_has_changed_is_restored_into_one_that_grows() -> None:
     client.amqp.consume(1, "q")
     step(restored, client, 300)
     assert [each.method.redelivered for each in client.events if isinstance(each, Received)] == [True] * 5
+
+
+def test_entries_that_are_consumed_during_a_backup_go_once_it_ends() -> None:
+    cluster = with_messages(1, nodes=1)
+    client = client_of(cluster, 1)
+    backup = begin(cluster, 1)
+    manager_, taken = cluster.cores[1].host.backups, Taken()
+    while not (taken.live and len(taken.rows) == cluster.shards + 1):
+        record = manager_.read(backup)
+        wait(cluster, 1)
+        if record is not None and not isinstance(record, Pause):
+            taken.add(record)
+    ((gid, (index,)),) = taken.live.items()
+    group, image = cluster.cores[1].host.groups[gid], cluster.world.nodes[1].disk.images[gid]
+    client.amqp.consume(1, "q", no_ack=True)
+    step(cluster, client, 200)
+    for _ in range(3):
+        group.compact_soon()
+        wait(cluster, 200)
+    assert image.compacted > index in image.log and index not in group.machine.live()
+    assert list(finish(cluster, 1, backup).entries) == [(gid, index)]
+    wait(cluster, 100)
+    assert index not in image.log

@@ -1,12 +1,17 @@
 """`/api/backup`: who may take a backup, what it holds, and the record of the last one."""
 
+import asyncio
 import io
+from base64 import b64encode
 from typing import Any
 
 import pytest
+from aiohttp.test_utils import TestClient, TestServer
 
 from cluster.backup.stream import Entries, Header, Live, Record, read_records
 from cluster.replication.envelope import Health
+from node.management.api.resources import backup as resource
+from node.management.http.server import build
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 
@@ -90,6 +95,31 @@ def test_second_backup_on_a_node_is_refused_until_the_first_ends(api: ApiDriver)
     backups.end(first)
     _backup(api)
     assert backups.running is None
+
+
+@pytest.mark.parametrize("client_does", ["disconnect", "stall"])
+def test_client_that_goes_away_releases_its_backup(
+    api: ApiDriver, client_does: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    _publish(api, *[bytes(100_000)] * 300)  # more than the sockets take
+    backups = api.core.host.backups
+    if client_does == "stall":
+        monkeypatch.setattr(resource, "STALLED_MS_MAX", 200)
+
+    async def read_the_beginning() -> None:
+        login = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
+        async with TestClient[Any, Any](TestServer(build(api.node.status, api.node))) as client:
+            response = await client.post("/api/backup", headers=login)
+            backup = backups.running
+            assert backup is not None
+            if client_does == "disconnect":
+                response.close()
+            async with asyncio.timeout(30):
+                while backups.running is not None:
+                    await asyncio.sleep(0.01)
+            assert backup.failure == "its client has gone, or has stopped reading"
+
+    asyncio.run(read_the_beginning())
 
 
 def test_node_that_is_low_on_disk_refuses(api: ApiDriver) -> None:
