@@ -4,22 +4,22 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import Cluster, wait_for
+from integration.harness import Cluster
 from integration.page.browser import needs_browser, run_scenario
 
 
 @pytest.mark.timeout(300)
 @needs_browser
 def test_drain_is_shown_cancelled_and_refused(tmp_path: Path) -> None:
-    with Cluster(tmp_path, nodes=4, settings={"shards": 4, "host": "rack-7", "zone": "east"}) as cluster:
-        first = cluster["n1"]
-
-        def drain_as_a_node_dies() -> None:
-            # A frozen node counts as up for a moment, so the drain is accepted. It must not lead the metadata.
-            assert wait_for(lambda: cluster.leader(0) is first, 60)
-            cluster["n3"].pause()
-            first.api("PUT", "cluster/members/n4/drain")
-            cluster["n3"].kill()
-
-        run_scenario("members", first, {"drain n4 as n3 dies": drain_as_a_node_dies})
+    """With one replica, a drain is accepted while a node is down, and then waits for that node's shard."""
+    settings = {"shards": 4, "replicas": 1, "host": "rack-7", "zone": "east"}
+    with Cluster(tmp_path, nodes=4, settings=settings) as cluster:
+        first, _, third, _ = cluster.nodes
+        commands = {
+            "kill n3": third.kill,
+            "start n3": lambda: cluster.restart(third),
+            "4 replicas": lambda: first.api("PUT", "cluster/replicas", {"replicas": 4}),
+            "3 replicas": lambda: first.api("PUT", "cluster/replicas", {"replicas": 3}),
+        }
+        run_scenario("members", first, commands)
         assert [member["name"] for member in first.api("GET", "cluster/members")] == ["n1", "n2", "n4"]

@@ -1,4 +1,4 @@
-/** An administrator drains a node of four, sees why the drain waits, cancels it, and lets it end. */
+/** An administrator drains a node of four, sees why the drain waits, cancels it, is refused, and drains another. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, control, openAndLogIn, page, problems } from "./harness";
@@ -13,25 +13,32 @@ async function drain(node: string): Promise<void> {
 
 test("a drain says what it waits for, and can be cancelled", async () => {
   await openAndLogIn("#/overview");
-  await page.getByText("Replicas: 3. Nodes that may still fail: 1. No backup yet.").waitFor();
-  await control("drain n4 as n3 dies");
+  await page.getByText("Replicas: 1. Nodes that may still fail: 0. No backup yet.").waitFor();
+  // Nodes register their places once the cluster can change its members.
+  for (const node of ["n1", "n2", "n3", "n4"]) await row(node).getByText("east, rack-7").waitFor();
+  await moves().waitFor({ state: "detached" });
+  await control("kill n3");
+  await page.getByText(/^n3 is replaced in \d+ s unless it returns\.$/).waitFor();
+  await drain("n4");
   await row("n4").getByText("leaving").waitFor();
   await moves().getByText("n4 is being drained").waitFor();
-  await moves().getByText("Waiting because n3 is down.").waitFor();
-  await page.getByText("n3 is not replaced: no other node can take over its replicas.").waitFor();
+  await moves().getByText("Waiting because group 2 has no leader.").first().waitFor();
   await checkPage("drain-waits");
   await page.getByRole("button", { name: "Cancel drain of n4" }).click();
   await page.getByRole("button", { name: "Drain n4" }).waitFor();
+  await control("start n3");
 });
 
 test("a refusal says why", async () => {
+  await control("4 replicas");
   await drain("n2");
-  await row("n2").getByText(/only 2 nodes could keep the 3 replicas \(n3 is down\)/).waitFor();
+  await row("n2").getByText(/could keep the 4 replicas/).waitFor();
   await checkPage("drain-refused");
   assert.match(problems.splice(0).join(), /^[^,]*400/);
 });
 
-test("a dead node is drained, and its alarm ends", async () => {
+test("a drained node leaves the table", async () => {
+  await control("3 replicas");
   await drain("n3");
   await row("n3").waitFor({ state: "detached" });
   await page.getByText("No alarms.").waitFor();
