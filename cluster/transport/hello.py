@@ -140,11 +140,14 @@ def hello_frame(identity: PeerIdentity, target: int, lane: pb.Lane) -> pb.Frame:
     return frame
 
 
+def is_of_own_cluster(identity: PeerIdentity, message: pb.Hello | pb.HelloReply) -> bool:
+    record = identity.discovery_reply(ANYBODY).record
+    return record is not None and record.cluster == message.cluster_id
+
+
 def adopt_roster_in(identity: PeerIdentity, message: pb.Hello | pb.HelloReply) -> None:
     """Pass on the roster in a hello or a reply, if it is of this cluster and newer. Raises ValueError."""
-    record = identity.discovery_reply(ANYBODY).record
-    is_of_this_cluster = record is not None and record.cluster == message.cluster_id
-    if is_of_this_cluster and message.roster and message.revision > identity.revision:
+    if is_of_own_cluster(identity, message) and message.roster and message.revision > identity.revision:
         roster, own = Roster.decode(message.roster), identity.roster()
         if own is not None and own.formation == roster.formation:
             identity.on_roster(roster)

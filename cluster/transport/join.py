@@ -4,8 +4,6 @@ It is a stream on the lane `JOIN`, from node 0 to node 0: the caller proves that
 knows the id of the other. A hello without a profile is an inquiry, which changes nothing. seeds.py makes the calls.
 """
 
-import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass
 
@@ -22,6 +20,8 @@ from cluster.wire import peer_pb2 as pb
 Admit = Callable[[Profile], Awaitable[int]]
 """Returns the id of a node once the roster has it. Raises ChangeRefused."""
 
+JOIN_KEY = "join-bin"
+"""A header by which the callee shows that it knows the call. An older release proves the secret, and ends the call."""
 NO_JOIN_CALL = "runs an older release, which admits no nodes: upgrade all nodes of its cluster first"
 
 
@@ -60,6 +60,8 @@ async def call_join(
         RefusedError, ConnectionError, grpc.aio.AioRpcError
     """
     call = await authenticate(identity, channel, node=ANYBODY, peer=ANYBODY, lane=JOIN)
+    if (await call.initial_metadata()).get(JOIN_KEY) is None:
+        raise RefusedError(NO_JOIN_CALL)
     hello = pb.Hello(
         cluster=identity.cluster_name,
         protocol=PROTOCOL,
@@ -69,12 +71,9 @@ async def call_join(
     )
     if profile is not None:
         hello.profile.CopyFrom(pb.Profile(**asdict(profile)))
-    with contextlib.suppress(asyncio.InvalidStateError, grpc.aio.AioRpcError):  # the status has the reason
-        await call.write(pb.Frame(hello=hello).SerializeToString())
+    await call.write(pb.Frame(hello=hello).SerializeToString())
     reply = await call.read()
     if not isinstance(reply, pb.HelloReply):
-        if await call.code() is grpc.StatusCode.OK:
-            raise RefusedError(NO_JOIN_CALL)
         raise ConnectionResetError("the stream ended before the answer")
     check_reply(identity, reply)
     try:

@@ -24,8 +24,16 @@ from cluster.transport.authentication import (
 )
 from cluster.transport.codec import from_bytes
 from cluster.transport.frames import split
-from cluster.transport.hello import ANYBODY, DISCOVERY, JOIN, PeerIdentity, adopt_roster_in, reply_to_hello
-from cluster.transport.join import Admit, reply_to_join
+from cluster.transport.hello import (
+    ANYBODY,
+    DISCOVERY,
+    JOIN,
+    PeerIdentity,
+    adopt_roster_in,
+    is_of_own_cluster,
+    reply_to_hello,
+)
+from cluster.transport.join import JOIN_KEY, Admit, reply_to_join
 from cluster.transport.query import QueryHandler
 from cluster.wire import peer_pb2 as pb
 
@@ -71,6 +79,7 @@ class PeerServicer:
         self._peer_log = RateLimitedLog(_logger, "peers", WARNING_PERIOD_S)
         self._unauthenticated_log = RateLimitedLog(_logger, "unauthenticated peers", WARNING_PERIOD_S)
         self._streams: dict[int, int] = {}  # node -> number of open streams
+        self._boots: dict[int, int] = {}  # node -> boot epoch of its process that was accepted last
         self._authenticated: dict[str, int] = {}  # connections with a stream of a peer -> the peer
         self._callers: dict[int, str] = {}  # peer -> IP address from which it has called last
 
@@ -107,6 +116,10 @@ class PeerServicer:
             self._warn(f"did not admit {name} at {_ip_address(context.peer())}", reply.rejection)
 
     async def _serve_peer(self, hello: pb.Hello, context: Context) -> None:
+        if hello.node not in self._peers and is_of_own_cluster(self._identity, hello):
+            self._identity.on_address(
+                hello.node, hello.address
+            )  # it may be a member whose address is unknown
         reply = reply_to_hello(self._identity, self._peers, hello)
         if reply.rejection or hello.lane == DISCOVERY or not reply.cluster_id:
             self._on_peer_activity(hello.node, _ip_address(context.peer()))
@@ -117,6 +130,7 @@ class PeerServicer:
                 self._warn(f"refused node {hello.node} at {context.peer()}", reply.rejection)
             return
         self._identity.on_address(hello.node, hello.address)
+        self._boots[hello.node] = hello.boot
         self._streams[hello.node] = self._streams.get(hello.node, 0) + 1
         self._authenticated[context.peer()] = hello.node  # before the reply: the peer may query at once
         try:
@@ -157,8 +171,8 @@ class PeerServicer:
         raw: object
         sender, boot, receiver = hello.node, hello.boot, self._identity.node
         while isinstance(raw := await context.read(), bytes):
-            if sender not in self._peers:
-                return
+            if sender not in self._peers or self._boots[sender] != boot:
+                return  # it was removed or replaced, and the reply to its next hello tells it so
             try:
                 self._receive(from_bytes(raw, sender=sender, boot=boot, receiver=receiver))
             except ValueError as error:
@@ -186,7 +200,7 @@ class PeerServicer:
         proved = ((ANSWER_KEY, admission.answer), (PROOF_KEY, admission.proof))
         node, target, lane = admission.claim[:3]
         if (node, target, lane) == (ANYBODY, ANYBODY, JOIN):
-            await context.send_initial_metadata(proved)
+            await context.send_initial_metadata((*proved, (JOIN_KEY, b"1")))
             return admission.claim
         if target != self._identity.node:
             await context.send_initial_metadata(proved)

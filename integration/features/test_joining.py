@@ -123,6 +123,7 @@ def test_refused_joiner_is_told_why_and_joins_with_corrected_settings(cluster: C
     cluster.wait_ready([n2])
 
 
+@pytest.mark.long
 def test_dead_node_is_replaced_and_joins_again_when_it_wakes(cluster: Cluster) -> None:
     n1, n2, n3, n4 = cluster.nodes
     settings = {"dead_node_timeout_s": 1, "session_grace_ms": 2000}

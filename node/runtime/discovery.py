@@ -27,6 +27,8 @@ from node.storage.errors import DamagedStore
 RETRY_S = 0.3
 NAMED_MAX = 8
 """Seeds that one line of the log names."""
+OTHER_FORMATION = "refuses this node: it is of cluster"
+"""How every release begins to say that peers, shards or replicas differ."""
 
 Replies = dict[int, DiscoveryReply | str]
 
@@ -206,10 +208,13 @@ class Discoverer:
             return (
                 f"waits for a seed that has a cluster: {describe_answers(answers)}{hint if is_silent else ''}"
             )
+        older: Answers = {seed: answer for seed, answer in answers.items() if answer == NO_JOIN_CALL}
+        if older and any(str(reply).startswith(OTHER_FORMATION) for reply in replies.values()):
+            return f"cannot join: {describe_answers(older)}; or correct the settings: {silent[0]}"
         if silent:
-            older: Answers = {seed: answer for seed, answer in answers.items() if answer == NO_JOIN_CALL}
-            causes = filter(None, [*silent, *former, describe_answers(older)])
-            return f"waits for all nodes, to bootstrap the cluster or to join it: {'; '.join(causes)}"
+            return (
+                f"waits for all nodes, to bootstrap the cluster or to join it: {'; '.join(silent + former)}"
+            )
         if former:
             return f"bootstraps no new cluster: {'; '.join(former)}; the log of that node says what to do"
         return f"waits for {self._local.name_of(1)} to bootstrap the cluster"

@@ -14,9 +14,9 @@ from cluster.membership.bootstrap import BootstrapRecord
 from cluster.replication.envelope import Envelope
 from cluster.replication.version import FIRST
 from cluster.roster import Departure, Profile, Roster
-from cluster.transport import resolver
+from cluster.transport import resolver, servicer
 from cluster.transport.hello import ANYBODY, PeerIdentity
-from cluster.transport.join import JoinReply
+from cluster.transport.join import NO_JOIN_CALL, JoinReply
 from cluster.transport.network import Network
 from cluster.transport.seeds import NO_ANSWER, Seed, Seeds
 from node.net.tls.ca import CertificateAuthority
@@ -126,6 +126,20 @@ def test_refused_node_gets_the_reason(fields: dict[str, Any], name: str, cluster
     asyncio.run(run())
 
 
+def test_older_release_is_named_as_such(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It takes the join call for one that looks for another node."""
+
+    async def run() -> None:
+        ports = free_ports(1)
+        async with running(Member(1, FIRST_ROSTER, ports)):
+            seeds = Seeds(joiner())
+            for _ in range(10):  # the end of the call races with the hello
+                assert list((await seeds.inquire([(HOST, ports[0])])).values()) == [NO_JOIN_CALL]
+
+    monkeypatch.setattr(servicer, "JOIN", None)
+    asyncio.run(run())
+
+
 def test_name_stands_for_all_its_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
     """The only member is the last of more addresses than a link would try."""
     dead = [f"127.0.0.{number}" for number in range(2, resolver.ADDRESSES_MAX + 3)]
@@ -174,7 +188,8 @@ def test_roster_of_another_cluster_is_ignored() -> None:
     asyncio.run(run())
 
 
-def test_link_follows_a_peer_to_the_address_that_it_announces() -> None:
+@pytest.mark.parametrize("had_address", [False, True])
+def test_link_follows_a_peer_to_the_address_that_it_announces(had_address: bool) -> None:
     async def run() -> None:
         here, old, new = free_ports(3)
 
@@ -182,7 +197,9 @@ def test_link_follows_a_peer_to_the_address_that_it_announces() -> None:
             one.network.set_peers({node: (HOST, int(address.rpartition(":")[2]))})
 
         one = Member(1, GROWN, [here, old], on_address=on_address)
+        if not had_address:
+            one.network.set_peers({})
         async with running(one, Member(2, GROWN, [here, new], address=f"{HOST}:{new}")):
-            await until(lambda: one.network.links[2].is_up)
+            await until(lambda: one.network.send(2, Envelope(1, 11, 12)))
 
     asyncio.run(run())
