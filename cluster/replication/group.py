@@ -259,9 +259,10 @@ class Group:
             self._apply(self._postponed, output)
             self._postponed = []
         stream = self.stream
-        # An Expect may come before the first Raft message of its term, as it does to a node that has just joined.
-        if stream.leader != self.raft.leader and self._expected[1] <= self.raft.term:
-            stream.leader = 0
+        if stream.leader != self.raft.leader:
+            # A leader's Expect may overtake its first Raft message, and no second one follows.
+            leader, term, _, _ = self._expected
+            stream.leader = leader if term >= self.raft.term else 0
         for batch in stream.form(turn):
             if stream.leader:
                 self._send_batch(batch.seq, batch.data, output)

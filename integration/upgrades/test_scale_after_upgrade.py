@@ -24,10 +24,11 @@ def upgrade(cluster: Cluster, node: Node) -> list[Node]:
 
 def change_too_early(cluster: Cluster) -> list[Node]:
     """The joiner keeps waiting, and gets in by itself when the upgrade is complete."""
-    refused = cluster["n1"].command("drain", "n2")
-    print(refused.stderr, end="")
-    assert refused.returncode == 1
-    assert "release" in refused.stderr and refused.stderr.count("\n") == 1
+    for arguments, reason in ((("drain", "n2"), "add a node first"), (("replicas", "2"), "release")):
+        refused = cluster["n1"].command(*arguments)
+        print(refused.stderr, end="")
+        assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)
+        assert reason in refused.stderr
     (joiner,) = cluster.start_joiners()
     line = "nodes can join once all its members are up and run this release"
     assert wait_for(lambda: line in joiner.log(), READY_S_MAX), joiner.log()
