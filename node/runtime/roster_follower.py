@@ -97,17 +97,8 @@ class RosterFollower:
 async def admit(host: Host, profile: Profile) -> int:
     """Serve a request for admission; see `cluster.transport.join.Admit`."""
     membership = host.membership
-    if not membership.requests.is_enabled and host.roster.revision == 0:
-        # The roster cannot change yet, but a member that has lost its disk needs no change.
-        member = membership.admit(host.roster, profile).named(profile.name)
-        if member is not None and member.id in host.roster.members:
-            return member.id
-        raise ChangeRefused(
-            f"the cluster has not reached version {version.ROSTER}: "
-            "nodes can join once all its members are up and run this release"
-        )
     if not membership.requests.is_enabled or not host.groups[METADATA_GROUP].raft.leader:
-        raise ChangeRefused("the node that was asked is catching up, or has no majority")
+        return _admit_without_change(host, profile)
     done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
     request = membership.requests.submit(partial(membership.admit, profile=profile), done.set_result)
     try:
@@ -120,3 +111,21 @@ async def admit(host: Host, profile: Profile) -> int:
     member = outcome.named(profile.name)
     assert member is not None
     return member.id
+
+
+def _admit_without_change(host: Host, profile: Profile) -> int:
+    """The roster cannot change now, but a member that has lost its store may resync under its id (ADR 27)."""
+    membership, roster = host.membership, host.roster
+    member = membership.admit(roster, profile).named(profile.name)
+    node = member.id if member is not None and member.id in roster.members else 0
+    if not membership.requests.is_enabled and roster.revision == 0:
+        if node:
+            return node
+        raise ChangeRefused(
+            f"the cluster has not reached version {version.ROSTER}: "
+            "nodes can join once all its members are up and run this release"
+        )
+    # A node that has only just started cannot know yet whether the namesake is running.
+    if node and membership.lifecycle.silent_ms(node, host.now_ms) > host.failure_detector.grace_ms:
+        return node
+    raise ChangeRefused("the node that was asked is catching up, or has no majority")
