@@ -1,6 +1,7 @@
 """What a backup costs: `python -m bench.backup [MESSAGES ...]`, by default for 1 and for 10 million messages.
 
 Three nodes hold the messages, of 128 B each, in four queues. One more client publishes and waits for each confirm.
+The bodies are nearly equal, so they compress far better than real ones.
 """
 
 import subprocess
@@ -17,6 +18,7 @@ import pika
 from bench.clusters import ClusterError, Warren, private_bytes
 from bench.growth import MIB, Row, fill, set_up
 from node.backup.catalog import Catalog
+from node.backup.parts import PartReader
 from node.backup.targets.folder import Folder
 
 SPREAD = {"queues": 4, "producers": 4}
@@ -70,6 +72,8 @@ def _back_up(cluster: Warren, target: Path, name: str) -> Iterator[Row]:
     entries = [part for group in manifest.groups for part in group.entries if manifest.id in part.name]
     yield Row(f"{name}: time, s", cost.took_s)
     yield Row(f"{name}: written, MiB", sum(written) / MIB)
+    plain_bytes = sum(len(entry.data) for entry in PartReader(catalog.target).entries(entries))
+    yield Row(f"{name}: its log entries before compression, MiB", plain_bytes / MIB)
     yield Row(
         f"{name}: of that, state and manifest, MiB", (sum(written) - sum(p.size_bytes for p in entries)) / MIB
     )
