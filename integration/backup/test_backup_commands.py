@@ -85,7 +85,11 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
     command = [sys.executable, "-m", "node", *map(str, arguments)]
     with lock, subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as dev:
         try:
-            assert dev.stdout is not None and any(line.startswith("ready") for line in dev.stdout)
+            assert dev.stdout is not None
+            assert next(line for line in dev.stdout if line.startswith("ready")).split()[1:3] == [
+                "2",
+                "nodes",
+            ]
             with channel_of(f"amqp://anna:{PASSWORD}@{HOST}:{base + 1}/shop") as channel:
                 channel.basic_publish("events", "order.new", b"new")
                 found = {queue: take_all(channel, queue) for queue in MESSAGES}

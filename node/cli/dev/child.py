@@ -112,6 +112,13 @@ def is_ready(status: dict[str, Any] | None) -> bool:
     return status is not None and status["is_ready"] and all(shard["leader"] for shard in status["shards"])
 
 
+def is_full_member(name: str, status: dict[str, Any] | None) -> bool:
+    if status is None or not is_ready(status):
+        return False
+    own = next(member for member in status["members"] if member["name"] == name)
+    return bool(own.get("votes", 0) >= own.get("votes_wanted", 0))
+
+
 def _die_with_parent(parent: int) -> None:
     """Have the kernel end this process when its parent dies, even by SIGKILL."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)

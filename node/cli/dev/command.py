@@ -4,9 +4,8 @@ import os
 import socket
 import time
 from pathlib import Path
-from typing import Any
 
-from node.cli.dev.child import POLL_S, READY_S_MAX, Child, is_ready
+from node.cli.dev.child import POLL_S, READY_S_MAX, Child, is_full_member, is_ready
 from node.cli.dev.deadline import Deadline
 from node.cli.dev.directory import HOST, DevDirectory, Ports
 from node.cli.dev.supervisor import Supervisor
@@ -124,7 +123,7 @@ def _start_and_wait(directory: DevDirectory, child: Child) -> None:
     """Wait until the node serves and has its votes."""
     write_file(child.start_file, "")
     deadline, has_answered = Deadline(), False
-    while not _is_full_member(child.name, status := child.status()):
+    while not is_full_member(child.name, status := child.status()):
         has_answered = has_answered or status is not None
         if not is_running(directory.path):
             raise StartupError(f"`warren dev` has ended before node {child.name} was ready")
@@ -135,10 +134,3 @@ def _start_and_wait(directory: DevDirectory, child: Child) -> None:
             raise StartupError(f"node {child.name} has ended: see {child.log}")
         deadline.check(child, status)
         time.sleep(POLL_S)
-
-
-def _is_full_member(name: str, status: dict[str, Any] | None) -> bool:
-    if status is None or not is_ready(status):
-        return False
-    own = next(member for member in status["members"] if member["name"] == name)
-    return bool(own.get("votes", 0) >= own.get("votes_wanted", 0))

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from types import FrameType
 
 from cluster.roster import Departure, State
-from node.cli.dev.child import POLL_S, START_FILE, Child, is_ready
+from node.cli.dev.child import POLL_S, START_FILE, Child, is_full_member, is_ready
 from node.cli.dev.deadline import Deadline
 from node.cli.dev.directory import DevDirectory
 from node.cli.dev.welcome import serve_line, welcome
@@ -38,10 +38,11 @@ class Supervisor:
 
     def _run(self) -> int:
         started = time.monotonic()
+        is_new = self.directory.roster() is None
         for child in self.children:
             child.start_file.unlink(missing_ok=True)
             child.start()
-        if not self._wait_until_ready():
+        if not self._wait_until_ready(is_new=is_new):
             return 0
         print(welcome(self._serving() or self.children, time.monotonic() - started), flush=True)
         while not self._is_stopping:
@@ -58,18 +59,20 @@ class Supervisor:
         active = [roster.members[node].name for node in roster.ids(State.ACTIVE)]
         return [child for child in self.children if child.name in active]
 
-    def _wait_until_ready(self) -> bool:
-        """False if a signal comes first."""
+    def _wait_until_ready(self, *, is_new: bool) -> bool:
+        """False if a signal comes first. A new cluster needs all its nodes: after a restore, all but one join."""
         ready: set[str] = set()
         deadline = Deadline()
         while not self._is_stopping:
-            waiting = [child for child in self._serving() if child.name not in ready]
+            serving = self._serving()
+            waiting = [child for child in (self.children if is_new else serving) if child.name not in ready]
             if not waiting:
                 return True
             for child in waiting:
                 if child.process is not None and child.process.poll() is not None:
                     _raise_exited(child, child.process.returncode)
-                if is_ready(status := child.status()):
+                status = child.status()
+                if child in serving and (is_full_member(child.name, status) if is_new else is_ready(status)):
                     ready.add(child.name)
                 else:
                     deadline.check(child, status)
