@@ -187,6 +187,9 @@ def test_added_nodes_outlive_their_containers_and_return_after_a_drain(project: 
         project.scale(4)
         project.scale(5)
     assert project.members() == members | {"n5": 6}
+    project.nodes()["n4"].remove(force=True)  # Compose gives its successor the next number
+    project.scale(5)
+    assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3", "n5", "n6"]
 
 
 def test_monitoring_finds_its_files() -> None:
