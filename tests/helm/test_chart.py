@@ -122,7 +122,6 @@ podSecurityContext: {runAsUser: 1000650000}
         ("settings.amqps=5671", "amqps"),  # the chart sets it from `tls`
         ("service.loadBalancerIp=10.0.0.1", "loadBalancerIp"),
         ("backup.schedule=@daily", "set either backup.existingClaim or backup.url"),
-        ("backup.schedule=@daily,backup.url=s3://mq", "needs backup.existingSecret"),
         ("restore.existingClaim=backups", "would start without data"),
     ],
 )

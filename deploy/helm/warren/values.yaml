@@ -99,7 +99,7 @@ persistence:
   # What happens to the volumes when the release is uninstalled: Retain or Delete.
   whenDeleted: Retain
 
-# Scheduled backups. Each after the first is incremental. Set existingClaim, or url and existingSecret.
+# Scheduled backups. Each after the first is incremental. Set existingClaim or url.
 backup:
   # As for cron: "0 3 * * *". Empty: no backups.
   schedule: ""
@@ -114,6 +114,7 @@ backup:
   url: ""
   # A Secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL as
   # needed. Its keys are also files in /s3: for a private CA, add ca.crt, and AWS_CA_BUNDLE with the value /s3/ca.crt.
+  # Empty: the credentials of the service account, as EKS injects them.
   existingSecret: ""
 
 # Found a new cluster from a backup. Volumes that have data are left alone. `auth` must name an administrator of the backup,

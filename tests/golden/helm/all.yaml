@@ -378,7 +378,7 @@ spec:
                 echo "the cluster is running: nothing is restored"
                 exit 0
               fi
-              exec warren restore "${@:2}"
+              exec docker-entrypoint.sh restore "${@:2}"
             - restore
             - shop-warren:15672
             - "/backup/warren"
@@ -785,6 +785,8 @@ spec:
             runAsUser: 5672
             seccompProfile:
               type: RuntimeDefault
+          # For a cloud that gives credentials to service accounts.
+          serviceAccountName: broker
           containers:
             - name: backup
               image: "warren:0.4.0.dev0"

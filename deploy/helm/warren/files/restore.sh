@@ -4,4 +4,4 @@ if ADDRESSES_FILE=/dev/null WARREN_HTTP=$1 timeout 10 warren-ready >/dev/null; t
   echo "the cluster is running: nothing is restored"
   exit 0
 fi
-exec warren restore "${@:2}"
+exec docker-entrypoint.sh restore "${@:2}"

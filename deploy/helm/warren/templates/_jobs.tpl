@@ -61,7 +61,7 @@ export WARREN_URL="http://$(python3 -c "$encode")@$SERVICE"
 {{- end }}
 
 {{- define "warren.backupEnvFrom" -}}
-{{- if not .existingClaim -}}
+{{- if .existingSecret -}}
 envFrom:
   - secretRef:
       name: {{ .existingSecret }}
@@ -78,8 +78,10 @@ envFrom:
   {{- if .existingClaim }}
   persistentVolumeClaim:
     claimName: {{ .existingClaim }}
-  {{- else }}
+  {{- else if .existingSecret }}
   secret:
     secretName: {{ .existingSecret }}
+  {{- else }}
+  emptyDir: {}
   {{- end }}
 {{- end }}

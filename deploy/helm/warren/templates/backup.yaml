@@ -19,6 +19,8 @@ spec:
         metadata: {{- include "warren.jobPodMetadata" (list . "backup") | nindent 10 }}
         spec:
           {{- include "warren.jobPodSpec" . | nindent 10 }}
+          # For a cloud that gives credentials to service accounts.
+          serviceAccountName: {{ include "warren.serviceAccount" . }}
           containers:
             - name: backup
               {{- include "warren.jobContainer" . | nindent 14 }}

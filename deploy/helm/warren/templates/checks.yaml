@@ -16,8 +16,6 @@
 {{- end }}
 {{- else if eq (empty $place.existingClaim) (empty $place.url) }}
 {{- printf "%s needs one place for the backups: set either %s.existingClaim or %s.url." $name $name $name | fail }}
-{{- else if and $place.url (not $place.existingSecret) }}
-{{- printf "%s.url needs %s.existingSecret: a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY." $name $name | fail }}
 {{- end }}
 {{- end }}
 
