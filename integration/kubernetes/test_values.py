@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from integration.kubernetes.cluster import Kubernetes
-from integration.kubernetes.release import ROOT, Release
+from integration.kubernetes.release import FULL_NAME, ROOT, Release
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -51,6 +51,7 @@ def test_upgrade_from_the_chart_of_a_release(
     release.deploy(*old, "--server-side=false", chart=tmp_path / "deploy/helm/warren")
     notes = release.deploy("--reuse-values")
     assert ("Restart all pods together" in notes) == must_restart_together
+    assert release.get("statefulset", FULL_NAME)["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 0
     release.kubectl("delete", "pod", "--all")
     release.wait_healthy()
     assert [len(release.status(pod)["shards"]) for pod in release.pods().values()] == [1 + 8] * 3

@@ -229,6 +229,8 @@ spec:
   # so that it has caught up with what it missed.
   updateStrategy:
     type: RollingUpdate
+    # Without it, a pod that is deleted before its turn can come back with the old template.
+    rollingUpdate: {}
   minReadySeconds: 10
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Delete
