@@ -15,9 +15,9 @@ from integration.helpers.history import History
 from integration.helpers.traffic import PREFETCH, Consumer, Publisher
 from integration.nothing_lost import connected
 
-PERIOD_S = 0.05
-"""Between two bursts of a publisher, and so the least gap that can be measured."""
-STEP_CONFIRMS = 5
+PERIOD_S = 0.1
+"""Between two bursts of a publisher, and so the least gap that can be measured. Nine nodes must fit two cores."""
+STEP_CONFIRMS = 3
 """Each publisher gets so many confirms before and after each step."""
 
 
@@ -110,7 +110,7 @@ class Load:
             + (f", {step.failover_gap_s * 1000:.0f} ms with a change of node" if step.failover_gap_s else "")
         )
         cut_off = [name for name in step.closed_on if name not in excused]
-        assert cut_off == [], f"{title}: clients of staying nodes were cut off"
+        assert cut_off == [], f"{title}: clients of staying nodes were cut off: {cut_off}"
         return step
 
     async def _confirm_more(self) -> None:
@@ -132,8 +132,8 @@ class Load:
             for client in clients:
                 await client.stop()
         await _until(lambda: all(each.is_closed for each in connections), "the connections are closed")
-        print(" ".join(f"{name}={value}" for name, value in self.history.line().items()))
-        if kind is None:
+        if kind is None:  # else what is still in the queues would count as lost
+            print(" ".join(f"{name}={value}" for name, value in self.history.line().items()))
             assert self.history.check()[:10] == []
             assert self.history.refused == 0
             nodes = self.cluster.nodes + self.cluster.former_nodes

@@ -4,7 +4,6 @@ import asyncio
 import time
 from pathlib import Path
 
-import pika
 import pytest
 
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
@@ -30,16 +29,8 @@ def fill(node: Node) -> None:
 
 
 def take_all(node: Node) -> list[int]:
-    with pika.BlockingConnection(pika.URLParameters(node.url)) as connection:
-        channel, numbers = connection.channel(), []
-        channel.basic_qos(prefetch_count=100)
-        for method, _, body in channel.consume("backlog", inactivity_timeout=READY_S_MAX):
-            assert method is not None, f"only {len(numbers)} messages have come"
-            numbers.append(decode(body)[2])
-            channel.basic_ack(method.delivery_tag)
-            if len(numbers) == MESSAGES:
-                break
-    return numbers
+    with connected(node) as channel:
+        return [decode(body)[2] for body in channel.take("backlog", MESSAGES, within_s=READY_S_MAX)]
 
 
 @pytest.mark.long
