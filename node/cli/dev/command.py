@@ -22,6 +22,7 @@ from node.storage.data_directory import (
 )
 
 NODES_DEFAULT = 3
+EARLIER_RELEASE = "--add: the cluster runs an earlier release: start `warren dev` again with this one"
 
 
 def run_dev(data: Path, nodes: int | None, ports: Ports) -> int:
@@ -90,12 +91,12 @@ def _find_ready_member(directory: DevDirectory) -> Child:
     deadline = time.monotonic() + READY_S_MAX
     while is_running(directory.path):
         for name in set(directory.members()).intersection(directory.names()):
+            if not directory.secret_file.exists():  # 0.1.0 made none, and its files do not load without one
+                raise StartupError(EARLIER_RELEASE)
             child = Child.load(directory.config_file(name))
             status = child.status()
             if status is not None and "moves" not in status:
-                raise StartupError(
-                    f"--add: {name} runs an earlier release: start `warren dev` again with this one"
-                )
+                raise StartupError(EARLIER_RELEASE)
             if is_ready(status):
                 return child
         if time.monotonic() > deadline:

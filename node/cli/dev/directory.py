@@ -114,13 +114,13 @@ class DevDirectory:
             return f"n{number}"
 
     @property
-    def _secret_file(self) -> Path:
+    def secret_file(self) -> Path:
         return self.path / "warren.secret"
 
     def make_secret(self) -> None:
         """Make the secret of the cluster at its first start. Only the user of the cluster can read it."""
-        if not self._secret_file.exists():
-            write_file(self._secret_file, f"{secrets.token_hex(SECRET_BYTES)}\n", mode=0o600)
+        if not self.secret_file.exists():
+            write_file(self.secret_file, f"{secrets.token_hex(SECRET_BYTES)}\n", mode=0o600)
 
     def write_config(self, name: str, ports: Ports, *, founders: list[str], members: list[str]) -> None:
         """Write the settings of a node; the ports may change from run to run, names and data may not."""
@@ -132,7 +132,7 @@ class DevDirectory:
         # Only once the members have changed: until then, an earlier release can run a node from this file.
         if members != founders and (others := [each for each in members if each != name]):
             values["seeds"] = ",".join(ports.listeners(each)["cluster"] for each in others)
-        values["cluster_secret_file"] = str(self._secret_file)
+        values["cluster_secret_file"] = str(self.secret_file)
         values["memory_bytes_max"] = str(usable_bytes() // len(members))
         if ports.has_tls:
             values |= self._certificates(name)
