@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 BEHIND_ENTRIES_MAX = 64
 """So far a replica may be behind its leader when it gets a vote."""
+CROSSING_MS = 200
+"""A plan that is committed so soon after a move may have been made before it."""
 
 
 class MemberChecks:
@@ -33,6 +35,8 @@ class MemberChecks:
         self._ids = set(self._roster.members)
         # Of each group: the last voters that a roster wanted and got, and that roster's revision.
         self._placed = {gid: (group.configuration.voters, 0) for gid, group in run.model.groups.items()}
+        self._placed_ms = dict.fromkeys(run.model.groups, 0)
+        self._roster_ms = {0: 0}  # when each revision was committed
         self._down_ms: dict[int, int] = {}  # since when
         self._outside_terms: dict[tuple[int, int], int] = {}  # (group, term): the removed node that began it
         self._member_terms = dict.fromkeys(run.model.groups, 0)
@@ -49,6 +53,7 @@ class MemberChecks:
             self._check_configuration(gid)
         elif entry.kind == EntryKind.ROSTER and gid == METADATA_GROUP:
             before, self._roster = self._roster, self._model.roster
+            self._roster_ms[self._roster.revision] = self._world.now_ms
             self._check_roster(before, self._roster)
             self._count(before, self._roster)
 
@@ -130,6 +135,7 @@ class MemberChecks:
         if configuration.voters == roster.placements[gid].voters:
             self._placed[gid] = (configuration.voters, roster.revision)
             self._check_spread(gid, placed, configuration, rosters)
+            self._placed_ms[gid] = self._world.now_ms
 
     def _check_spread(
         self, gid: int, old: tuple[int, ...], new: Configuration, rosters: list[Roster]
@@ -145,7 +151,9 @@ class MemberChecks:
             for each in rosters[last:]
             for node in (*old, *new.voters)
         )
-        if is_forced:
+        # A plan that crosses a promotion takes the vote from a node that is down, which is better than to wait for it.
+        planned_ms = self._roster_ms[rosters[min(last + 1, len(rosters) - 1)].revision]
+        if is_forced or planned_ms < self._placed_ms[gid] + CROSSING_MS:
             return
         self._counts["free moves"] += 1
         if _sharing(roster, new.voters) > _sharing(roster, old):
