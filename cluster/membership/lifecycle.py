@@ -46,6 +46,11 @@ class Lifecycle:
         # For the planner, a joining node is available as long as it is on its way.
         available = [n for n, m in roster.members.items() if n not in unfit or self._is_arriving(m)]
         voting = {gid: group.raft.configuration.voters for gid, group in self._groups.items()}
+        if not self._detector.reports_health(self._node, Health.LEASED):
+            # Its replicas may be behind, as after a restart. Any planned vote may have been granted.
+            voting = {
+                gid: tuple(sorted({*each, *roster.placements[gid].voters})) for gid, each in voting.items()
+            }
         if self._planned == (roster, available, voting):
             return roster
         placements = planner.plan(roster, available, voting)
