@@ -17,8 +17,8 @@ def leaders_go_by_their_own_clock(patch: Patch) -> None:
 
 def the_fastest_clock_is_believed(patch: Patch) -> None:
     """One clock is taken for a majority."""
-    original = Clock.__init__
-    patch.setattr(Clock, "__init__", lambda clock, now_ms=0, nodes=1: original(clock, now_ms, 1))
+    original = Clock.set_node_count
+    patch.setattr(Clock, "set_node_count", lambda clock, nodes: original(clock, 1))
 
 
 def a_log_that_is_ahead_waits_for_the_clocks(patch: Patch) -> None:

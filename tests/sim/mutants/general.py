@@ -295,7 +295,7 @@ def effects_run_on_replay(patch: Patch) -> None:
 
 def gone_streams_stay(patch: Patch) -> None:
     """Nobody ends the sessions of a process that is gone: what they hold stays with them."""
-    patch.setattr(SessionExpiry, "end_origins", lambda endings, now_ms: [])
+    patch.setattr(SessionExpiry, "end_origins", lambda endings, roster, now_ms: [])
     for machine in (QueueMachine, MetadataMachine):
         patch.setattr(machine, "origin_gone", lambda _machine, _meta: [])
 
@@ -444,7 +444,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (term_is_not_stored, 1),
     (append_after_nothing_is_accepted, 2),
     (new_leaders_append_nothing, 1),
-    (older_snapshot_is_installed, 33),
+    (older_snapshot_is_installed, 42),
     (checkpoint_lacks_the_streams, 2),
     (checkpoint_lacks_the_members, 2),
     (checkpoint_rows_are_lost, 2),
@@ -463,7 +463,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (unknown_commands_are_passed_over, 4),
     (returned_messages_go_to_the_end, 1),
     (windows_are_passed_by_one, 3),
-    (a_settled_range_is_one_too_long, 5),
+    (a_settled_range_is_one_too_long, 1),
     (confirm_comes_before_commit, 1),
     (confirm_comes_with_the_first_group, 1),
     (bursts_are_sorted_whatever_queues_they_share, 3),
