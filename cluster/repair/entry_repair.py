@@ -82,6 +82,7 @@ class EntryRepair:
         self._dispatch = dispatch
         self._open: dict[tuple[int, int], PendingRepair] = {}
         self._received: list[tuple[int, int]] = []  # to be stored with this turn
+        self._source = 0  # it had the last copy, and is asked first: members that lag do not answer
         self.lost: dict[tuple[int, int], int] = {}
 
     def entry(self, gid: int, index: int) -> Entry:
@@ -158,7 +159,8 @@ class EntryRepair:
         repair.requested_ms = self._clock.now_ms
         repair.attempts += 1
         if reached:
-            node = reached[repair.attempts % len(reached)]
+            is_first = repair.attempts == 1 and self._source in reached
+            node = self._source if is_first else reached[repair.attempts % len(reached)]
             self._envelope(node).rare.append(RepairRequest(group.id, index))
 
     def handlers(self) -> Mapping[type, Handler]:
@@ -195,6 +197,7 @@ class EntryRepair:
             is_committed = log.term(entry.index) == entry.term
         if is_committed:
             self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
+            self._source = node
             self._received.append((reply.group, reply.index))
 
     def noted(self) -> None:
