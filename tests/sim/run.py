@@ -204,6 +204,7 @@ class Run:
         # Runs before the clients see a turn: whatever they receive must be known to be committed.
         world.on_turn.insert(0, lambda sim, turn: self._check_node(sim))
         world.on_turn.insert(0, self._count_installs)
+        world.on_turn.insert(0, self.queue_checks.check_trims)
         world.on_turn.insert(0, self._observe_replicas)
 
     def _is_taken_over(self, queue: str, message: Message) -> bool:

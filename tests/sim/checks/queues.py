@@ -27,7 +27,20 @@ class QueueChecks:
         self._applied: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): boot, applied
         self._foremost: dict[int, tuple[int, set[int]]] = {}  # group: highest applied, the live entries there
         self._changes: dict[tuple[int, int], int] = {}
+        self._saved: dict[tuple[int, int, int], set[int]] = {}  # live entries, by node, boot and group
         self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
+
+    def check_trims(self, sim: SimNode, turn: Any) -> None:
+        """No body goes that is live in the newest checkpoint, from which a restart would begin."""
+        core: Any = sim.process
+        for write in turn.writes:
+            key = (sim.id, sim.boot, write.group)
+            if write.install is not None:
+                self._saved.pop(key, None)
+            if write.checkpoint is not None:
+                self._saved[key] = set(core.host.groups[write.group].machine.live())
+            elif early := self._saved.get(key, set()).intersection(write.trims):
+                raise Violation("trimmed too early", f"n{sim.id} g{write.group} entries {sorted(early)[:5]}")
 
     def check(self, sim: SimNode, core: NodeCore, group: Group) -> None:
         """Compare a replica with the others at the same index, and with the rows on its disk."""
