@@ -235,7 +235,7 @@ class Driver:
         if turn.outputs:
             self._execute(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
         for group, node, reason in turn.expired_sessions:
-            logger.info("group %d: the sessions of node %d end: %s", group, node, reason)
+            logger.debug("group %d: the sessions of node %d end: %s", group, node, reason)
         for divergence in turn.divergences:
             self._on_divergence(divergence)
         if turn.resync:
