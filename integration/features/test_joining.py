@@ -74,7 +74,7 @@ def test_one_node_grows_and_a_drained_node_returns_only_when_it_is_welcome(clust
     cluster.wait_ready([n1])
     wait_members(n1, {"n1": 4, "n2": 2, "n3": 3})
     assert n1.api("GET", "queues/%2F/kept")["durable"]
-    assert wait_for(lambda: not (n1.home / "data/store.damaged").exists(), READY_S_MAX)
+    assert wait_for(lambda: not (n1.home / "data/store.former").exists(), READY_S_MAX)
 
 
 def test_members_move_and_are_renamed_while_their_settings_stay_stale(cluster: Cluster) -> None:

@@ -11,13 +11,15 @@ from pathlib import Path
 from node.storage.errors import StoreError
 from node.storage.fsync import sync_directory
 
-SUFFIX = ".damaged"
+DAMAGED = ".damaged"
+FORMER = ".former"
+"""The suffix of the intact store of a removed member that joins again."""
 LABEL = "cluster"
 QUARANTINES_MAX = 3
 """A disk that damages one store after the other must not be filled with them."""
 
 
-def quarantine(store: Path, cluster: str) -> Path:
+def quarantine(store: Path, cluster: str, *, suffix: str = DAMAGED) -> Path:
     """Move the directory of a store out of the way, durably. Returns its new place.
 
     `cluster` is the identity of the cluster to which the store belongs; empty if that is not known.
@@ -25,11 +27,11 @@ def quarantine(store: Path, cluster: str) -> Path:
     Raises:
         StoreError: the disk refuses, or too many stores are in quarantine already.
     """
-    target = next((target for target in _quarantine_paths(store) if not target.exists()), None)
+    target = next((target for target in _quarantine_paths(store, suffix) if not target.exists()), None)
     if target is None:
         raise StoreError(
-            f"{store} is damaged, and {QUARANTINES_MAX} earlier stores are in quarantine beside it: "
-            f"check the disk, and move {store}{SUFFIX}* to another one"
+            f"{store} must be set aside, but {QUARANTINES_MAX} earlier stores are in quarantine beside it: "
+            f"check the disk, and move {store}{suffix}* to another one"
         )
     try:
         with contextlib.suppress(OSError):  # without a label the store is only kept longer
@@ -38,7 +40,7 @@ def quarantine(store: Path, cluster: str) -> Path:
         os.utime(target)  # the time of the quarantine
         sync_directory(store.parent)
     except OSError as error:
-        raise StoreError(f"damaged store {store} cannot be moved to {target}: {error}") from error
+        raise StoreError(f"store {store} cannot be moved to {target}: {error}") from error
     return target
 
 
@@ -63,7 +65,8 @@ def protect(store: Path) -> None:
 
 def quarantined(store: Path) -> list[Path]:
     """The stores that were moved away from this path and are still kept."""
-    return [target for target in _quarantine_paths(store) if target.exists()]
+    paths = _quarantine_paths(store, DAMAGED) + _quarantine_paths(store, FORMER)
+    return [target for target in paths if target.exists()]
 
 
 def cluster_of(target: Path) -> str:
@@ -84,9 +87,9 @@ def discard(target: Path) -> None:
             file.unlink()
         target.rmdir()
     except OSError as error:
-        raise StoreError(f"damaged store {target} cannot be removed: {error}") from error
+        raise StoreError(f"store {target} cannot be removed: {error}") from error
 
 
-def _quarantine_paths(store: Path) -> list[Path]:
+def _quarantine_paths(store: Path, suffix: str) -> list[Path]:
     endings = ["", *(f".{number}" for number in range(2, QUARANTINES_MAX + 1))]
-    return [store.with_name(store.name + SUFFIX + ending) for ending in endings]
+    return [store.with_name(store.name + suffix + ending) for ending in endings]

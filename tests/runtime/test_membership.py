@@ -72,8 +72,8 @@ def test_damaged_roster_file_counts_as_missing(
 @pytest.mark.parametrize(
     ("departure", "kept"),
     [
-        (Departure.DEAD, "store.damaged"),
-        (Departure.DRAINED, "store.damaged"),
+        (Departure.DEAD, "store.former"),
+        (Departure.DRAINED, "store.former"),
         (Departure.LOST, "store.removed.2"),
         (None, "store.removed.2"),
     ],

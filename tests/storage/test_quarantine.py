@@ -5,7 +5,15 @@ from pathlib import Path
 import pytest
 
 from node.storage.errors import StoreError
-from node.storage.quarantine import QUARANTINES_MAX, cluster_of, discard, quarantine, quarantined
+from node.storage.quarantine import (
+    FORMER,
+    QUARANTINES_MAX,
+    cluster_of,
+    discard,
+    protect,
+    quarantine,
+    quarantined,
+)
 
 
 def create_store(path: Path, content: str) -> Path:
@@ -33,6 +41,15 @@ def test_no_quarantine_replaces_another_one(tmp_path: Path) -> None:
     assert [(place / "data.mdb").read_text() for place in (*quarantined(store), store)] == [*contents, "last"]
 
 
+def test_store_of_a_removed_member_is_in_quarantine_like_a_damaged_one(tmp_path: Path) -> None:
+    store = tmp_path / "store"
+    former = quarantine(create_store(store, "first"), "c1", suffix=FORMER)
+    damaged = quarantine(create_store(store, "second"), "c1")
+    assert (quarantined(store), cluster_of(former)) == ([damaged, former], "c1")
+    protect(store)
+    assert cluster_of(former) == ""
+
+
 def test_store_that_an_older_release_quarantined_names_no_cluster(tmp_path: Path) -> None:
     """So no cluster can claim to have replaced it."""
     create_store(tmp_path / "store.damaged", "first")
@@ -49,5 +66,5 @@ def test_discarded_store_goes_and_the_new_one_stays(tmp_path: Path) -> None:
 
 def test_store_that_is_not_there_cannot_be_quarantined(tmp_path: Path) -> None:
     """The reason is one line that names the directory."""
-    with pytest.raises(StoreError, match=r"damaged store .*store cannot be moved"):
+    with pytest.raises(StoreError, match=r"store .*store cannot be moved"):
         quarantine(tmp_path / "store", "c1")
