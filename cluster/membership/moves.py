@@ -4,7 +4,7 @@ This is for operators, and nothing is decided here. Every node computes it from 
 detector, so it also works without a majority.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -73,12 +73,22 @@ class Moves:
         lifecycle = self._lifecycle
         if lifecycle.is_running(member.id) or member.state is State.LEAVING:
             return ""
-        if why := self._cluster_obstacle() or lifecycle.why_not_replaced(self._roster, member):
+        why = self._cluster_obstacle() or lifecycle.why_not_replaced(self._roster, member)
+        if why := why or self._without_majority(member):
             return f"is not replaced: {why}"
         left_s = max(0, lifecycle.dead_node_ms - lifecycle.silent_ms(member.id, now_ms)) // 1000
         return (
             f"is {'removed' if member.state is State.JOINING else 'replaced'} in {left_s} s unless it returns"
         )
+
+    def _without_majority(self, member: Member) -> str:
+        """The groups that cannot take away a member's vote, because too many of their voters are silent."""
+        stopped = []
+        for gid, group in self._groups.items():
+            voters = group.raft.configuration.voters
+            if member.id in voters and 2 * sum(map(self._lifecycle.is_running, voters)) <= len(voters):
+                stopped.append(gid)
+        return _lacking(stopped, "majority")
 
     def _join(self, member: Member) -> Move:
         problem = self._unfit.get(member.id, COPYING)
@@ -94,7 +104,13 @@ class Moves:
             obstacle = f"{member.name} reports the other drains, and leaves last"
         elif not obstacle and not holding and self._lifecycle.has_clients(member.id):
             obstacle = f"the clients of {member.name} are still closing"
-        return Move(kind, member.id, len(self._groups) - len(holding), obstacle)
+        # Not by `holding`: the fence before the removal makes all groups hold the member once more.
+        done = sum([not self._has_vote(member, gid) for gid in self._groups])
+        return Move(kind, member.id, done, obstacle)
+
+    def _has_vote(self, member: Member, gid: int) -> bool:
+        is_planned = member.id in self._roster.placements[gid].voters
+        return is_planned or is_voter(self._groups[gid].raft.configuration, member.id)
 
     def _is_settled(self, group: Group) -> bool:
         configuration, wanted = group.raft.configuration, self._roster.placements[group.id].voters
@@ -137,9 +153,12 @@ class Moves:
         return "" if self._is_enabled else "not all nodes have been up with the newest release yet"
 
     def _leaderless(self, gids: Collection[int]) -> str:
-        lacking = [str(gid) for gid in gids if not self._groups[gid].raft.leader]
-        if len(lacking) > GROUPS_NAMED_MAX:
-            return f"{len(lacking)} groups have no leader"
-        if len(lacking) > 1:
-            return f"groups {', '.join(lacking)} have no leader"
-        return f"group {lacking[0]} has no leader" if lacking else ""
+        return _lacking([gid for gid in gids if not self._groups[gid].raft.leader], "leader")
+
+
+def _lacking(gids: Sequence[int], what: str) -> str:
+    if len(gids) > GROUPS_NAMED_MAX:
+        return f"{len(gids)} groups have no {what}"
+    if len(gids) > 1:
+        return f"groups {', '.join(map(str, gids))} have no {what}"
+    return f"group {gids[0]} has no {what}" if gids else ""

@@ -124,6 +124,28 @@ def test_silent_node_says_when_it_is_replaced_or_why_not() -> None:
     assert small.note("n3") == "is not replaced: no other node can take over its replicas"
 
 
+def test_no_replacement_is_announced_while_a_group_has_no_majority() -> None:
+    watched = Watched(7, Limits(dead_node_ms=30_000))
+    placements = watched.cluster.roster.placements
+    lost = [node for node in placements[2].voters if node != 1][:2]
+    for node in lost:
+        watched.cluster.crash(node)
+    watched.run(5_500)
+    assert watched.note(f"n{lost[0]}") == "is not replaced: group 2 has no majority"
+
+
+def test_progress_of_a_drain_never_falls_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    watched = Watched(4)
+    monkeypatch.setattr(f"{__name__}.STEP_MS", 2)
+    watched.drain("n2")
+    done = []
+    while moves := [move for move in watched.moves() if move.kind == "drain"]:
+        done.append(moves[0].groups_done or 0)
+        watched.run(STEP_MS)
+    assert done == sorted(done)
+    assert done[0] < done[-1] == 3
+
+
 def test_alarms_say_how_to_go_back_after_nodes_were_taken_away() -> None:
     watched = Watched(5)
     watched.cluster.crash(4)
