@@ -12,14 +12,14 @@ REPORT_S = 1.0
 """Progress is printed at most so often."""
 UNAVAILABLE_S_MAX = 60
 
-_ACTIONS = {"join": "joins", "drain": "is drained", "replace": "is replaced"}
+_ACTIONS = {"join": "is joining", "drain": "is being drained", "replace": "is being replaced"}
 
 
 def describe_move(move: Item) -> str:
     text = (
         f"{move['node']} {_ACTIONS.get(move['kind'], move['kind'])}"
         if move["node"]
-        else "votes are rebalanced"
+        else "votes are being rebalanced"
     )
     if move["groups_done"] is not None:
         verb = "copied" if move["kind"] == "join" else "done"

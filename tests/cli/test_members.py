@@ -54,7 +54,7 @@ def test_drain_succeeds_only_once_the_member_is_gone(
     peer.responses += [BEGUN, cluster(LEAVING), *answers]
     assert main(["drain", "n4"]) == code
     out, err = capsys.readouterr()
-    assert out.startswith("n4 is drained: 1 of 3 groups done; waiting because n3 is down\n")
+    assert out.startswith("n4 is being drained: 1 of 3 groups done; waiting because n3 is down\n")
     assert out.endswith("n4 is no member any more\n") == (code == 0)
     assert err == ("warren: the drain of n4 was cancelled\n" if code else "")
     assert (peer.responses, peer.requests[-1]) == ([], "GET /api/cluster?draining=4")
@@ -79,6 +79,24 @@ def test_interrupted_drain_says_how_to_resume_and_cancel(
     peer.responses += [BEGUN, cluster(LEAVING)]
     assert main(["drain", "n4"]) == 130
     assert "`warren undrain n4` cancels it" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("names", "code"),
+    [
+        (["n44"], 1),
+        (["n4", "n5"], 0),  # n5 has yet to join, and nothing is drained
+        (["n4,n5"], 0),
+        (["n3"], 0),  # a node that was removed is no typing error
+    ],
+)
+def test_mistyped_name_of_a_node_that_stays_drains_nothing(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str], names: list[str], code: int
+) -> None:
+    peer.responses += [cluster(ACTIVE | {"is_up": True}, removed=[{"name": "n3"}]), (200, '{"draining": []}')]
+    assert main(["drain", "--all-but", *names]) == code
+    assert peer.requests[-1].startswith("PUT") == (code == 0)
+    assert ("no node 'n44', so nothing was changed" in capsys.readouterr().err) == (code == 1)
 
 
 def test_replicas_says_what_fewer_cost_and_when_nodes_are_missing(

@@ -1,7 +1,7 @@
 """`warren nodes`, `drain`, `undrain` and `replicas`: the members of the cluster, and changes to them."""
 
 import argparse
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete, count
@@ -83,8 +83,9 @@ def _tolerance(cluster: Item) -> str:
 
 
 def _drain(api: ApiClient, options: argparse.Namespace) -> None:
-    names = list(dict.fromkeys(options.names))
+    names = _split(options.names)
     if options.all_but:
+        _check_staying(api.get("cluster"), names)
         draining = api.replace("cluster", "members", body={"names": names})["draining"]
         names = [member["name"] for member in draining]
     else:
@@ -96,6 +97,27 @@ def _drain(api: ApiClient, options: argparse.Namespace) -> None:
         _wait_for_drain(api, {member["id"]: member["name"] for member in draining})
     for line in [f"{name} is no member any more" for name in names] or ["there is no other member to drain"]:
         print_line(line)
+
+
+def _split(words: Sequence[str]) -> list[str]:
+    """Commas separate names too, as in `warren recover --lost`."""
+    names = [name for word in words for name in word.split(",") if name]
+    if not names:
+        raise RequestError("name at least one node: `warren nodes` lists the members")
+    return list(dict.fromkeys(names))
+
+
+def _check_staying(cluster: Item, names: Sequence[str]) -> None:
+    """An unknown name may be that of a node that has yet to join. But a typing error must not drain a running one."""
+    known = {each["name"] for each in (*cluster["members"], *cluster["removed"])}
+    unknown = [name for name in names if name not in known]
+    running = [each["name"] for each in cluster["members"] if each["is_up"] and each["state"] != "leaving"]
+    others = [name for name in running if name not in names]
+    if unknown and others:
+        raise RequestError(
+            f"the cluster has no node {unknown[0]!r}, so nothing was changed: "
+            f"correct the name, or use `warren drain {' '.join(others)}`"
+        )
 
 
 def _wait_for_drain(api: ApiClient, draining: Mapping[int, str]) -> None:
@@ -116,7 +138,7 @@ def _wait_for_drain(api: ApiClient, draining: Mapping[int, str]) -> None:
 
 
 def _undrain(api: ApiClient, options: argparse.Namespace) -> None:
-    for name in options.names:
+    for name in _split(options.names):
         api.delete("cluster", "members", name, "drain")
         member = next((each for each in api.get("cluster", "members") if each["name"] == name), None)
         if member is None:
