@@ -92,7 +92,9 @@ def _check_enough_left(roster: Roster, names: Collection[str], unfit: dict[int, 
     fit_count = sum([problem is None for problem in problems.values()])
     if fit_count >= roster.replicas:
         return
-    text = f"without {', '.join(names)}, only {fit_count} nodes could keep the {roster.replicas} replicas"
+    left = {0: "no node", 1: "only 1 node"}.get(fit_count, f"only {fit_count} nodes")
+    replicas = "replica" if roster.replicas == 1 else f"{roster.replicas} replicas"
+    text = f"without {', '.join(names)}, {left} could keep the {replicas}"
     causes = [f"{name} {problem}" for name, problem in problems.items() if problem is not None]
     if len(staying) >= roster.replicas:
         raise ChangeRefused(f"{text} ({', '.join(causes)}): try again when that is over, or add a node")
