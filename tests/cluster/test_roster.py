@@ -12,8 +12,9 @@ from tests.rosters import roster_of
 STORED = (
     b'{"revision":7,"formation":{"founders":["a","b"],"shards":1,"replicas":3},"replicas":1,"next_id":4,"members":['
     b'{"id":2,"profile":{"name":"b","address":"b:7672","host":"h","zone":"z","store":"s"},"state":"leaving","since":7,'
-    b'"departure":"drained"},{"id":3,"profile":{"name":"c","address":"","host":"","zone":"","store":""},'
-    b'"state":"active","since":4,"departure":null}],"placements":[[[2,3],3],[[3],3]],'
+    b'"departure":"drained","former_addresses":["b:1"]},'
+    b'{"id":3,"profile":{"name":"c","address":"","host":"","zone":"","store":""},'
+    b'"state":"active","since":4,"departure":null,"former_addresses":[]}],"placements":[[[2,3],3],[[3],3]],'
     b'"tombstones":[{"id":1,"name":"a","departure":"dead","may_rejoin":true}]}'
 )
 ROSTER = Roster(
@@ -22,7 +23,7 @@ ROSTER = Roster(
     1,
     4,
     {
-        2: Member(2, Profile("b", "b:7672", "h", "z", "s"), State.LEAVING, 7, Departure.DRAINED),
+        2: Member(2, Profile("b", "b:7672", "h", "z", "s"), State.LEAVING, 7, Departure.DRAINED, ("b:1",)),
         3: Member(3, Profile("c"), State.ACTIVE, 4),
     },
     (Placement((2, 3), 3), Placement((3,), 3)),

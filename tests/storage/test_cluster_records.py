@@ -14,11 +14,11 @@ def test_bootstrap_record_and_marks_outlive_a_restart(tmp_path: Path) -> None:
     harness = Harness(tmp_path)
     records = ClusterRecords(harness.environment)
     assert records.bootstrap_record is None and records.marks() == {}
-    records.set_bootstrap_record(BOOTSTRAP_RECORD)
+    records.set_bootstrap_record(BOOTSTRAP_RECORD, 2)
     records.set_marks({2: 1 << 60, 3: 7})
     again = harness.reopen()
     records = ClusterRecords(again.environment)
-    assert records.bootstrap_record == BOOTSTRAP_RECORD
+    assert (records.bootstrap_record, records.node) == (BOOTSTRAP_RECORD, 2)
     assert records.marks() == {2: 1 << 60, 3: 7}
     again.close()
 

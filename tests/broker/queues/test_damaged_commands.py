@@ -62,6 +62,7 @@ VALID = [
         [MessageRange(2, HEADER_BYTES, 0, 2), MessageRange(2, HEADER_BYTES, 1, 9, 5)],
     ),
     pause_queue(REQUEST_ID, 7, is_paused=True, by="ann"),
+    commands.drop_all_sources(),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 
@@ -143,7 +144,9 @@ def test_enqueue_layout_of_other_bytes_raises_malformed_command(data: bytes, off
 
 
 WITH_BODY = [
-    (kind, parts) for kind, parts in zip(CommandKind, VALID, strict=True) if kind is not CommandKind.TICK
+    (kind, parts)
+    for kind, parts in zip(CommandKind, VALID, strict=True)
+    if kind not in (CommandKind.TICK, CommandKind.DROP_ALL_SOURCES)
 ]
 
 

@@ -226,7 +226,10 @@ class Simulation:
 
     def _change(self, member: Member) -> None:
         operations = [
-            (self.rng.choice(list(Operation)), self.rng.randint(1, NODES))
+            (
+                self.rng.choice([Operation.ADD_VOTER, Operation.ADD_LEARNER, Operation.REMOVE]),
+                self.rng.randint(1, NODES),
+            )
             for _ in range(self.rng.choice([1, 1, 2, 3]))
         ]
         member.change(*operations)
