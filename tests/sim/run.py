@@ -427,7 +427,7 @@ class Run:
                 raise Violation("no convergence", unsettled or "the roster keeps changing")
             members.help()
             world.run(until_ms=world.now_ms + 100)
-            if roster != self.model.roster:
+            if unsettled or roster != self.model.roster:
                 roster, since_ms = self.model.roster, world.now_ms
         self.changes["runs without a founder at the end"] += (
             not roster.members.keys() & self.cluster.first_roster.members

@@ -233,6 +233,8 @@ class MemberChecks:
         for node, core in cluster.cores.items():
             if core.host.roster != roster or roster.members[node].profile != cluster.profiles[node]:
                 return f"n{node} and revision {roster.revision} do not know each other"
+            if any(group.raft.recovering for group in core.host.groups.values()):
+                return f"n{node} still recovers, and may get votes afterwards"
         for gid, (voters, leader) in enumerate(roster.placements):
             wanted = Configuration(voters, tuple(node for node in roster.members if node not in voters))
             if any(core.host.groups[gid].raft.configuration != wanted for core in cluster.cores.values()):
