@@ -274,6 +274,8 @@ class Faults:
             return
         world = self.world
         world.heal()
+        for sim in world.machines.values():
+            sim.sync_ms = (0, 5)  # a retired machine may come back
         for sim in world.nodes.values():
             self.repair(sim.id)
         for client in list(self.run.cluster.clients.values()):
