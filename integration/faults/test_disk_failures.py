@@ -90,8 +90,8 @@ def test_consumer_gets_messages_whose_rows_are_damaged_on_its_node(tmp_path: Pat
         assert "this node resyncs" not in two.log()
 
 
-def test_cluster_of_one_node_goes_on_when_its_configuration_names_three(tmp_path: Path) -> None:
-    """The new nodes wait, and serve nobody: the only node with data may not come to stand beside an empty cluster."""
+def test_cluster_of_one_node_grows_when_its_configuration_names_three(tmp_path: Path) -> None:
+    """The new nodes start first, and must not found an empty cluster beside the only node with data. They join it."""
     cluster = Cluster(tmp_path, nodes=3)  # gives files and ports; it is never started as a whole
     one, two, three = cluster.nodes
     settings = one.file.read_text()
@@ -104,12 +104,10 @@ def test_cluster_of_one_node_goes_on_when_its_configuration_names_three(tmp_path
         for node in (two, three):
             node.start()
         try:
+            assert wait_for(lambda: "waits for all nodes" in str(two.status()["alarms"]), 30)
             alone.restart(grown)
-            assert kept(grown) == 5
-            assert wait_for(lambda: "waits for all nodes" in two.status()["alarms"][0]["text"], 30)
-            assert not two.status()["is_ready"]
-            with pytest.raises(pika.exceptions.AMQPConnectionError):
-                publish(two, 1)
+            assert wait_for(lambda: two.status()["is_ready"] and three.status()["is_ready"], 60)
+            assert [kept(node) for node in (grown, two, three)] == [5, 5, 5]
         finally:
             for node in (two, three):
                 node.stop()
