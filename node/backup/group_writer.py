@@ -13,6 +13,7 @@ from node.backup.parts import PartReader, PartWriter, Row
 from node.backup.targets.target import Target
 
 SMALL_PART_BYTES = 256 << 10
+"""Before compression, as `PART_BYTES` is: a full part is never small, however well it compresses."""
 SMALL_PARTS_MAX = 8
 """So many small parts in a row are merged. Else each backup of a growing queue would leave one more for ever."""
 
@@ -108,7 +109,7 @@ class GroupWriter:
     def _runs(self) -> Iterator[tuple[list[Part], bool]]:
         """The parts of the base that have a live entry, in order, and whether they are worth copying."""
         needed = [each for each in zip(self._base.parts, self._live_counts, strict=True) if each[1]]
-        for is_small, neighbours in groupby(needed, lambda each: each[0].size_bytes < SMALL_PART_BYTES):
+        for is_small, neighbours in groupby(needed, lambda each: each[0].records_bytes < SMALL_PART_BYTES):
             run = list(neighbours)
             if is_small and len(run) >= SMALL_PARTS_MAX:
                 yield [part for part, _ in run], True

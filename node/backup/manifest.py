@@ -36,6 +36,7 @@ class Part(_Frozen):
 
     Attributes:
         size_bytes: of the file, as is `sha256`.
+        records_bytes: of its records, before compression.
         etag: what the target has said of the file; see `Stored`.
         first: the index of the first record, and `last` that of the last one. 0 for rows.
     """
@@ -45,6 +46,7 @@ class Part(_Frozen):
     sha256: str
     etag: str
     compression: Literal["none", "zlib"]
+    records_bytes: NonNegativeInt
     records: NonNegativeInt
     first: NonNegativeInt
     last: NonNegativeInt

@@ -65,6 +65,7 @@ class PartWriter:
                 sha256=hashlib.sha256(data).hexdigest(),
                 etag=self._target.write(name, data).etag,
                 compression="zlib" if is_compressed else "none",
+                records_bytes=len(self._buffer),
                 records=self._records,
                 first=self._first,
                 last=self._last,

@@ -111,6 +111,14 @@ def test_small_parts_are_merged(folder: Folder) -> None:
     assert stored_entries(folder, manifest) == cluster.entries()
 
 
+def test_full_parts_that_compress_well_are_not_written_again(folder: Folder) -> None:
+    cluster = FakeCluster()
+    cluster.publish(40 * SMALL_PARTS_MAX)
+    cluster.live = {index: entry._replace(data=bytes(1000)) for index, entry in cluster.live.items()}
+    first = cluster.backup(folder)
+    assert cluster.backup(folder).groups[1].entries == first.groups[1].entries
+
+
 @pytest.mark.parametrize("damage", ["missing", "changed", "cut short"])
 def test_a_damaged_part_is_copied_again(cluster: FakeCluster, target: Target, damage: str) -> None:
     first = cluster.backup(target)
