@@ -48,7 +48,7 @@ class LeaderBalancer:
                     group.raft.campaign()
                     group.touch()
                 continue
-            if not group.leads or not self._is_settled(preferred, now_ms):
+            if not group.leads or group.raft.is_reconfiguring or not self._is_settled(preferred, now_ms):
                 continue
             offered_to, offered_ms = self._offers.get(group.id, (0, 0))
             if (offered_to != preferred or now_ms - offered_ms >= REBALANCE_MS) and group.raft.keeps_up(

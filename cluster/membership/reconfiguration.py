@@ -38,7 +38,7 @@ class Reconfiguration:
     def _step(self, roster: Roster, group: Group, now_ms: int) -> None:
         if group.register.revision < roster.revision and group.id != METADATA_GROUP:
             group.propose_roster(roster)
-        elif group.follows(roster) and not group.raft.configuration.outgoing and not group.raft.transferee:
+        elif group.follows(roster) and not group.raft.is_reconfiguring and not group.raft.transferee:
             operations = _learner_changes(roster, group) or self._voter_changes(roster, group, now_ms)
             if operations:
                 group.raft.propose_membership(MembershipChange(tuple(operations)))

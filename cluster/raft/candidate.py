@@ -150,8 +150,9 @@ def step_vote_reply(raft: "Raft", message: VoteReply) -> None:
     """Count an answer to the campaign in flight. An answer to the other kind of campaign does not count."""
     if _learn_commit(raft, message) and not can_campaign(raft):
         # A membership change is committed that this member has not applied. So it has asked the voters of an old
-        # configuration.
+        # configuration. It asks again in the next tick: after a transfer, nobody else would before a timeout.
         raft.become_follower(raft.term, 0)
+        raft.campaign_in = 1
         return
     if message.pre is not (raft.role is Role.PRE_CANDIDATE):
         return

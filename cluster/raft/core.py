@@ -197,6 +197,14 @@ class Raft:
         return lead is not None and match_index >= max(lead.term_start, self.last_index - CLOSE_ENTRIES)
 
     @property
+    def is_reconfiguring(self) -> bool:
+        """Whether this leader has a membership change in flight. A transferee cannot win until it has applied that."""
+        lead = self.leadership
+        return lead is not None and (
+            lead.pending_change > self.log.applied or bool(self.configuration.outgoing)
+        )
+
+    @property
     def transferee(self) -> int:
         """The member that this leader is transferring leadership to, 0 if none."""
         return self.leadership.transferee if self.leadership is not None else 0
