@@ -18,7 +18,7 @@ test("a drain says what it waits for, and can be cancelled", async () => {
   for (const node of ["n1", "n2", "n3", "n4"]) await row(node).getByText("east, rack-7").waitFor();
   await moves().waitFor({ state: "detached" });
   await control("kill n3");
-  await page.getByText(/^n3 is replaced in \d+ s unless it returns\.$/).waitFor();
+  await page.getByText(/^n3 .*is not replaced: groups? .* no majority/).waitFor();
   await drain("n4");
   await row("n4").getByText("leaving").waitFor();
   await moves().getByText("n4 is being drained").waitFor();
