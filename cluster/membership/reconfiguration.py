@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.raft.membership import MembershipChange, Operation
+from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP
@@ -51,7 +52,7 @@ class Reconfiguration:
             return []  # the plan withdrew a vote that was being granted; the next plan keeps it
         ready = [node for node in wanted if self._is_ready(group, node)]
         if self._node not in wanted:
-            if successors := [node for node in ready if node in voters]:
+            if successors := [node for node in ready if node in voters and self._may_succeed(group, node)]:
                 self._transfer(
                     group, placement.leader if placement.leader in successors else successors[0], now_ms
                 )
@@ -74,6 +75,11 @@ class Reconfiguration:
             return True
         raft = group.raft
         return node in self._detector.contacts and raft.keeps_up(node) and not raft.progress[node].recovering
+
+    def _may_succeed(self, group: Group, node: int) -> bool:
+        """After a transfer has failed, a voter must show that it applies its logs: it may only be storing them."""
+        has_failed = self._transfers.get(group.id, (0, 0))[0] == group.raft.term
+        return not has_failed or self._detector.reports_health(node, Health.LEASED)
 
     def _transfer(self, group: Group, successor: int, now_ms: int) -> None:
         term, attempted_ms = self._transfers.get(group.id, (0, 0))
