@@ -17,7 +17,20 @@ GENERATION_SHIFT = 32
 """The high bits of a revision count recoveries. So a recovered roster is newer than any that lost nodes can commit."""
 REVISION_MAX = (1 << 63) - 1
 
+PROCESS_MARK = "+"
+"""The members `n1`, `n1+2` and `n1+3` are the processes of the node `n1`. No name in the settings can have this mark."""
+
 T = TypeVar("T")
+
+
+def member_name(node_name: str, process: int) -> str:
+    """The name of a node's process, counted from 1."""
+    return node_name if process == 1 else f"{node_name}{PROCESS_MARK}{process}"
+
+
+def node_name_of(name: str) -> str:
+    """The node to which the member of this name belongs."""
+    return name.partition(PROCESS_MARK)[0]
 
 
 class State(StrEnum):
@@ -51,6 +64,11 @@ class Profile:
     host: str = ""
     zone: str = ""
     store: str = ""
+
+    @property
+    def node_name(self) -> str:
+        """Members with the same one are processes of one node: they share a disk, and fail together."""
+        return node_name_of(self.name)
 
 
 @dataclass(slots=True, frozen=True)
@@ -128,6 +146,9 @@ class Roster:
 
     def named(self, name: str) -> Member | None:
         return next((member for member in self.members.values() if member.name == name), None)
+
+    def processes_of(self, node_name: str) -> list[Member]:
+        return [member for member in self.members.values() if member.profile.node_name == node_name]
 
     def ids(self, state: State) -> list[int]:
         return [node for node, member in self.members.items() if member.state is state]

@@ -6,7 +6,17 @@ from dataclasses import replace
 import pytest
 
 from cluster.membership import roster_changes
-from cluster.roster import Departure, Formation, Member, Placement, Profile, Roster, State, Tombstone
+from cluster.roster import (
+    Departure,
+    Formation,
+    Member,
+    Placement,
+    Profile,
+    Roster,
+    State,
+    Tombstone,
+    member_name,
+)
 from tests.rosters import roster_of
 
 STORED = (
@@ -67,3 +77,9 @@ def test_an_id_of_a_newer_roster_is_not_taken_for_a_removed_one() -> None:
     roster = roster_changes.admit(roster_of(3, 1), Profile("n4"), ())
     roster = roster_changes.remove(roster, 4, Departure.DEAD)
     assert [roster.has_removed(node) for node in (3, 4, 5)] == [False, True, False]
+
+
+def test_the_name_of_a_process_tells_its_node():
+    names = [member_name("n1", process) for process in (1, 2, 12)]
+    assert names == ["n1", "n1+2", "n1+12"]
+    assert {Profile(name).node_name for name in names} == {"n1"}
