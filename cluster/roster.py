@@ -18,7 +18,7 @@ GENERATION_SHIFT = 32
 REVISION_MAX = (1 << 63) - 1
 
 PROCESS_MARK = "+"
-"""The members `n1`, `n1+2` and `n1+3` are the processes of the node `n1`. No name in the settings can have this mark."""
+"""The members `n1`, `n1+2` and `n1+3` are the processes of the node `n1`. No name in the settings has this mark."""
 
 T = TypeVar("T")
 
