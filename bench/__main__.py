@@ -1,50 +1,72 @@
 """python -m bench: runs the workloads on a local Warren cluster, and optionally on another broker."""
 
 import argparse
-import contextlib
 import signal
 import sys
+import time
+from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 
-from bench import comparison, growth, machine, micro, report
-from bench.clusters import Cluster, ClusterError, Remote, Warren
+from bench import growth, machine, micro, page, report
+from bench.clusters import ClusterError
 from bench.generator import LoadError
-from bench.rabbitmq import RabbitMq
-from bench.report import Growth
+from bench.parts import PARTS, Part, Run, measure_growth, measure_workloads
+from bench.tables import plain
 from bench.workload import Plan
-from bench.workloads import PUBLISHED, WORKLOADS
+from bench.workloads import WORKLOADS
+
+AD_HOC = Part(Plan(), measure_workloads, report.workload_table)
+"""What runs without `--part` and `--publish`."""
+NAMES = [workload.name for workload in WORKLOADS] + list(growth.GROWTH)
 
 
 def main() -> int:
-    """Exit status 0 if Warren completed every workload."""
-    parser = _parser()
-    options = parser.parse_args()
-    if options.publish:
-        if options.against not in (None, "rabbitmq"):
-            parser.error("--publish measures against rabbitmq")
-        options.against = "rabbitmq"
-    plan = _plan(options)
-    unknown = set(plan.only) - {workload.name for workload in WORKLOADS} - set(growth.GROWTH)
-    if unknown:
-        print(f"bench: no workload is called {', '.join(sorted(unknown))}", file=sys.stderr)
-        return 2
+    """Exit status 0 if every measurement was completed."""
+    options = _options()
     # Clusters that were started here must also be stopped on SIGTERM.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        return _run(options, plan)
+        outcomes = [_run(options, name) for name in options.part or [None]]
     except KeyboardInterrupt:
         return 130
-    except (ClusterError, LoadError) as error:
-        print(f"bench: {error}", file=sys.stderr)
-        return 1
+    return 0 if all(outcomes) else 1
+
+
+def _options() -> argparse.Namespace:
+    parser = _parser()
+    options = parser.parse_args()
+    if unknown := set(options.only) - set(NAMES):
+        parser.error(f"no workload is called {', '.join(sorted(unknown))}")
+    if unknown := set(options.part) - set(PARTS):
+        parser.error(f"no part is called {', '.join(sorted(unknown))}")
+    if options.baseline is not None and not (options.baseline / ".venv/bin/python").exists():
+        parser.error(f"{options.baseline} has no .venv: run `make install` there")
+    if options.publish:
+        if options.against not in (None, "rabbitmq"):
+            parser.error("--publish measures against rabbitmq")
+        if options.only:
+            parser.error("--publish replaces whole parts: choose them with --part, not with --only")
+        options.against, options.part = "rabbitmq", options.part or list(PARTS)
+    return options
 
 
 def _parser() -> argparse.ArgumentParser:
-    names = ", ".join([workload.name for workload in WORKLOADS] + list(growth.GROWTH))
-    parser = argparse.ArgumentParser(
-        prog="python -m bench", description="benchmark a local cluster of three nodes"
+    parser = argparse.ArgumentParser(prog="python -m bench", description="benchmark a local cluster")
+    parser.add_argument("--only", type=_names, default=(), metavar="NAME,...", help=f"of {', '.join(NAMES)}")
+    parser.add_argument(
+        "--part",
+        type=_names,
+        default=(),
+        metavar="NAME,...",
+        help=f"measure parts of docs/performance.md, each with its own rounds and seconds: {', '.join(PARTS)}",
     )
-    parser.add_argument("--only", default="", metavar="NAME,...", help=f"of {names}")
+    parser.add_argument(
+        "--baseline",
+        type=lambda text: Path(text).absolute(),
+        metavar="CHECKOUT",
+        help="also measure workloads and counts of another checkout of Warren, which has its own .venv",
+    )
     parser.add_argument("--quick", action="store_true", help="a smoke run: 1 round of 2 s, fewer messages")
     parser.add_argument("--rounds", type=int, help="measurements of each workload on each cluster (5)")
     parser.add_argument("--seconds", type=float, help="measured in each round (8)")
@@ -60,69 +82,59 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--publish",
         action="store_true",
-        help="measure the workloads of docs/performance.md against rabbitmq (3 rounds of 3 s), and rewrite the page",
+        help="measure all parts, or those of --part, against rabbitmq, and rewrite them in docs/performance.md",
     )
     return parser
 
 
-def _plan(options: argparse.Namespace) -> Plan:
-    plan = Plan(3, 3.0, 1.0, only=PUBLISHED) if options.publish else Plan()
+def _names(text: str) -> tuple[str, ...]:
+    return tuple(name for name in text.split(",") if name)
+
+
+def _plan(options: argparse.Namespace, plan: Plan) -> Plan:
     if options.quick:
         plan = Plan(1, 2.0, 0.7, quick=True, only=plan.only)
-    plan.rounds = options.rounds or plan.rounds
-    plan.seconds = options.seconds or plan.seconds
-    plan.only = tuple(name for name in options.only.split(",") if name) or plan.only
-    return plan
-
-
-def _rival(against: str | None) -> Cluster | None:
-    if against is None:
-        return None
-    return RabbitMq() if against == "rabbitmq" else Remote("other", against.split(","))
+    return replace(
+        plan,
+        rounds=options.rounds or plan.rounds,
+        seconds=options.seconds or plan.seconds,
+        only=options.only or plan.only,
+    )
 
 
 def _log(line: str) -> None:
     print(line, flush=True)
 
 
-def _run(options: argparse.Namespace, plan: Plan) -> int:
-    about = machine.describe()
+def _run(options: argparse.Namespace, name: str | None) -> bool:
+    """Measure, save and publish one part; whether it is complete. One that fails does not stop the next."""
+    part, began = AD_HOC if name is None else PARTS[name], time.monotonic()
+    about = machine.describe(options.baseline)
     _log(f"commit {about['commit']}, {about['cores']} cores, {about['processor']}, Python {about['python']}")
-    chosen = [workload for workload in WORKLOADS if plan.includes(workload.name)]
-    results: comparison.Results = {}
-    if chosen:
-        with contextlib.ExitStack() as stack:
-            rival = _rival(options.against)
-            if rival is not None:
-                stack.enter_context(rival)
-            if isinstance(rival, RabbitMq):
-                about["rabbitmq"] = rival.version
-                _log(f"against RabbitMQ {rival.version}")
-            results = comparison.compare(chosen, stack.enter_context(Warren()), rival, plan, _log)
-        _log("\n" + report.plain(report.workload_table(results)))
-    grown = _measure_growth(plan, include_all=options.growth)
+    run = Run(_plan(options, part.plan), options.against, options.baseline, about, _log)
+    try:
+        results = part.measure(run)
+    except (ClusterError, LoadError, OSError) as error:
+        print(f"bench: {error}", file=sys.stderr)
+        return False
+    if results:
+        _log("\n" + plain(part.table(results)))
+    failed = [
+        (row, who, one.error) for row, each in results.items() for who, one in each.items() if one.error
+    ]
+    for row, who, error_text in failed:
+        print(f"bench: {row}, {who}: {error_text}", file=sys.stderr)
+    grown = measure_growth(run, include_all=options.growth)
     hops = micro.run_all(_log) if options.micro else {}
-    document = report.as_json(about, plan, results, grown, hops)
-    _log(f"\nsaved {report.save(document, datetime.now(UTC).strftime('%Y%m%dT%H%M%SZ'))}")
-    if options.publish and results:
-        report.publish(document)
-        _log(f"wrote {report.DOCS / report.PAGE}")
-    return 1 if any(series[comparison.WARREN].error for series in results.values()) else 0
-
-
-def _measure_growth(plan: Plan, *, include_all: bool) -> Growth:
-    rows: Growth = {}
-    for name, measure in growth.GROWTH.items():
-        if name not in plan.only and not (include_all and plan.includes(name)):
-            continue
-        try:
-            rows[name] = measure(plan)
-        except (ClusterError, LoadError, OSError) as error:
-            _log(f"{name:<12} failed: {error}")
-            continue
-        for row in rows[name]:
-            _log(f"{name:<12} {row.title}: {report.number(row.figure)}")
-    return rows
+    document = {"part": name, **report.as_json(about, run.plan, results, grown, hops)}
+    file = report.save(document, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{name or 'run'}")
+    _log(f"\nsaved {file} after {time.monotonic() - began:.0f} s")
+    if options.publish and not failed:
+        page.publish(document)
+        _log(f"wrote {page.DOCS / page.PAGE}")
+    elif options.publish:
+        _log(f"not published; to do so with its failures: python -m bench.page {file}")
+    return not failed
 
 
 if __name__ == "__main__":

@@ -1,5 +1,7 @@
 """The clusters that are measured: a local Warren, or a remote broker."""
 
+import base64
+import ctypes
 import http.client
 import json
 import os
@@ -13,15 +15,20 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Protocol, Self
 
+from bench.ports import PortBlock
+
+WARREN = "Warren"
+BASELINE = "Warren baseline"
 NODES = 3
-# Below the ephemeral ports: in that range, a client that polls a closed port may connect to itself.
-AMQP_PORT = 26410
-HTTP_PORT = 26420
-CLUSTER_PORT = 26430
-SECOND_OFFSET = 200
-"""How far above these the ports of a second cluster are."""
+NODES_MAX = 9
+AMQP_OFFSET = 10
+HTTP_OFFSET = 20
+CLUSTER_OFFSET = 60
+"""Where the ports of the first node lie in the cluster's block."""
 READY_S_MAX = 90.0
 STOP_S_MAX = 30.0
+SETTLED_S = 2.0
+GUEST = f"Basic {base64.b64encode(b'guest:guest').decode()}"
 TICKS = os.sysconf("SC_CLK_TCK")
 SCRATCH = Path("/var/tmp")
 """Where data goes: kept over a reboot, so never a file system in memory, on which fsync costs nothing."""
@@ -68,14 +75,20 @@ class Remote:
 
 
 class Warren:
-    """Three nodes of this checkout on this machine, in a temporary data directory."""
+    """Nodes on this machine, in a temporary data directory."""
 
-    def __init__(self, settings: dict[str, str] | None = None, *, is_second: bool = False) -> None:
-        """`settings`: of every node, by the name of the variable without its prefix; `is_second`: another one runs."""
-        self.name = "Warren"
-        self._offset = SECOND_OFFSET if is_second else 0
-        self.hosts = [f"127.0.0.1:{AMQP_PORT + self._offset + i}" for i in range(NODES)]
-        self._settings = settings or {}
+    def __init__(
+        self, nodes: int = NODES, *, checkout: Path | None = None, environment: dict[str, str] | None = None
+    ) -> None:
+        """`checkout`: another one, with its own .venv, to run as the baseline. `environment`: of every node."""
+        assert nodes <= NODES_MAX
+        self.name = WARREN if checkout is None else BASELINE
+        self._python = sys.executable if checkout is None else str(checkout / ".venv/bin/python")
+        self._ports = PortBlock()
+        self.nodes = range(nodes)
+        self.hosts = [f"127.0.0.1:{self._ports.base + AMQP_OFFSET + node}" for node in self.nodes]
+        self.cluster_ports = [self._ports.base + CLUSTER_OFFSET + node for node in self.nodes]
+        self._environment = environment or {}
         self._folder = tempfile.TemporaryDirectory(
             prefix="warren-bench-", dir=SCRATCH, ignore_cleanup_errors=True
         )
@@ -88,7 +101,7 @@ class Warren:
 
     def pids(self) -> list[int]:
         """Process of each node."""
-        return [self.pid(node) for node in range(NODES)]
+        return [self.pid(node) for node in self.nodes]
 
     def pid(self, node: int) -> int:
         """Process of a node, from 0."""
@@ -98,35 +111,62 @@ class Warren:
         try:
             self.start()
         except BaseException:
-            self.stop()
-            self._folder.cleanup()
+            self._remove()
             raise
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
+        self._remove()
+
+    def _remove(self) -> None:
         self.stop()
         self._folder.cleanup()
+        self._ports.release()
 
     def start(self) -> None:
         """Start all nodes and wait until they serve."""
         log = Path(self._folder.name) / "warren.log"
-        variables = {f"WARREN_{key.upper()}": value for key, value in self._settings.items()}
         with log.open("ab") as output:
             self._process = subprocess.Popen(
-                self._command(),
+                [*self._command(), f"--nodes={len(self.nodes)}"],
                 stdout=output,
                 stderr=output,
-                env={**os.environ, **variables},
+                env={**os.environ, **self._environment},
                 process_group=0,
             )
         deadline = time.monotonic() + READY_S_MAX
-        while not all(self.is_ready(node) for node in range(NODES)):
+        while not all(self.is_ready(node) for node in self.nodes):
             if self._process.poll() is not None or time.monotonic() > deadline:
                 self.stop()
                 raise ClusterError(f"Warren did not start: {log.read_text(errors='replace').strip()[-300:]}")
             time.sleep(0.05)
+
+    def wait_until_settled(self) -> None:
+        """Wait until no replica or vote moves, and the same nodes have led the shards for `SETTLED_S`."""
+        deadline = time.monotonic() + READY_S_MAX
+        leaders, since = None, time.monotonic()
+        while time.monotonic() - since < SETTLED_S:
+            if time.monotonic() > deadline:
+                raise ClusterError(f"{len(self.nodes)} nodes have not settled after {READY_S_MAX:.0f} s")
+            time.sleep(SETTLED_S / 4)
+            now = self._leaders_at_rest()
+            if now is None or now != leaders:
+                leaders, since = now, time.monotonic()
+
+    def _leaders_at_rest(self) -> list[str] | None:
+        """None while something moves."""
+        request = urllib.request.Request(f"{self.http(0)}/api/cluster", headers={"Authorization": GUEST})
+        try:
+            with urllib.request.urlopen(request, timeout=STOP_S_MAX) as answer:
+                cluster = json.load(answer)
+        except (OSError, http.client.HTTPException) as error:
+            raise ClusterError(f"GET {request.full_url}: {error}") from error
+        status = self.status(0)
+        if status is None or cluster["moves"] or not cluster["is_current"]:
+            return None
+        return [shard["leader"] for shard in status["shards"]]
 
     def stop(self) -> None:
         """Stop all nodes; the data stays."""
@@ -166,7 +206,7 @@ class Warren:
 
     def http(self, node: int) -> str:
         """The address of a node's HTTP, from 0."""
-        return f"http://127.0.0.1:{HTTP_PORT + self._offset + node}"
+        return f"http://127.0.0.1:{self._ports.base + HTTP_OFFSET + node}"
 
     def status(self, node: int) -> dict[str, Any] | None:
         """The /status of a node; None if it does not answer."""
@@ -178,9 +218,10 @@ class Warren:
         return status
 
     def _command(self) -> list[str]:
-        ports = (("--amqp-port", AMQP_PORT), ("--http-port", HTTP_PORT), ("--cluster-port", CLUSTER_PORT))
-        given = [text for flag, first in ports for text in (flag, str(first + self._offset))]
-        return [sys.executable, "-m", "node", "dev", "--data", str(self.data), *given]
+        offsets = {"--amqp-port": AMQP_OFFSET, "--http-port": HTTP_OFFSET, "--cluster-port": CLUSTER_OFFSET}
+        ports = [f"{flag}={self._ports.base + offset}" for flag, offset in offsets.items()]
+        # Without -P, a baseline would import the checkout of the working directory.
+        return [self._python, "-P", "-m", "node", "dev", "--data", str(self.data), *ports]
 
 
 def process_age_s(pid: int) -> float:
@@ -189,9 +230,11 @@ def process_age_s(pid: int) -> float:
 
 
 def cpu_s(pid: int) -> float:
-    """CPU time that a process has used."""
-    fields = _stat(pid)
-    return (int(fields[11]) + int(fields[12])) / TICKS
+    """CPU time that a process has used. Its clock counts nanoseconds, where /proc has hundredths of a second."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise OSError(error, f"process {pid}: {os.strerror(error)}")
+    return time.clock_gettime(clock.value)
 
 
 def private_bytes(pid: int) -> int:

@@ -2,15 +2,15 @@
 
 import contextlib
 import statistics
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from bench import generator, machine, tasks
 from bench.clusters import Cluster, cpu_s
 from bench.generator import Figures, LoadError, Settings
 from bench.workload import Plan, Workload
 
-WARREN = "Warren"
 TOPOLOGY = ("name", "queues", "exchange", "bindings", "kind", "ttl", "length", "priorities", "dead")
 WITH_QUEUES = ("traffic", "get", "work")
 """The jobs of the load generator that expect their queues to be declared."""
@@ -42,9 +42,15 @@ Results = dict[str, dict[str, Series]]
 """Series by workload and broker, Warren first. Another broker has one for each queue type."""
 
 
+def ratios(above: Series, below: Series, figure: str) -> Series:
+    """The figure `ratio` of each round, in which both ran within seconds of each other."""
+    pairs = zip(above.values(figure), below.values(figure), strict=False)
+    return Series([{"ratio": one / other} for one, other in pairs if other])
+
+
 def compare(
     workloads: Sequence[Workload],
-    warren: Cluster,
+    ours: Sequence[Cluster],
     rival: Cluster | None,
     plan: Plan,
     log: Callable[[str], None],
@@ -55,30 +61,38 @@ def compare(
     """
     results: Results = {}
     for workload in workloads:
-        contenders = {WARREN: (workload, warren, Series())}
+        contenders = {cluster.name: (workload, cluster) for cluster in ours}
         if rival is not None:
             for queue_type in workload.queue_types:
-                contenders[f"{rival.name} {queue_type}"] = (
-                    workload.with_queue_type(queue_type),
-                    rival,
-                    Series(),
-                )
-        order = list(contenders.values())
-        for variant, cluster, series in order:
-            with _recording_errors(series):
+                contenders[f"{rival.name} {queue_type}"] = (workload.with_queue_type(queue_type), rival)
+        unprepared = {name: Series() for name in contenders}
+        for name, (variant, cluster) in contenders.items():
+            with _recording_errors(unprepared[name]):
                 prepare(variant, cluster)
-        for _ in range(plan.rounds):
-            for variant, cluster, series in order:
-                with _recording_errors(series):
-                    if series.error is None:
-                        series.runs.append(measure(variant, cluster, plan))
-            order.reverse()
-        for variant, cluster, _ in order:
+        ready = {
+            name: partial(measure, *pair, plan)
+            for name, pair in contenders.items()
+            if not unprepared[name].error
+        }
+        results[workload.name] = unprepared | in_turns(ready, plan.rounds)
+        for variant, cluster in contenders.values():
             with contextlib.suppress(LoadError):
                 clean(variant, cluster)
-        results[workload.name] = {name: series for name, (_, _, series) in contenders.items()}
         log(_progress_line(workload, results[workload.name]))
     return results
+
+
+def in_turns(contenders: Mapping[str, Callable[[], Figures]], rounds: int) -> dict[str, Series]:
+    """Measure each contender once in each round, in an order that reverses. A failure ends one series only."""
+    series = {name: Series() for name in contenders}
+    order = list(contenders)
+    for _ in range(rounds):
+        for name in order:
+            with _recording_errors(series[name]):
+                if series[name].error is None:
+                    series[name].runs.append(contenders[name]())
+        order.reverse()
+    return series
 
 
 def prepare(workload: Workload, cluster: Cluster) -> None:

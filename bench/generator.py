@@ -1,10 +1,12 @@
 """Builds the load generator in C at first use, and runs its jobs."""
 
+import contextlib
 import hashlib
 import json
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, cast
 
@@ -13,6 +15,7 @@ from bench.histogram import Histogram
 SOURCES = Path(__file__).parent / "load"
 BUILT = Path(__file__).parent.parent / "build" / "bench"
 FLAGS = ("-O2", "-std=gnu17", "-Wall", "-Wextra", "-pthread")
+RATE_TOLERANCE = 0.1
 
 Settings = dict[str, str | int | float]
 Figures = dict[str, float]
@@ -69,6 +72,30 @@ def run(job: str, hosts: list[str], settings: Settings, *, timeout_s: float = 60
     if done.returncode != 0:
         raise LoadError(f"{job}: {done.stderr.strip() or f'ended with {done.returncode}'}")
     return figures(json.loads(done.stdout))
+
+
+@contextlib.contextmanager
+def background_traffic(hosts: list[str], settings: Settings) -> Iterator[None]:
+    """Run traffic for as long as the block takes; it begins when the warm-up is over.
+
+    Raises:
+        LoadError: if it fails, or does not keep to its `rate`.
+    """
+    command = arguments("traffic", hosts, {**settings, "until_eof": 1})
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as process:
+        assert process.stderr is not None
+        first_line = process.stderr.readline()
+        try:
+            if first_line == "measuring\n":
+                yield
+        finally:
+            report, errors = process.communicate()
+    if process.returncode != 0:
+        raise LoadError(f"traffic: {(errors or first_line).strip() or f'ended with {process.returncode}'}")
+    reached, wanted = figures(json.loads(report))["rate"], float(settings["rate"])
+    if abs(reached - wanted) > RATE_TOLERANCE * wanted:
+        raise LoadError(f"traffic: {reached:,.0f} messages a second instead of {wanted:,.0f}")
 
 
 def figures(report: dict[str, Any]) -> Figures:

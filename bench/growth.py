@@ -107,7 +107,7 @@ def depth(plan: Plan) -> list[Row]:
     count = 200_000 if plan.quick else 5_000_000
     probe = count // 10
     published, drained = [], []
-    with Warren() as full, Warren(is_second=True) as empty:
+    with Warren() as full, Warren() as empty:
         for cluster in (full, empty):
             set_up(cluster, "deep")
             warm_up(cluster, "deep", probe)
@@ -162,7 +162,7 @@ def queues(plan: Plan) -> list[Row]:
     numbers = (10, 100, 1000) if plan.quick else (10, 100, 1000, 10_000)
     load: Settings = {**busy, "name": "busy", "seconds": plan.seconds, "warmup": plan.warmup}
     rows, ratios = [], []
-    with Warren() as few, Warren(is_second=True) as many:
+    with Warren() as few, Warren() as many:
         for cluster in (few, many):
             set_up(cluster, "busy", queues=10)
             # Nothing is flushed into LMDB until the WAL has filled once, so the first round is the fastest.
@@ -214,7 +214,7 @@ def connections(plan: Plan) -> list[Row]:
     """Memory of idle connections with a consumer each, and the rate beside them, in turns with a cluster without."""
     count = 1000 if plan.quick else 5000
     load: Settings = {"name": "load", "seconds": plan.seconds, "warmup": plan.warmup}
-    with Warren() as cluster, Warren(is_second=True) as empty:
+    with Warren() as cluster, Warren() as empty:
         for each_cluster in (cluster, empty):
             set_up(each_cluster, "load")
         set_up(cluster, "idle")

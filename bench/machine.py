@@ -13,11 +13,12 @@ ROOT = Path(__file__).parent.parent
 LIBRARIES = ("grpcio", "lmdb", "uvloop")
 
 
-def describe() -> dict[str, str | int | float | bool]:
+def describe(baseline: Path | None = None) -> dict[str, str | int | float | bool]:
     """Commit, machine and versions. `is_dirty`: the product has uncommitted changes."""
     return {
         "warren": node.__version__,
-        "commit": _git("rev-parse", "--short=12", "HEAD") or "unknown",
+        "commit": _commit(ROOT),
+        **({} if baseline is None else {"baseline": _commit(baseline)}),
         "is_dirty": bool(_git("status", "--porcelain", "--untracked-files=no", "--", "node", "cluster")),
         "taken": datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
         "processor": _processor(),
@@ -28,6 +29,10 @@ def describe() -> dict[str, str | int | float | bool]:
         "load_before": os.getloadavg()[0],
         **{name: importlib.metadata.version(name) for name in LIBRARIES},
     }
+
+
+def _commit(checkout: Path) -> str:
+    return _git("-C", str(checkout), "rev-parse", "--short=12", "HEAD") or "unknown"
 
 
 def _git(*arguments: str) -> str:

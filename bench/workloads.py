@@ -10,12 +10,8 @@ BOTH = (QUORUM, CLASSIC)
 HOUR_MS = 3_600_000
 """A TTL that never expires in a run: the workload measures the bookkeeping alone."""
 
-PUBLISHED = (
-    *("one", "small", "16k", "1m", "hundred", "fanout", "backlog1"),
-    *("lockstep", "trickle", "steady", "rpc", "celery"),
-    *("backlog", "idle"),
-)
-"""What `--publish` measures: throughput, latency, and two growth measurements."""
+PUBLISHED = ("trickle", "steady", "rpc", "backlog1", "1m", "hundred", "fanout", "backlog", "idle")
+"""What the page shows besides the workloads that have a goal; the last two are growth measurements."""
 
 
 def _pairs(count: int, size: int, queues: int) -> Settings:
@@ -105,11 +101,21 @@ WORKLOADS: tuple[Workload, ...] = (
         "lockstep", "a publisher that waits for each confirm", {"window": 1, "ack": 1}, queue_types=BOTH
     ),
     Workload(
+        "sixty",
+        "60 publishers that wait for each confirm, 60 queues and consumers",
+        {**_pairs(60, 1024, 60), "window": 1, "ack": 1},
+    ),
+    Workload(
         "trickle",
         "a steady 200 messages a second",
         {"rate": 200, "ack": 1, "seconds": 5},
         queue_types=BOTH,
         quick={"seconds": 2},
+    ),
+    Workload(
+        "across",
+        "a steady 200 messages a second, consumer on another node",
+        {"rate": 200, "ack": 1, "publish_at": 0, "consume_at": 1},
     ),
     Workload("steady", "a steady 2,000 messages a second", {"rate": 2000}),
     Workload(

@@ -55,6 +55,7 @@ typedef struct {
     int expiration;              /* of each message in ms, 0: none */
     int dead;                    /* 1: publish to queues in which everything expires at once, and consume the dead letters */
     int tx;                      /* 1: each window of messages is a transaction */
+    int until_eof;               /* 1: say "measuring" on stderr after the warm-up, and go on until stdin ends */
     double seconds, warmup, drain, rate;
     int64_t count;   /* messages in all, 0: by time */
     int64_t backlog; /* so many wait already: traffic ends when the consumers have caught up */

@@ -422,6 +422,11 @@ static void measure_for(double seconds) {
     part_latency = NULL;
 }
 
+static void wait_for_eof(void) {
+    fputs("measuring\n", stderr);
+    while (getchar() != EOF) {}
+}
+
 /* Until no more messages wait than may be in flight to the consumers and from the producers, or for `seconds`. */
 static void catch_up(double seconds) {
     int64_t began = now_ns(), in_flight = settings.prefetch + (settings.producers > 0 ? settings.window : 0), left;
@@ -473,6 +478,7 @@ void traffic(void) {
     is_measuring = true;
     if (settings.count > 0) wait_until_complete(settings.seconds);
     else if (settings.backlog > 0) catch_up(settings.seconds);
+    else if (settings.until_eof) wait_for_eof();
     else measure_for(settings.seconds);
     is_measuring = false;
     Totals after = totals();

@@ -5,8 +5,8 @@ from itertools import pairwise
 
 import pytest
 
-from bench import clusters, rabbitmq
-from bench.clusters import Warren
+from bench.clusters import AMQP_OFFSET, CLUSTER_OFFSET, HTTP_OFFSET, NODES_MAX, Warren
+from bench.ports import BLOCKS, PortBlock
 from node.cli.dev.directory import METRICS_ABOVE
 
 
@@ -18,7 +18,7 @@ def test_nodes_end_when_their_start_is_broken_off(monkeypatch: pytest.MonkeyPatc
         started.append(cluster._process)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(Warren, "_command", lambda _: ["sleep", "60"])
+    monkeypatch.setattr(Warren, "_command", lambda _: ["sh", "-c", "exec sleep 60"])
     monkeypatch.setattr(Warren, "is_ready", break_off)
     with pytest.raises(KeyboardInterrupt), Warren():
         pass
@@ -27,8 +27,9 @@ def test_nodes_end_when_their_start_is_broken_off(monkeypatch: pytest.MonkeyPatc
 
 
 def test_clusters_that_run_together_share_no_port() -> None:
-    """Each port is the first of one for each node. epmd has one for all of them."""
-    ours = (clusters.AMQP_PORT, clusters.HTTP_PORT, clusters.HTTP_PORT + METRICS_ABOVE, clusters.CLUSTER_PORT)
-    theirs = (rabbitmq.AMQP_PORT, rabbitmq.AMQP_PORT + 10, rabbitmq.AMQP_PORT + 20)
-    firsts = sorted([*ours, *[port + clusters.SECOND_OFFSET for port in ours], *theirs])
-    assert all(later - earlier >= clusters.NODES for earlier, later in pairwise(firsts))
+    offsets = [AMQP_OFFSET, HTTP_OFFSET, HTTP_OFFSET + METRICS_ABOVE, CLUSTER_OFFSET]
+    assert all(later - earlier >= NODES_MAX for earlier, later in pairwise([0, *offsets, BLOCKS.step]))
+    one, other = PortBlock(), PortBlock()
+    one.release()
+    other.release()
+    assert one.base != other.base

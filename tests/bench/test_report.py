@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from bench import machine, report, svg
-from bench.comparison import WARREN, Results, Series, topology
+from bench import machine, page, report, svg, tables
+from bench.clusters import BASELINE, WARREN
+from bench.comparison import Results, Series, topology
+from bench.goals import WORKLOAD_NAMES, judged
 from bench.growth import GROWTH, Row
 from bench.workload import CLASSIC, QUORUM, Plan, Workload
 from bench.workloads import PUBLISHED, WORKLOADS
@@ -30,7 +32,7 @@ def document(results: Results, growth: report.Growth) -> report.Document:
 @pytest.fixture
 def docs(tmp_path: Path) -> Path:
     (tmp_path / "performance").mkdir()
-    shutil.copy(report.DOCS / report.PAGE, tmp_path)
+    shutil.copy(page.DOCS / page.PAGE, tmp_path)
     return tmp_path
 
 
@@ -44,7 +46,7 @@ def test_median_and_spread_of_the_rounds() -> None:
 
 def test_table_has_a_row_for_each_broker() -> None:
     table = report.workload_table({"one": {WARREN: series(60, 90, 72), RIVAL: series(10)}})
-    assert report.markdown(table).splitlines() == [
+    assert tables.markdown(table).splitlines() == [
         "| workload | broker | per second | spread | p50 ms | p99 ms |",
         "|---|---|---|---|---|---|",
         "| 1 KiB messages | Warren | 72.0 | 42 % | - | 1.00 |",
@@ -61,7 +63,7 @@ def test_table_has_a_row_for_each_broker() -> None:
     ],
 )
 def test_table_shows_what_a_median_hides(rounds: Series, note: str) -> None:
-    assert report.plain(report.workload_table({"one": {WARREN: rounds}})).endswith(note)
+    assert tables.plain(report.workload_table({"one": {WARREN: rounds}})).endswith(note)
 
 
 def test_every_figure_in_which_the_rival_is_ahead_is_listed() -> None:
@@ -78,27 +80,56 @@ def test_every_figure_in_which_the_rival_is_ahead_is_listed() -> None:
 
 
 def test_page_keeps_nothing_of_the_previous_run(docs: Path) -> None:
-    report.write_page(document({"16k": {WARREN: series(7777)}}, {"idle": [Row("CPU", 8888)]}), docs)
-    first = (docs / report.PAGE).read_text()
-    report.write_page(document({"one": {WARREN: series(9999)}}, {}), docs)
-    second = (docs / report.PAGE).read_text()
+    page.write_page(
+        {"workloads": document({"16k": {WARREN: series(7777)}}, {"idle": [Row("CPU", 8888)]})}, docs
+    )
+    first = (docs / page.PAGE).read_text()
+    page.write_page({"workloads": document({"one": {WARREN: series(9999)}}, {})}, docs)
+    second = (docs / page.PAGE).read_text()
     assert "7,777" in first and "8,888" in first
     assert "7,777" not in second and "8,888" not in second
     assert "9,999" in second and "RabbitMQ 4.2.0" in second
-    assert second.partition(report.END)[2] == first.partition(report.END)[2] != ""
+    assert second.rpartition(page.END)[2] == first.rpartition(page.END)[2] != ""
+
+
+def test_a_workload_with_a_goal_has_the_figures_of_that_run_only(docs: Path) -> None:
+    older = document({"one": {WARREN: series(7777)}, "rpc": {WARREN: series(8888)}}, {})
+    goals = document({"one": {WARREN: series(9999), BASELINE: series(5555), RIVAL: series(1111)}}, {})
+    goals["machine"]["baseline"] = "abc123"
+    page.write_page({"workloads": older, "goals": goals}, docs)
+    text = (docs / page.PAGE).read_text()
+    assert "| 1 KiB | 9,999 | 1,111 | 9.00 | ≥ 5.9 | met | 5,555 | 5.00 |" in text
+    assert "8,888" in text and "7,777" not in text and "commit abc123 as the baseline" in text
+
+
+@pytest.mark.parametrize(
+    ("measured", "is_ceiling", "verdict"),
+    [
+        ([2.0, 2.0, 2.1], False, "met"),
+        ([1.7, 1.9, 1.95], False, "within the spread"),
+        ([1.5, 1.6, 1.7], False, "missed"),
+        ([1.5, 1.6, 1.7], True, "met"),
+        ([2.5, 2.6, 2.7], True, "missed"),
+        ([], True, "not measured"),
+    ],
+)
+def test_a_goal_is_judged_by_the_median_and_the_spread(
+    measured: list[float], is_ceiling: bool, verdict: str
+) -> None:
+    assert judged(Series([{"ratio": each} for each in measured]), 2, is_ceiling=is_ceiling)[-1] == verdict
 
 
 def test_page_shows_the_published_run(docs: Path) -> None:
-    report.write_page(json.loads((report.RESULTS / "published.json").read_text()), docs)
-    for name in (report.PAGE, report.CHART):
-        assert (docs / name).read_text() == (report.DOCS / name).read_text(), name
+    page.write_page(page.load_published(), docs)
+    for name in (page.PAGE, page.CHART):
+        assert (docs / name).read_text() == (page.DOCS / name).read_text(), name
 
 
 @pytest.mark.parametrize(
     ("value", "text"), [(None, "-"), (123456.7, "123,457"), (123.4, "123"), (12.34, "12.3"), (0.1234, "0.12")]
 )
 def test_figures_have_three_digits(value: float | None, text: str) -> None:
-    assert report.number(value) == text
+    assert tables.number(value) == text
 
 
 def test_each_group_of_bars_has_its_own_scale() -> None:
@@ -112,7 +143,7 @@ def test_each_group_of_bars_has_its_own_scale() -> None:
 def test_workload_names_are_unique_and_the_published_ones_exist() -> None:
     names = [workload.name for workload in WORKLOADS] + list(GROWTH)
     assert len(set(names)) == len(names)
-    assert set(report.CHARTED) <= set(PUBLISHED) <= set(names)
+    assert set(page.CHARTED) <= {*PUBLISHED, *WORKLOAD_NAMES} <= set(names)
 
 
 def test_each_queue_type_has_its_own_topology() -> None:

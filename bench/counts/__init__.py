@@ -1,0 +1,1 @@
+"""What a single message costs in frames, wake-ups, system calls and function calls: steady where times are not."""
