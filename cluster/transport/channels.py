@@ -8,7 +8,15 @@ import re
 import grpc
 
 from cluster.transport.certificate import PeerCertificate
-from cluster.transport.hello import CHANNEL_OPTIONS, CONTROL, CONTROL_OPTIONS, PeerIdentity, TransportError
+from cluster.transport.hello import (
+    BULK,
+    CHANNEL_OPTIONS,
+    CONTROL,
+    CONTROL_OPTIONS,
+    PeerIdentity,
+    TransportError,
+)
+from cluster.transport.polled import PolledChannel
 from cluster.wire import peer_pb2 as pb
 
 _FAILURE = re.compile(r"(?:OPENSSL_internal:|UNAUTHENTICATED: |(?=Peer name ))(.+?)(?:: OK)?$")
@@ -25,14 +33,31 @@ def open_channel(
 ) -> grpc.aio.Channel:
     """A connection to a peer at an IP address. It opens at the first call. Its certificate must have `name`."""
     target = target_of(address, port)
+    credentials, options = _channel_settings(identity, address, lane, name)
+    if credentials is None:
+        return grpc.aio.insecure_channel(target, options=options)
+    return grpc.aio.secure_channel(target, credentials, options=options)
+
+
+def open_bulk_channel(identity: PeerIdentity, address: str, port: int, *, name: str) -> PolledChannel:
+    """As `open_channel`, for the bulk lane."""
+    target = target_of(address, port)
+    credentials, options = _channel_settings(identity, address, BULK, name)
+    if credentials is None:
+        return PolledChannel(grpc.insecure_channel(target, options=options))
+    return PolledChannel(grpc.secure_channel(target, credentials, options=options))
+
+
+def _channel_settings(
+    identity: PeerIdentity, address: str, lane: pb.Lane, name: str
+) -> tuple[grpc.ChannelCredentials | None, list[tuple[str, int | str]]]:
     options: list[tuple[str, int | str]] = [*(CONTROL_OPTIONS if lane == CONTROL else CHANNEL_OPTIONS)]
     if identity.certificate is None:
-        return grpc.aio.insecure_channel(target, options=options)
+        return None, options
     certificate, key, ca = identity.certificate.content
-    credentials = grpc.ssl_channel_credentials(ca, key, certificate)
     if name != address:
         options.append(("grpc.ssl_target_name_override", name))
-    return grpc.aio.secure_channel(target, credentials, options=options)
+    return grpc.ssl_channel_credentials(ca, key, certificate), options
 
 
 def open_port(identity: PeerIdentity, server: grpc.aio.Server, host: str, port: int) -> int:

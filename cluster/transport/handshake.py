@@ -22,11 +22,12 @@ from cluster.transport.authentication import (
 )
 from cluster.transport.channels import tls_failure
 from cluster.transport.hello import ANYBODY, EXCHANGE, SERVICE, PeerIdentity, adopt_roster_in, hello_frame
+from cluster.transport.polled import PolledCall, PolledChannel
 from cluster.wire import peer_pb2 as pb
 
-Call = grpc.aio.StreamStreamCall[bytes, pb.HelloReply]
-# In quotes, because older releases of grpcio cannot subscript it.
-Exchange: TypeAlias = "grpc.aio.StreamStreamMultiCallable[bytes, pb.HelloReply]"
+Channel: TypeAlias = grpc.aio.Channel | PolledChannel
+Call: TypeAlias = grpc.aio.StreamStreamCall[bytes, pb.HelloReply] | PolledCall[pb.HelloReply]
+Exchange: TypeAlias = Callable[..., Call]
 """The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
 
 OnHint = Callable[[int, str], None]
@@ -55,7 +56,7 @@ class NotThePeerError(RefusedError):
 
 
 async def handshake(
-    identity: PeerIdentity, node: int, channel: grpc.aio.Channel, lane: pb.Lane, on_hint: OnHint
+    identity: PeerIdentity, node: int, channel: Channel, lane: pb.Lane, on_hint: OnHint
 ) -> tuple[Call, pb.HelloReply]:
     """Open a stream to a peer. Returns the stream and the reply to the hello.
 
@@ -91,11 +92,11 @@ def check_reply(identity: PeerIdentity, reply: pb.HelloReply) -> None:
 
 
 async def authenticate(
-    identity: PeerIdentity, channel: grpc.aio.Channel, *, node: int, peer: int, lane: pb.Lane
+    identity: PeerIdentity, channel: Channel, *, node: int, peer: int, lane: pb.Lane
 ) -> Call:
     """Open a stream as `node`, on which both ends have proved to know the secret. `peer` may be `ANYBODY`."""
     exchange: Exchange = channel.stream_stream(
-        f"/{SERVICE}/{EXCHANGE}", request_serializer=None, response_deserializer=pb.HelloReply.FromString
+        f"/{SERVICE}/{EXCHANGE}", response_deserializer=pb.HelloReply.FromString
     )
     for secret in identity.secrets:
         claim = make_claim(node, peer, lane)

@@ -14,14 +14,16 @@ from typing import NamedTuple
 import grpc
 
 from cluster.replication.envelope import Envelope
-from cluster.transport.channels import open_channel, target_of
+from cluster.transport.bulk_lane import BulkLane
+from cluster.transport.channels import open_bulk_channel, open_channel, target_of
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS, Dialer, UnreachableError
 from cluster.transport.handshake import Call, OnHint, RefusedError, handshake
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity
+from cluster.transport.polled import PolledCall, PolledChannel
 from cluster.transport.probe import CONNECT_TIMEOUT_MS, ProbeResult
 from cluster.transport.query import query
-from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, merge, split_by_lane
+from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, bulk_bytes, split_by_lane
 from cluster.wire import peer_pb2 as pb
 
 _logger = logging.getLogger(__name__)
@@ -49,12 +51,22 @@ class LinkEvents:
     refused: Callable[[int, int], None] = lambda _node, _mark: None
 
 
-class _Streams(NamedTuple):
-    """Both lanes, open to one process of the peer. `channels`: of the control lane, and of the bulk lane."""
+class _Channels(NamedTuple):
+    control: grpc.aio.Channel
+    bulk: PolledChannel
 
-    channels: list[grpc.aio.Channel]
+    async def close(self) -> None:
+        self.bulk.close()
+        await self.control.close()
+
+
+class _Streams(NamedTuple):
+    """Both lanes, open to one process of the peer."""
+
+    channels: _Channels
     control: Call
-    bulk: Call
+    control_queue: SendQueue
+    bulk: BulkLane
     answer: pb.HelloReply
 
 
@@ -79,8 +91,7 @@ class Link:
         self._identity = identity
         self._on_hint = on_hint
         self._events = events
-        self._control, self._bulk = SendQueue(), SendQueue()
-        self._channel: grpc.aio.Channel | None = None  # of the control lane, while the link is up
+        self._streams: _Streams | None = None  # while the link is up
         self._retry_now = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._last_warning = ""
@@ -109,27 +120,25 @@ class Link:
 
     def send(self, envelope: Envelope) -> bool:
         """Send without waiting. False: the link is down or full, and at least a part of the envelope is lost."""
-        if not self.is_up:
+        streams = self._streams
+        if streams is None:
             return False
+        bulk, size = streams.bulk, bulk_bytes(envelope)
+        if size <= PIGGYBACK_BYTES_MAX and bulk.is_idle() and (size or not bulk.is_congested()):
+            return bulk.put(envelope, size)
         split = split_by_lane(envelope)
-        control, bulk = split.control, split.bulk
-        sent = True
-        if bulk is not None:
-            if control is not None and self._bulk.is_idle and split.bulk_bytes <= PIGGYBACK_BYTES_MAX:
-                merge(bulk, control)
-                control = None
-            sent = self._put(self._bulk, bulk, split.bulk_bytes)
-        if control is not None:
-            sent = self._put(self._control, control, split.control_bytes) and sent
-        return sent
+        is_sent = True
+        if split.bulk is not None and not bulk.put(split.bulk, size):
+            is_sent = self._count_dropped(bulk.queue)
+        if split.control is not None and not streams.control_queue.put(split.control, split.control_bytes):
+            is_sent = self._count_dropped(streams.control_queue)
+        return is_sent
 
     async def query(self, request: bytes) -> list[bytes] | None:
         """Returns the parts of the peer's response; None if it times out."""
-        return await query(self._channel, request) if self._channel is not None else None
+        return await query(self._streams.channels.control, request) if self._streams is not None else None
 
-    def _put(self, lane: SendQueue, envelope: Envelope, size: int) -> bool:
-        if lane.put(envelope, size):
-            return True
+    def _count_dropped(self, lane: SendQueue) -> bool:
         if self.dropped == 0:
             _logger.warning(
                 "node %d does not keep up: %d bytes wait for it, envelopes are dropped", self.node, lane.bytes
@@ -176,19 +185,23 @@ class Link:
 
     async def _connect(self, address: str) -> _Streams:
         identity, dialer = self._identity, self.dialer
-        channels = [
-            open_channel(identity, address, dialer.port, lane, name=dialer.host) for lane in (CONTROL, BULK)
-        ]
+        channels = _Channels(
+            open_channel(identity, address, dialer.port, CONTROL, name=dialer.host),
+            open_bulk_channel(identity, address, dialer.port, name=dialer.host),
+        )
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_MS / 1000):
-                control, answer = await handshake(identity, self.node, channels[0], CONTROL, self._on_hint)
-                bulk, bulk_answer = await handshake(identity, self.node, channels[1], BULK, self._on_hint)
+                control, answer = await handshake(
+                    identity, self.node, channels.control, CONTROL, self._on_hint
+                )
+                bulk, bulk_answer = await handshake(identity, self.node, channels.bulk, BULK, self._on_hint)
             if answer.boot != bulk_answer.boot:
                 raise ConnectionResetError("the peer has restarted between the two hellos")
         except BaseException:
-            await _close(channels)
+            await channels.close()
             raise
-        return _Streams(channels, control, bulk, answer)
+        assert isinstance(bulk, PolledCall)
+        return _Streams(channels, control, SendQueue(), BulkLane(bulk), answer)
 
     async def _has_ended(self) -> bool:
         """Whether the process to which the link was up has ended. It does not wait for a name server."""
@@ -211,31 +224,29 @@ class Link:
     async def _serve(self, streams: _Streams) -> None:
         """Report the link as up, send until it breaks, and report it as down."""
         try:
-            self.is_up, self._channel = True, streams.channels[0]
+            self.is_up, self._streams = True, streams
             self._retry_now.clear()  # the retry was meant for this connection
             self._last_warning = self.refusal = ""
             self._events.up(self.node, streams.answer.boot, streams.answer.version)
-            await self._send_until_broken(streams.control, streams.bulk)
+            await self._send_until_broken(streams)
         except CONNECTION_ERRORS as error:
             _logger.debug("link to node %d: %r", self.node, error)
         except Exception:
             # Task root: one bad envelope must not end this task, or the node would stay cut off from the peer.
             _logger.exception("link to node %d", self.node)
         finally:
-            self.is_up, self._channel = False, None
-            self._control.clear()
-            self._bulk.clear()
+            self.is_up, self._streams = False, None
             self.dropped = 0
             if not self._closing:
                 self._events.down(self.node, False)
-            await _close(streams.channels)
+            await streams.channels.close()
 
-    async def _send_until_broken(self, control: Call, bulk: Call) -> None:
+    async def _send_until_broken(self, streams: _Streams) -> None:
+        """The control lane shows at once that the peer has gone. An end of the bulk lane shows at its next write."""
         tasks = [
-            asyncio.create_task(_write(control, self._control)),
-            asyncio.create_task(_write(bulk, self._bulk)),
-            asyncio.create_task(_ended(control)),
-            asyncio.create_task(_ended(bulk)),
+            asyncio.create_task(_write(streams.control, streams.control_queue)),
+            asyncio.create_task(_ended(streams.control)),
+            asyncio.create_task(streams.bulk.run()),
         ]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -247,13 +258,10 @@ class Link:
             await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _close(channels: list[grpc.aio.Channel]) -> None:
-    await asyncio.gather(*[channel.close() for channel in channels])
-
-
 async def _write(call: Call, lane: SendQueue) -> None:
     while True:
-        await call.write(to_bytes(await lane.take()))
+        await lane.filled.wait()
+        await call.write(to_bytes(lane.take()))
 
 
 async def _ended(call: Call) -> None:

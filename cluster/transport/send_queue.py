@@ -2,7 +2,8 @@
 
 Each peer has two lanes, on connections of their own. So a vote or a heartbeat never waits behind megabytes of entries.
 All appends, batches and snapshot parts use the bulk lane. Even an append without entries does, because two appends that
-overtake each other cost a round of probing (Raft 5.3).
+overtake each other cost a round of probing (Raft 5.3). The rest uses it too while nothing there can hold it up, because
+its writes are cheaper (bulk_lane.py).
 """
 
 import asyncio
@@ -31,26 +32,36 @@ class LaneSplit(NamedTuple):
     bulk_bytes: int
 
 
+def bulk_bytes(envelope: Envelope) -> int:
+    """The size of what must use the bulk lane; 0: there is nothing."""
+    size = 0
+    for _, message in envelope.messages:
+        if type(message) is AppendEntries:
+            size += ITEM_BYTES
+            for entry in message.entries:
+                size += len(entry.data) + ITEM_BYTES
+    for batch in envelope.batches:
+        size += len(batch.data) + ITEM_BYTES
+    for rare in envelope.rare:
+        if isinstance(rare, SnapshotPart | RepairReply):
+            size += _size_bytes(rare)
+    return size
+
+
 def split_by_lane(envelope: Envelope) -> LaneSplit:
     """Divide an envelope. The given object becomes the control part."""
-    bulky: list[tuple[int, AppendEntries]] = []
-    size = 0
-    for group, message in envelope.messages:
-        if isinstance(message, AppendEntries):
-            bulky.append((group, message))
-            size += ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in message.entries])
-    large = [rare for rare in envelope.rare if isinstance(rare, SnapshotPart | RepairReply)]
-    if not (bulky or envelope.batches or large):
+    size = bulk_bytes(envelope)
+    if not size:
         return LaneSplit(envelope, _control_bytes(envelope), None, 0)
+    bulky = [item for item in envelope.messages if isinstance(item[1], AppendEntries)]
+    large = [rare for rare in envelope.rare if isinstance(rare, SnapshotPart | RepairReply)]
     bulk = Envelope(envelope.sender, envelope.boot, envelope.to_boot)
     bulk.mark, bulk.clock_ms = envelope.mark, envelope.clock_ms
     bulk.messages.extend(bulky)
     bulk.batches, envelope.batches = envelope.batches, []
-    size += sum([len(batch.data) + ITEM_BYTES for batch in bulk.batches])
     if large:
         bulk.rare.extend(large)
         envelope.rare = [rare for rare in envelope.rare if rare not in large]
-        size += sum(map(_size_bytes, large))
     if bulky:
         envelope.messages = [item for item in envelope.messages if not isinstance(item[1], AppendEntries)]
     rest = _control_bytes(envelope)
@@ -79,16 +90,13 @@ def _control_bytes(envelope: Envelope) -> int:
 
 
 class SendQueue:
+    """Attributes: filled: is set while envelopes wait."""
+
     def __init__(self, bytes_max: int = LANE_BYTES_MAX) -> None:
         self.bytes_max = bytes_max
         self.bytes = 0
-        self.writing = False  # gRPC does not have the newest envelope yet
+        self.filled = asyncio.Event()
         self._waiting: deque[tuple[int, Envelope]] = deque()
-        self._filled = asyncio.Event()
-
-    @property
-    def is_idle(self) -> bool:
-        return not self._waiting and not self.writing
 
     def put(self, envelope: Envelope, size: int) -> bool:
         """False: the queue is full, and the envelope is dropped."""
@@ -96,29 +104,20 @@ class SendQueue:
             return False
         self._waiting.append((size, envelope))
         self.bytes += size
-        self._filled.set()
+        self.filled.set()
         return True
 
-    async def take(self) -> Envelope:
-        """The next envelope, joined with those behind it up to `MERGE_BYTES_MAX`."""
-        self.writing = False
-        while not self._waiting:
-            self._filled.clear()
-            await self._filled.wait()
-        self.writing = True
+    def take(self) -> Envelope:
+        """The next envelope, joined with those behind it up to `MERGE_BYTES_MAX`. There must be one."""
         total, envelope = self._waiting.popleft()
-        self.bytes -= total
         while self._waiting:
             size, following = self._waiting[0]
             if total + size > MERGE_BYTES_MAX or following.to_boot != envelope.to_boot:
                 break
             self._waiting.popleft()
-            self.bytes -= size
             total += size
             merge(envelope, following)
+        self.bytes -= total
+        if not self._waiting:
+            self.filled.clear()
         return envelope
-
-    def clear(self) -> None:
-        self._waiting.clear()
-        self.bytes = 0
-        self.writing = False

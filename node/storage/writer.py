@@ -59,7 +59,6 @@ class Writer:
         self._on_failure = on_failure
         self._waiting: deque[tuple[int, Sequence[GroupWrite]]] = deque()
         self._prepared: _NextRecord | None = None
-        self._is_scheduled = False
         self._is_flush_requested = False
         self._has_failed = False
         self._begun_s = 0.0
@@ -74,10 +73,7 @@ class Writer:
     def submit(self, number: int, writes: Sequence[GroupWrite]) -> None:
         """Queue a turn, after `store.note(writes)`. Never blocks."""
         self._waiting.append((number, writes))
-        if not self._is_scheduled:
-            # Not at once: first the turn's envelopes must leave.
-            self._is_scheduled = True
-            self._loop.call_soon(self._begin)
+        self._begin()
 
     def flush_soon(self) -> None:
         """Flush all that is durable into LMDB. Only then do trimmed rows free their space."""
@@ -100,7 +96,6 @@ class Writer:
 
     def _begin(self) -> None:
         """Begin the next record, if there is one, if none is in flight, and if a segment has space."""
-        self._is_scheduled = False
         if self._journal.is_appending or self._has_failed or self._retry_timer is not None:
             return
         if self._is_flush_requested and self._journal.leave_segment():

@@ -91,7 +91,7 @@ def test_an_envelope_that_cannot_be_sent_does_not_end_the_link(monkeypatch: pyte
             raise ValueError("out of range")
         return codec.to_bytes(envelope)
 
-    monkeypatch.setattr("cluster.transport.link.to_bytes", to_bytes)
+    monkeypatch.setattr("cluster.transport.bulk_lane.to_bytes", to_bytes)
     asyncio.run(life_of_a_link(None, ups_wanted=2))
 
 

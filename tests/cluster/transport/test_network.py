@@ -101,7 +101,6 @@ def test_links_come_up_and_carry_envelopes_in_order() -> None:
             await until(lambda: sum(len(e.messages) for e in two.received) == 200)
             assert [b.data for e in two.received for b in e.batches] == [b"%d" % n * 5000 for n in range(200)]
             assert {(e.sender, e.boot, e.to_boot) for e in two.received} == {(1, 11, 22)}
-            assert len(two.received) < 200, "what waits is joined"
             big = Envelope(1, 11, 22, batches=[Batch(1, b"x" * 50_000_000)])
             assert one.network.send(2, big)
             await until(
@@ -146,10 +145,12 @@ def test_full_lane_drops_instead_of_growing() -> None:
         lane = SendQueue(bytes_max=1000)
         assert lane.put(Envelope(1, 1, 1), 5000)
         assert not lane.put(Envelope(1, 1, 1), 1)
-        await lane.take()
+        lane.take()
         assert lane.put(Envelope(1, 1, 1), 900)
         assert lane.put(Envelope(1, 1, 1), 100)
         assert not lane.put(Envelope(1, 1, 1), 100)
+        lane.take()
+        assert not lane.filled.is_set(), "what waits is joined"
 
     asyncio.run(run())
 

@@ -1,0 +1,60 @@
+"""The sending end of the bulk lane. While gRPC keeps up, an envelope is written at once, within the turn."""
+
+import time
+
+from cluster.replication.envelope import Envelope
+from cluster.transport.codec import to_bytes
+from cluster.transport.polled import PolledCall
+from cluster.transport.send_queue import SendQueue
+from cluster.wire import peer_pb2 as pb
+
+SMALL_BYTES_MAX = 64 << 10
+CONGESTED_S = 1.0
+"""After an envelope that was not small, or had to wait, the socket may hold a backlog for this long."""
+
+
+class BulkLane:
+    """One stream. `run` must be running."""
+
+    def __init__(self, call: PolledCall[pb.HelloReply]) -> None:
+        self.queue = SendQueue()
+        self._call = call
+        self._congested_until_s = 0.0
+        self._error: Exception | None = None
+
+    def is_idle(self) -> bool:
+        """Whether the next envelope would be written at once."""
+        return not self.queue.bytes and self._error is None and self._call.is_writable()
+
+    def is_congested(self) -> bool:
+        return time.monotonic() < self._congested_until_s
+
+    def put(self, envelope: Envelope, size: int) -> bool:
+        """False: the queue is full, and the envelope is dropped."""
+        is_idle = self.is_idle()
+        if size > SMALL_BYTES_MAX or not is_idle:
+            self._congested_until_s = time.monotonic() + CONGESTED_S
+        if not is_idle:
+            is_queued = self.queue.put(envelope, size)
+            if self._error is None and self._call.is_writable():
+                self._write(self.queue.take())
+            return is_queued
+        self._write(envelope)
+        return True
+
+    async def run(self) -> None:
+        """Write what had to wait. Raises whatever has made a write fail."""
+        while True:
+            await self.queue.filled.wait()
+            await self._call.writable()
+            if self._error is not None:
+                raise self._error
+            if self.queue.bytes:
+                self._write(self.queue.take())
+
+    def _write(self, envelope: Envelope) -> None:
+        try:
+            self._call.begin_write(to_bytes(envelope))
+        except Exception as error:  # noqa: BLE001 - it is raised in the link's task, not in the turn
+            self._error = error
+            self.queue.filled.set()

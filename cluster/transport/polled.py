@@ -1,0 +1,156 @@
+"""gRPC calls whose completions wake nobody: the caller polls for them (ADR 62).
+
+With `grpc.aio`, a completed write wakes gRPC's poller thread, which wakes the event loop, although the write has mostly
+ended before the function that began it returns. Here each call has a completion queue of its own, on which no thread
+waits. Only a coroutine that finds its operation incomplete polls on a timer.
+
+This is the only module that uses the private API of grpcio, the one below its blocking calls. It reads no socket:
+the poller thread of `grpc.aio` does that for the whole process, so a channel or server of `grpc.aio` must be open, too.
+"""
+
+import asyncio
+import importlib
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Generic, TypeVar
+
+import grpc
+from google.protobuf.message import DecodeError
+
+_cygrpc = importlib.import_module("grpc._cython.cygrpc")
+
+POLL_S_MIN, POLL_S_MAX = 0.001, 0.05
+"""Between two polls lies a quarter of the time waited so far, within these bounds."""
+
+_CODES = {code.value[0]: code for code in grpc.StatusCode}
+_HEADERS_SENT, _HEADERS, _WRITE, _READ, _STATUS, _MARKER = range(6)
+"""Tags of operations. At most one of each kind is in flight."""
+
+Reply = TypeVar("Reply")
+Headers = Sequence[tuple[str, str | bytes]]
+
+
+class PolledCall(Generic[Reply]):
+    """A bidirectional stream of bytes out and replies in. Its coroutines are those of `grpc.aio.StreamStreamCall`."""
+
+    def __init__(self, channel: Any, method: str, parse: Callable[[bytes], Reply], metadata: Headers) -> None:
+        self._parse = parse
+        batches = (
+            ((_cygrpc.SendInitialMetadataOperation(tuple(metadata), 0),), _HEADERS_SENT),
+            ((_cygrpc.ReceiveInitialMetadataOperation(0),), _HEADERS),
+            ((_cygrpc.ReceiveStatusOnClientOperation(0),), _STATUS),
+        )
+        self._call = channel.segregated_call(0, method.encode(), None, None, None, None, batches)
+        self._in_flight = {tag for _, tag in batches}
+        self._results: dict[int, Any] = {}
+
+    @property
+    def has_ended(self) -> bool:
+        """As of the last poll."""
+        return _STATUS not in self._in_flight
+
+    def is_writable(self) -> bool:
+        """Whether gRPC has taken the last message."""
+        if _WRITE in self._in_flight:
+            self._poll()
+        return _WRITE not in self._in_flight
+
+    def begin_write(self, message: bytes) -> None:
+        """Send a message from this thread. The call must be writable. Raises ConnectionError if it has ended."""
+        self._begin(_cygrpc.SendMessageOperation(message, 0), _WRITE)
+        self._poll()
+        if self.has_ended:
+            raise ConnectionResetError(f"the stream has ended: {self._results[_STATUS].details()}")
+
+    async def writable(self) -> None:
+        await self._result(_WRITE)
+
+    async def wait_for_connection(self) -> None:
+        await self._result(_HEADERS_SENT)
+
+    async def write(self, message: bytes) -> None:
+        self._begin(_cygrpc.SendMessageOperation(message, 0), _WRITE)
+        await self.writable()
+
+    async def done_writing(self) -> None:
+        self._begin(_cygrpc.SendCloseFromClientOperation(0), _WRITE)
+        await self.writable()
+
+    async def read(self) -> Reply | None:
+        """None: the stream has ended."""
+        self._begin(_cygrpc.ReceiveMessageOperation(0), _READ)
+        operation = await self._result(_READ)
+        message = operation.message() if operation is not None else None
+        try:
+            return self._parse(message) if message is not None else None
+        except DecodeError as error:
+            raise ConnectionResetError("a reply that cannot be parsed") from error
+
+    async def initial_metadata(self) -> grpc.aio.Metadata:
+        return grpc.aio.Metadata(*(await self._result(_HEADERS)).initial_metadata() or ())
+
+    async def trailing_metadata(self) -> grpc.aio.Metadata:
+        return grpc.aio.Metadata(*(await self._result(_STATUS)).trailing_metadata() or ())
+
+    async def code(self) -> grpc.StatusCode:
+        return _CODES.get((await self._result(_STATUS)).code(), grpc.StatusCode.UNKNOWN)
+
+    async def details(self) -> str:
+        return str((await self._result(_STATUS)).details() or "")
+
+    def cancel(self) -> bool:
+        """Returns whether all operations have ended. Only then has gRPC freed the call."""
+        self._call.cancel(grpc.StatusCode.CANCELLED.value[0], "closed")
+        self._poll()
+        return not self._in_flight
+
+    def _begin(self, operation: object, tag: int) -> None:
+        self._results.pop(tag, None)
+        if self._call.operate((operation,), tag):  # False: the call is over
+            self._in_flight.add(tag)
+
+    def _poll(self) -> None:
+        """Take all completions. `next_event` has no timeout, but an empty batch completes at once, and behind them."""
+        if self._call.operate((), _MARKER):
+            while (event := self._call.next_event()).tag != _MARKER:
+                self._in_flight.remove(event.tag)
+                if event.tag != _WRITE:  # its operation holds the message
+                    self._results[event.tag] = event.batch_operations[0]
+
+    async def _result(self, tag: int) -> Any:
+        waited_s = 0.0
+        self._poll()
+        while tag in self._in_flight:
+            pause_s = min(max(waited_s / 4, POLL_S_MIN), POLL_S_MAX)
+            waited_s += pause_s
+            await asyncio.sleep(pause_s)
+            self._poll()
+        return self._results.get(tag)
+
+
+class PolledChannel:
+    """Makes polled calls on a channel of the blocking API, which it owns."""
+
+    def __init__(self, channel: grpc.Channel) -> None:
+        self._channel: Any = channel
+        self._calls: list[PolledCall[Any]] = []
+
+    def stream_stream(
+        self, method: str, response_deserializer: Callable[[bytes], Reply]
+    ) -> Callable[..., PolledCall[Reply]]:
+        return partial(self._open, method, response_deserializer)
+
+    def _open(
+        self, method: str, parse: Callable[[bytes], Reply], metadata: Headers = ()
+    ) -> PolledCall[Reply]:
+        call = PolledCall(self._channel._channel, method, parse, metadata)
+        self._calls.append(call)
+        return call
+
+    def close(self) -> None:
+        """Cancel all calls, and close when they have ended. A write to a frozen peer ends only with its connection."""
+        self._calls = [call for call in self._calls if not call.cancel()]
+        if self._calls:
+            asyncio.get_running_loop().call_later(POLL_S_MAX, self.close)
+        else:
+            self._channel.close()
