@@ -10,6 +10,8 @@ again, the log is ahead of them. The time of the log cannot go back. It must not
 would stand still with it. So it is slewed: it runs a tenth slower than the clocks until they have caught up.
 """
 
+from collections.abc import Mapping
+
 CLOSE_MS = 1_000
 """Clocks that differ by no more count as equal: an envelope takes time to arrive, and nodes pause now and then."""
 SAMPLE_AGE_MS_MAX = 5_000
@@ -31,6 +33,8 @@ class Clock:
     __slots__ = (
         "_is_skewed",
         "_majority",
+        "_node_names",
+        "_own_name",
         "_samples",
         "_unread_samples",
         "ahead_ms",
@@ -43,15 +47,19 @@ class Clock:
     def __init__(self, now_ms: int = 0, nodes: int = 1) -> None:
         self.now_ms = self.ts = now_ms
         self.ahead_ms = self.ahead_since_ms = self.run_ms = 0
-        self.set_node_count(nodes)
+        self._majority = nodes // 2 + 1
+        self._node_names: Mapping[int, str] = {}
+        self._own_name = ""
         # The last sample of each node's clock; the next `advance` compares it.
         self._unread_samples: dict[int, int] = {}
         self._is_skewed = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
         self._samples: dict[int, tuple[int, int]] = {}
 
-    def set_node_count(self, nodes: int) -> None:
-        self._majority = nodes // 2 + 1
+    def set_nodes(self, count: int, node_names: Mapping[int, str], own: int) -> None:
+        """`node_names`: by member. The processes of a node read one clock, which counts once."""
+        self._majority = count // 2 + 1
+        self._node_names, self._own_name = node_names, node_names.get(own, "")
 
     def observe(self, node: int, clock_ms: int) -> None:
         """The clock of another node showed `clock_ms` a moment ago."""
@@ -88,7 +96,12 @@ class Clock:
         is behind catches up at once.
         """
         oldest_ms = self.now_ms - SAMPLE_AGE_MS_MAX
-        clocks = sorted([0, *[ahead_ms for ahead_ms, at_ms in self._samples.values() if at_ms >= oldest_ms]])
+        by_node = {
+            self._node_names.get(member, member): ahead_ms
+            for member, (ahead_ms, at_ms) in self._samples.items()
+            if at_ms >= oldest_ms
+        }
+        clocks = sorted((by_node | {self._own_name: 0}).values())
         reached = clocks[max(0, len(clocks) - self._majority)]
         self._set_skew(-reached if abs(reached) > CLOSE_MS else 0)
         self._is_skewed = max(clocks[-1], -clocks[0]) > CLOSE_MS

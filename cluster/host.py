@@ -116,7 +116,7 @@ class Host:
         self.options = options
         self.node = options.node
         self.now_ms = now_ms
-        self.clock = Clock(now_ms, len(options.roster.members))
+        self.clock = Clock(now_ms, len(options.roster.node_names))
         self.all: dict[int, AnyGroup] = _AllGroups(self._open_link)  # groups of every kind
         self.groups: dict[int, Group] = {}
         self._touched: dict[int, Group] = {}
@@ -246,7 +246,9 @@ class Host:
                     self._open_link(node)
             self.peers[node].is_active = member.state is State.ACTIVE
         self.receivers.can_resume = roster.generation == 0
-        self.clock.set_node_count(len(roster.members) - len(roster.ids(State.JOINING)))
+        names = {node: member.profile.node_name for node, member in roster.members.items()}
+        joined = {names[node] for node, member in roster.members.items() if member.state is not State.JOINING}
+        self.clock.set_nodes(len(joined), names, self.node)
         self.failure_detector.update(now_ms)
 
     # -- inputs ----------------------------------------------------------------------------------------

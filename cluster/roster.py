@@ -147,6 +147,14 @@ class Roster:
     def named(self, name: str) -> Member | None:
         return next((member for member in self.members.values() if member.name == name), None)
 
+    @property
+    def node_names(self) -> list[str]:
+        return list(dict.fromkeys([member.profile.node_name for member in self.members.values()]))
+
+    @property
+    def is_one_node(self) -> bool:
+        return len(self.node_names) == 1
+
     def processes_of(self, node_name: str) -> list[Member]:
         return [member for member in self.members.values() if member.profile.node_name == node_name]
 

@@ -64,6 +64,10 @@ class Lifecycle:
             return roster_changes.set_state(roster, node, State.ACTIVE)
         if member.departure is not None:
             is_released = not self.groups_holding(roster, member) and not self.has_clients(node)
+            # The first process of a node serves its HTTP, and its end is the end of the others.
+            is_released &= not any(
+                each.departure for each in roster.processes_of(member.name) if each.id != node
+            )
             return self._remove(roster, member, member.departure) if is_released else roster
         if member.state is State.JOINING and self._has_caught_up(node):
             return roster_changes.set_state(roster, node, State.ACTIVE)
@@ -117,11 +121,15 @@ class Lifecycle:
             return "dead nodes are not replaced automatically"
         if member.state is State.JOINING:
             return ""
-        voters = [node for node, each in roster.members.items() if each.state is not State.JOINING]
-        if sum([not self.is_running(node) for node in voters]) * SILENT_SHARE_MAX > len(voters):
+        voters = {
+            n: each.profile.node_name for n, each in roster.members.items() if each.state is not State.JOINING
+        }
+        nodes = set(voters.values())
+        silent = nodes - {name for node, name in voters.items() if self.is_running(node)}
+        if len(silent) * SILENT_SHARE_MAX > len(nodes):
             return "more than a third of the nodes are down"
         unfit = self.unfit()
-        if sum([node not in unfit for node in roster.ids(State.ACTIVE)]) < roster.replicas:
+        if len({voters[node] for node in roster.ids(State.ACTIVE) if node not in unfit}) < roster.replicas:
             return "no other node can take over its replicas"
         return ""
 

@@ -7,7 +7,7 @@ once its aim is reached. roster_requests.py repeats it until then.
 from collections.abc import Collection
 from dataclasses import replace
 
-from cluster.roster import NODE_ID_MAX, Departure, Member, Profile, Roster, State, Tombstone
+from cluster.roster import NODE_ID_MAX, Departure, Member, Profile, Roster, State, Tombstone, node_name_of
 
 MEMBERS_MAX = 64
 """Each node has four streams to every other one."""
@@ -42,7 +42,8 @@ def admit(roster: Roster, profile: Profile, running: Collection[int]) -> Roster:
         # Two new nodes of one name must never share an id. This member has never voted, so nothing depends on it.
         roster = remove(roster, member.id, Departure.DEAD)
     if len(roster.members) >= MEMBERS_MAX:
-        raise ChangeRefused(f"the cluster has {MEMBERS_MAX} nodes, which is the limit")
+        kind = "nodes" if len(roster.node_names) == len(roster.members) else "processes"
+        raise ChangeRefused(f"the cluster has {MEMBERS_MAX} {kind}, which is the limit")
     if roster.next_id >= NODE_ID_MAX:  # the last id stands for recoveries
         raise ChangeRefused(f"all {NODE_ID_MAX} node ids are used up: restore a backup into a new cluster")
     joined = roster.with_member(Member(roster.next_id, profile, State.JOINING, roster.revision + 1))
@@ -69,15 +70,13 @@ def _with_profile(member: Member, profile: Profile) -> Member:
 
 
 def drain(roster: Roster, names: Collection[str], unfit: dict[int, str]) -> Roster:
-    """Begin to drain all of these members, or none. A name that was removed earlier is drained already.
+    """Begin to drain all processes of these nodes, or none. A name that was removed earlier is drained already.
 
     `unfit`: why a member could take no vote now, such as "is down" or "is low on disk space".
     """
-    removed = {tombstone.name for tombstone in roster.tombstones}
-    unknown = [name for name in names if roster.named(name) is None and name not in removed]
-    if unknown:
-        raise UnknownMember(unknown[0])
-    members = [member for member in roster.members.values() if member.name in names]
+    for name in names:
+        _check_node_name(roster, name)
+    members = [member for member in roster.members.values() if member.profile.node_name in names]
     if any(member.state is State.ACTIVE for member in members):
         _check_enough_left(roster, names, unfit)
     for member in members:
@@ -86,9 +85,22 @@ def drain(roster: Roster, names: Collection[str], unfit: dict[int, str]) -> Rost
     return roster
 
 
+def _check_node_name(roster: Roster, name: str) -> None:
+    if name in roster.node_names or any(node_name_of(each.name) == name for each in roster.tombstones):
+        return
+    if roster.named(name) is not None:
+        raise ChangeRefused(
+            f"{name} is a process of the node {node_name_of(name)}: name the node, or change its setting processes"
+        )
+    raise UnknownMember(name)
+
+
 def _check_enough_left(roster: Roster, names: Collection[str], unfit: dict[int, str]) -> None:
-    staying = [m for m in roster.members.values() if m.name not in names and m.state is not State.LEAVING]
-    problems = {m.name: "is still joining" if m.state is State.JOINING else unfit.get(m.id) for m in staying}
+    problems: dict[str, str | None] = {}  # by node that stays; one fit process is enough
+    for member in roster.members.values():
+        name = member.profile.node_name
+        if name not in names and member.state is not State.LEAVING and problems.get(name, "") is not None:
+            problems[name] = "is still joining" if member.state is State.JOINING else unfit.get(member.id)
     fit_count = sum([problem is None for problem in problems.values()])
     if fit_count >= roster.replicas:
         return
@@ -96,20 +108,24 @@ def _check_enough_left(roster: Roster, names: Collection[str], unfit: dict[int, 
     replicas = "replica" if roster.replicas == 1 else f"{roster.replicas} replicas"
     text = f"without {', '.join(names)}, {left} could keep the {replicas}"
     causes = [f"{name} {problem}" for name, problem in problems.items() if problem is not None]
-    if len(staying) >= roster.replicas:
+    if len(problems) >= roster.replicas:
         raise ChangeRefused(f"{text} ({', '.join(causes)}): try again when that is over, or add a node")
-    fewer = f", or lower the replicas with `warren replicas {len(staying)}`" if staying else ""
+    fewer = f", or lower the replicas with `warren replicas {len(problems)}`" if problems else ""
     raise ChangeRefused(f"{text}: add a node first{fewer}")
 
 
 def undrain(roster: Roster, name: str) -> Roster:
-    """Cancel the drain of a member. If the node was removed already, let it join again."""
-    member = roster.named(name)
-    if member is not None:
-        return set_state(roster, member.id, State.ACTIVE) if member.departure is Departure.DRAINED else roster
-    if not any(tombstone.name == name for tombstone in roster.tombstones):
-        raise UnknownMember(name)
-    tombstones = [replace(each, may_rejoin=True) if each.name == name else each for each in roster.tombstones]
+    """Cancel the drain of a node. If it was removed already, let it join again."""
+    _check_node_name(roster, name)
+    for member in roster.processes_of(name):
+        if member.departure is Departure.DRAINED:
+            roster = set_state(roster, member.id, State.ACTIVE)
+    tombstones = [
+        replace(each, may_rejoin=True)
+        if node_name_of(each.name) == name and roster.named(each.name) is None
+        else each
+        for each in roster.tombstones
+    ]
     return replace(roster, tombstones=tuple(tombstones))
 
 

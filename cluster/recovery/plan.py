@@ -72,7 +72,7 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
     planned = [_plan_group(gid, replicas) for gid, replicas in enumerate(by_group)]
     restarts = tuple([each for each in planned if each is not None])
     if lost and not restarts:
-        gone = " ".join([roster.members[node].name for node in lost])
+        gone = " ".join(dict.fromkeys([roster.members[node].profile.node_name for node in lost]))
         raise ChangeRefused(
             f"every group still has a majority, so there is nothing to recover: `warren drain {gone}` "
             "removes nodes without any loss"
@@ -84,7 +84,8 @@ def _lost_members(roster: Roster, names: Collection[str], reports: Mapping[int, 
     """The ids to fence. A name that is fenced already may belong to a new member by now."""
     fenced = {each.name for each in roster.tombstones if each.departure is Departure.LOST}
     lost = []
-    for name in sorted(set(names)):
+    processes = [member.name for name in names for member in roster.processes_of(name)]
+    for name in sorted({*names, *processes}):
         member = roster.named(name)
         if member is None:
             if not any(each.name == name for each in roster.tombstones):
@@ -104,7 +105,7 @@ def _lost_members(roster: Roster, names: Collection[str], reports: Mapping[int, 
 def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int, Report]) -> None:
     if not survivors:
         raise ChangeRefused("no node would be left: restore a backup into a new cluster")
-    if silent := [roster.members[node].name for node in survivors if node not in reports]:
+    if silent := {roster.members[node].profile.node_name: None for node in survivors if node not in reports}:
         raise ChangeRefused(
             f"no answer from {', '.join(silent)}: start every node that still has its data, "
             "and name all others in --lost"

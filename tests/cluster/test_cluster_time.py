@@ -43,6 +43,18 @@ def test_cluster_time_is_what_a_majority_has_reached(
     assert received(own_ms, *others_ms).ts == NOW + time_ms
 
 
+@pytest.mark.parametrize("own", [1, 3])
+def test_the_processes_of_a_node_have_one_clock(own: int) -> None:
+    names = {1: "n1", 2: "n2", 3: "n3", 4: "n3", 5: "n3"}
+    now_ms = {member: NOW + HOUR * (name == "n3") for member, name in names.items()}
+    clock = Clock(now_ms[own])
+    clock.set_nodes(3, names, own)
+    for member in names.keys() - {own}:
+        clock.observe(member, now_ms[member])
+    clock.advance(now_ms[own])
+    assert clock.ts == NOW
+
+
 def test_clock_that_fell_silent_has_no_say() -> None:
     """Two clocks that agree are a majority, until one of them was not heard for too long."""
     clock = received(HOUR, HOUR)

@@ -17,8 +17,8 @@ def leaders_go_by_their_own_clock(patch: Patch) -> None:
 
 def the_fastest_clock_is_believed(patch: Patch) -> None:
     """One clock is taken for a majority."""
-    original = Clock.set_node_count
-    patch.setattr(Clock, "set_node_count", lambda clock, nodes: original(clock, 1))
+    original = Clock.set_nodes
+    patch.setattr(Clock, "set_nodes", lambda clock, _count, *others: original(clock, 1, *others))
 
 
 def a_log_that_is_ahead_waits_for_the_clocks(patch: Patch) -> None:
