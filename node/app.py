@@ -22,6 +22,7 @@ from cluster.transport.seeds import Seeds
 from node import __version__
 from node.auth.authenticator import Authenticator
 from node.config.settings import Config, ConfigError
+from node.control.processes import ProcessReconciler
 from node.core import TICK_MS
 from node.management.administration import Administration
 from node.management.alarms import LocalAlarm
@@ -36,13 +37,17 @@ from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.protocols.amqp091.wire import codec
 from node.runtime.bootstrap import Bootstrap
+from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.core_factory import amqp_sessions, make_core
 from node.runtime.default_user import DefaultUser
-from node.runtime.discovery import stale_store_error
+from node.runtime.discovery import pause, stale_store_error
 from node.runtime.housekeeping import Housekeeping
 from node.runtime.load_definitions import begin_load
 from node.runtime.login_gate import LoginGate
 from node.runtime.monitor import ClusterMonitor
+from node.runtime.processes.channel import Orders
+from node.runtime.processes.participant import Participant
+from node.runtime.processes.siblings import Siblings, process_config
 from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
 from node.runtime.recovery import restart, resync
 from node.runtime.resource_alarms import ResourceAlarms
@@ -62,16 +67,21 @@ LEADERSHIP_TRANSFER_S = 3.0
 """At shutdown, the longest wait for leadership transfers and for the close-ok of the clients."""
 
 
-def run(config: Config) -> int:
+def run(config: Config, orders: Orders | None = None) -> int:
     """Run a node until SIGTERM or SIGINT, or until it is drained; returns the exit code.
+
+    With `orders`, this is one of several processes of the node.
 
     Raises:
         StartupError: the node cannot start.
         ConfigError: this release cannot run on these data, so a restart would not help.
     """
-    resources = claim_resources(config)
-    publish_addresses(config)
-    node = Node(config, resources)
+    siblings = Siblings(orders)
+    config = config if orders is None else process_config(orders)
+    resources = claim_resources(config, siblings)
+    if siblings.is_first:
+        publish_addresses(config)
+    node = Node(config, resources, siblings)
     try:
         uvloop.run(node.main())
         if node.must_restart:
@@ -107,28 +117,31 @@ def _open_ports(config: Config) -> list[OpenPort]:
 
 
 class Node:
-    def __init__(self, config: Config, resources: Resources) -> None:
+    def __init__(self, config: Config, resources: Resources, siblings: Siblings) -> None:
+        self._siblings = siblings
         self._config = config
         self._resources = resources
         self._clock = ProcessClock()
         self._failure: Exception | None = None
         self._stop = asyncio.Event()
         self._creating_user: asyncio.Task[None] | None = None
+        self._participant: Participant | None = None
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls, self._clock.now_ms())
         self.must_restart = False  # it was removed against its will, and the next process deals with that
 
     @property
     def is_alone(self) -> bool:
-        return len(self._bootstrap.local.roster.members) == 1
+        return self._bootstrap.local.roster.is_one_node
 
     async def main(self) -> None:
         if not codec.COMPILED:
             logger.warning("the compiled codec is missing: the slower reference codec is used")
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
-        resources = self._resources
-        if not await self._bootstrap.join(resources.http, resources.https, self._stop):
+        self._siblings.start()
+        resources, status = self._resources, BootstrapStatus(self._config, self._siblings)
+        if not await self._bootstrap.join(status, resources.http, resources.https, self._stop):
             return
         self._build()
         try:
@@ -193,6 +206,7 @@ class Node:
         local_stats = self._build_local_stats()
         self._build_network(local_stats)
         self._build_management(local_stats)
+        self._processes = ProcessReconciler(core.host.membership, core.node_id, config.processes)
         self._housekeeping = Housekeeping(
             core,
             self._resources,
@@ -243,6 +257,7 @@ class Node:
             refusals=self._network.refusals,
             flushes_ms=self._writer.flushes_ms,
         )
+        self._status.pid = self._siblings.pid
         self._administration = Administration(core, self._driver.wake)
         self._cluster_stats = ClusterStats(local_stats, names, self._network.query)
         managed = ManagedNode(
@@ -298,13 +313,29 @@ class Node:
         await self._http_server.start(resources.http, resources.https, resources.tls.for_http)
         await self._metrics_server.start(resources.metrics)
         self._housekeeping.start()
+        if self._siblings.is_supervised:
+            self._participate()
         tune_gc()
         if await self._logins.wait_for_users(self._stop):
             await self._serve_clients()
         await self._stop.wait()
 
+    def _participate(self) -> None:
+        participant = self._participant = Participant(
+            self._config,
+            self._siblings,
+            self._core.host,
+            self._status,
+            self._listener,
+            self._resources.tls.for_amqp,
+            self._fail,
+        )
+        if self._siblings.is_first:
+            self._status.unready_siblings = participant.unready_reason
+        self._tasks.append(_spawn(participant.run()))
+
     async def _serve_clients(self) -> None:
-        config, resources = self._config, self._resources
+        resources = self._resources
         if resources.definitions is not None:
             self._tasks.append(
                 await begin_load(self._core, self._administration, resources.definitions, self._stop)
@@ -313,7 +344,17 @@ class Node:
         await self._listener.start(resources.amqps, resources.tls.for_amqp)
         self._status.serving = True
         self._tasks.append(_spawn(record(self._core, self._cluster_stats)))
-        self._tasks.append(_spawn(self._default_user.check(is_new=self._bootstrap.is_new)))
+        if self._siblings.is_first:
+            self._tasks.append(_spawn(self._default_user.check(is_new=self._bootstrap.is_new)))
+            await self._announce()
+
+    async def _announce(self) -> None:
+        """Scripts connect when they read these lines. By then all processes of the node should take clients."""
+        config = self._config
+        while self._siblings.is_supervised and self._status.unready_reason() is not None:
+            if self._stop.is_set():
+                return
+            await pause(self._stop, TICK_MS / 1000)
         logger.info(
             "node %s of cluster %s serves AMQP on %s (warren %s)",
             config.name,
@@ -327,7 +368,7 @@ class Node:
         """A single node can do without its cluster port. Raises TransportError or StartupError for any other."""
         config, local = self._config, self._bootstrap.local
         self._follower.follow()
-        for note in local.notes():
+        for note in local.notes() if self._siblings.is_first else ():
             logger.warning("%s", note)
         self._core.host.membership.register(self._bootstrap.profile)
         self._tasks.append(_spawn(self._follower.run(self._seeds)))
@@ -341,7 +382,7 @@ class Node:
         try:
             await self._network.start()
         except TransportError as error:
-            if not self.is_alone:
+            if not self.is_alone or self._siblings.is_supervised:
                 raise
             logger.warning("no node can join this one: %s", error)
 
@@ -394,8 +435,10 @@ class Node:
 
     def _on_roster(self, roster: Roster) -> None:
         node = self._core.node_id
-        if len(roster.members) > 1:
-            self._default_user.close_to_guest()
+        if self._siblings.is_first:
+            self._processes.follow()
+            if not roster.is_one_node:
+                self._default_user.close_to_guest()
         if roster.has_removed(node) and not self._stop.is_set():
             tombstone = roster.tombstone(node)
             self.must_restart = tombstone is None or tombstone.departure is not Departure.DRAINED
@@ -419,6 +462,8 @@ class Node:
 
     async def _drain(self) -> None:
         """Close the client connections gracefully, and transfer every leadership to another node."""
+        if self._participant is not None:
+            self._participant.stop()
         self._listener.stop_accepting()
         self._core.frontend.close_all("broker forced connection closure with reason 'shutdown'")
         self._driver.wake()
@@ -427,3 +472,5 @@ class Node:
                 while self._core.host.balancer.transfer_leadership() or self._core.frontend.connection_count:
                     self._driver.wake()
                     await asyncio.sleep(TICK_MS / 1000)
+        if self._participant is not None:
+            await self._participant.finish(LEADERSHIP_TRANSFER_S)

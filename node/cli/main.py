@@ -18,7 +18,10 @@ from node.cli.commands.registry import add_commands
 from node.cli.http_client import RequestError
 from node.cli.output import printable
 from node.cli.status import run_status
+from node.config.model import PROCESSES_MAX
 from node.config.settings import ALIASES, ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, setting_names
+from node.runtime.processes.channel import read_orders
+from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
 from node.storage.data_directory import StartupError, describe
 from node.system.platforms import platform_error
@@ -88,7 +91,7 @@ def _parser() -> argparse.ArgumentParser:
 
 def _add_dev(parser: argparse.ArgumentParser) -> None:
     parser.description = (
-        "Run a cluster on 127.0.0.1, with one process for each node. "
+        "Run a cluster on 127.0.0.1, with a `warren serve` for each node. "
         "Start it again with the same data, and it continues."
     )
     parser.add_argument(
@@ -108,6 +111,12 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
         "--tls",
         action="store_true",
         help="create certificates, and enable TLS for clients and between the nodes",
+    )
+    parser.add_argument(
+        "--processes",
+        type=int,
+        metavar="N",
+        help=f"processes of each node, 1 to {PROCESSES_MAX} (default: 1, or as at the last start)",
     )
     single = parser.add_mutually_exclusive_group()
     single.add_argument(
@@ -139,6 +148,10 @@ def _dev(options: argparse.Namespace) -> int:
     _require_linux()
     if options.nodes is not None and not 1 <= options.nodes <= DEV_NODES_MAX:
         raise ConfigError(f"--nodes: must be 1 to {DEV_NODES_MAX}, not {options.nodes}")
+    if options.processes is not None and not 1 <= options.processes <= PROCESSES_MAX:
+        raise ConfigError(f"--processes: must be 1 to {PROCESSES_MAX}, not {options.processes}")
+    if options.processes is not None and (options.add or options.restart is not None):
+        raise ConfigError("--processes: all nodes have the same number, which is set when the cluster starts")
     if options.restore is not None:
         from node.cli.restore import restore_for_dev
 
@@ -156,7 +169,7 @@ def _dev(options: argparse.Namespace) -> int:
     if options.restart is not None:
         return restart_node(options.data, options.restart)
     ports = Ports(options.amqp_port, options.http_port, options.cluster_port, has_tls=options.tls)
-    return run_dev(options.data, options.nodes, ports)
+    return run_dev(options.data, options.nodes, ports, options.processes)
 
 
 def _add_serve(parser: argparse.ArgumentParser) -> None:
@@ -215,11 +228,14 @@ def _restore(options: argparse.Namespace) -> int:
 
 
 def _serve(options: argparse.Namespace) -> int:
-    config = _settings(options)
-    # Imported here, so that `warren status` does not load gRPC, LMDB and the broker.
+    orders = read_orders()
+    config = _settings(options) if orders is None else orders.config
+    if orders is None and needs_supervisor(config):
+        return supervise(config)
+    # Imported here, so that `warren status` and a supervisor do not load gRPC, LMDB and the broker.
     from node.app import run
 
-    return run(config)
+    return run(config, orders)
 
 
 def _add_status(parser: argparse.ArgumentParser) -> None:

@@ -26,6 +26,7 @@ from node.config.addresses import (
 from node.config.sizes import parse_loose_size
 
 ENV_PREFIX = "WARREN_"
+PROCESSES_MAX = 16
 SECRET_CHARACTERS_MIN = 16
 """One observed handshake allows an offline dictionary attack on the cluster secret, so it must not be a word."""
 
@@ -119,6 +120,18 @@ class Config(BaseSettings):
     cluster_secret: str = Field(
         "",
         description="shared secret with which the nodes authenticate each other; it is the same on each node",
+    )
+    processes: int = Field(
+        1,
+        ge=1,
+        le=PROCESSES_MAX,
+        description="number of processes of this node, each of which can use one core; they share its ports for AMQP",
+    )
+    cluster_port_step: int = Field(
+        100,
+        ge=1,
+        description="distance between the ports at which the other nodes reach the processes of this node: "
+        "7672, 7772, 7872, ...",
     )
     proxy_protocol_from: NetworksField = Field(
         (),

@@ -69,12 +69,14 @@ class CoreStatus:
         self._alarms = Alarms(core, self._names, self._health, local_alarms)
         self._membership_alarms = MembershipAlarms(core.host, self._members)
         self.serving = False
+        self.pid = os.getpid()
+        self.unready_siblings: Callable[[], str | None] = lambda: None
 
     def status(self) -> NodeStatus:
         core = self._core
         return NodeStatus(
             node=self._config.name,
-            pid=os.getpid(),
+            pid=self.pid,
             cluster=self._config.cluster_name,
             version=node.__version__,
             is_ready=self.unready_reason() is None,
@@ -168,6 +170,10 @@ class CoreStatus:
         )
 
     def unready_reason(self) -> str | None:
+        return self.own_unready_reason() or self.unready_siblings()
+
+    def own_unready_reason(self) -> str | None:
+        """Of this process alone."""
         if self._state() is State.LEAVING:
             return "is leaving the cluster"
         if self._state() is State.JOINING:

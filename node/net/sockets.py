@@ -14,7 +14,7 @@ _EVERYWHERE: dict[int, str] = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}
 _Target = tuple[int, tuple[Any, ...]]
 
 
-def listen(address: Address, purpose: str) -> list[socket.socket]:
+def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[socket.socket]:
     """Bind a port for a server that will listen on it later. Claiming all ports first keeps a node from half starting.
 
     There is a socket for each address of the host: `localhost` leads some clients to ::1 first. Until the server
@@ -25,6 +25,7 @@ def listen(address: Address, purpose: str) -> list[socket.socket]:
 
     Args:
         purpose: `amqp`, `http` ...: the setting that the message names.
+        is_shared: the other processes of this node listen on the port too.
 
     Raises:
         StartupError: the port is in use, or the host is not ours.
@@ -38,7 +39,7 @@ def listen(address: Address, purpose: str) -> list[socket.socket]:
         named: list[_Target] = list(dict.fromkeys([(family, target) for family, *_, target in infos]))
         for family, target in named + _other_family(named):
             try:
-                sockets.append(_bound(family, target))
+                sockets.append(_bound(family, target, is_shared=is_shared))
             except OSError as error:
                 if error.errno in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
                     missing = error  # a name may have an IPv6 address on a machine that has none
@@ -66,10 +67,11 @@ def _other_family(named: list[_Target]) -> list[_Target]:
     return [(other, (everywhere, port)) for other, everywhere in _EVERYWHERE.items() if other != family]
 
 
-def _bound(family: int, target: tuple[Any, ...]) -> socket.socket:
+def _bound(family: int, target: tuple[Any, ...], *, is_shared: bool) -> socket.socket:
     server = socket.socket(family, socket.SOCK_STREAM)
     try:
         server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, is_shared)
         if target[0] == _EVERYWHERE[socket.AF_INET6]:
             server.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         server.bind(target)

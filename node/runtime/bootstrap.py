@@ -81,14 +81,19 @@ class Bootstrap:
         self._address: Address | None = None
         self._reached: Callable[[], int] = lambda: 0  # highest version that a group has reached
 
-    async def join(self, http: list[socket.socket], https: list[socket.socket], stop: asyncio.Event) -> bool:
+    async def join(
+        self,
+        status: BootstrapStatus,
+        http: list[socket.socket],
+        https: list[socket.socket],
+        stop: asyncio.Event,
+    ) -> bool:
         """Open the store and find the cluster, while health checks are served. False: the node was stopped.
 
         Raises:
             DamagedStore: another node remembers more of this store than it holds.
             StartupError, StoreError, TransportError
         """
-        status = BootstrapStatus(self._config)
         admin = AdminServer(build(status))
         await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
         try:

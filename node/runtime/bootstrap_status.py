@@ -1,12 +1,12 @@
 """The status of a node during bootstrap: it is alive, not ready, and waiting for a reason that it names."""
 
 import logging
-import os
 import time
 
 import node
 from node.config.settings import Config
 from node.management.ports import AlarmStatus, MemberStatus, Metric, NodeStatus, QueueStatus
+from node.runtime.processes.siblings import Siblings
 from node.session.ports import BAD_CREDENTIALS
 
 logger = logging.getLogger(__name__)
@@ -15,8 +15,9 @@ logger = logging.getLogger(__name__)
 class BootstrapStatus:
     """Implements `node.management.ports.StatusSource` for a node that serves nobody yet."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, siblings: Siblings) -> None:
         self._config = config
+        self._siblings = siblings
         self._started_s = time.monotonic()
         self._text = "is discovering the other nodes"
         self._since_ms = time.time_ns() // 1_000_000
@@ -26,6 +27,7 @@ class BootstrapStatus:
         if text != self._text:
             self._text = text
             logger.warning("node %s %s", self._config.name, text)
+            self._siblings.report(text)
 
     def status(self) -> NodeStatus:
         members = [
@@ -34,7 +36,7 @@ class BootstrapStatus:
         ]
         return NodeStatus(
             node=self._config.name,
-            pid=os.getpid(),
+            pid=self._siblings.pid,
             cluster=self._config.cluster_name,
             version=node.__version__,
             is_ready=False,

@@ -44,7 +44,7 @@ class DefaultUser:
         config = self._config
         is_named = bool({"default_user", "default_password"} & config.model_fields_set)
         is_replaced = config.definitions_replace_guest and bool(imported_users) and not is_named
-        is_alone = not self._core.host.peers
+        is_alone = self._core.host.roster.is_one_node
         if config.default_vhost != "/":
             self._administration.send(changes.add_vhost(0, config.default_vhost))
         if (config.default_user, config.default_password) != ("guest", "guest"):
@@ -84,7 +84,7 @@ class DefaultUser:
         if not self._is_open_to_guest and marker.exists():
             with contextlib.suppress(OSError):  # the roster keeps guest out too
                 marker.unlink()
-            if self._config.opens_guest_while_alone and self._core.host.peers:
+            if self._config.opens_guest_while_alone and not self._core.host.roster.is_one_node:
                 logger.warning(
                     "user 'guest' may log in only from this machine from now on, because the node is no longer alone"
                 )
@@ -101,7 +101,7 @@ class DefaultUser:
 
     @property
     def _is_open_to_guest(self) -> bool:
-        return not self._core.host.peers and "guest" not in self._config.loopback_users
+        return self._core.host.roster.is_one_node and "guest" not in self._config.loopback_users
 
     async def _catch_up(self) -> None:
         """Wait for a majority of the nodes, however long that takes: without one, nobody knows the stored password."""

@@ -151,7 +151,7 @@ class LocalRoster:
             )
         if strangers := [p.name for p in config.peers if p.name != config.name and not roster.named(p.name)]:
             yield f"peers names {', '.join(strangers)}, but a node is a member only once it has started and joined"
-        if len(roster.members) > 1 and len(config.peers) <= 1 and not config.seeds:
+        if not roster.is_one_node and len(config.peers) <= 1 and not config.seeds:
             yield (
                 "this member has neither seeds nor peers: set seeds, "
                 "or it would bootstrap a cluster of its own if it lost its data directory"

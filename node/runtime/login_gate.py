@@ -50,6 +50,6 @@ class LoginGate:
         )
 
     def _admit(self, answer: Identity | str, address: str) -> Identity | str:
-        is_closed = self._config.opens_guest_while_alone and bool(self._host.peers)
+        is_closed = self._config.opens_guest_while_alone and not self._host.roster.is_one_node
         is_guest = isinstance(answer, Identity) and answer.user == "guest"
         return NOT_LOOPBACK if is_closed and is_guest and not is_loopback(address) else answer

@@ -8,6 +8,7 @@ import logging
 import socket
 from dataclasses import dataclass
 
+from cluster.roster import node_name_of
 from node.auth.oauth.keys import KeysError
 from node.auth.oauth.tokens import TokenVerifier, make_tokens
 from node.config.settings import Config, ConfigError
@@ -15,7 +16,8 @@ from node.net.sockets import listen
 from node.net.tls.certificates import CertificateError
 from node.net.tls.contexts import TlsContexts
 from node.runtime.load_definitions import DefinitionsFile, read_definitions
-from node.storage.data_directory import DataDirectory, claim
+from node.runtime.processes.siblings import Siblings
+from node.storage.data_directory import DataDirectory, claim, open_claimed
 from node.system import logs
 from node.system.file_descriptors import raise_limit
 from node.system.log_buffer import LogBuffer, install_log_buffer
@@ -43,10 +45,17 @@ class Resources:
         return self.definitions.users if self.definitions is not None else frozenset()
 
 
-def claim_resources(config: Config) -> Resources:
-    """Raises StartupError or ConfigError."""
-    levels, lines = logs.configure(config.log_level, config.log_format, config.name), install_log_buffer()
-    for note in config.notes:
+def claim_resources(config: Config, siblings: Siblings) -> Resources:
+    """A supervised process binds the ports for AMQP later, and only the first one has those for HTTP.
+
+    Raises:
+        StartupError, ConfigError
+    """
+    is_first, is_supervised = siblings.is_first, siblings.is_supervised
+    process = config.name if is_supervised else ""
+    levels = logs.configure(config.log_level, config.log_format, node_name_of(config.name), process)
+    lines = install_log_buffer()
+    for note in config.notes if is_first else ():
         logger.warning("%s", note)
     set_mmap_threshold()
     raise_limit()
@@ -56,14 +65,13 @@ def claim_resources(config: Config) -> Resources:
         tls, tokens = TlsContexts(config), make_tokens(config)
     except (CertificateError, KeysError) as error:
         raise ConfigError(str(error)) from error
-    amqp = listen(config.amqp, "amqp")
-    http = listen(config.http, "http")
-    amqps = listen(config.amqps, "amqps") if config.amqps else []
-    https = listen(config.https, "https") if config.https else []
-    metrics = listen(config.metrics, "metrics") if config.metrics else []
+    amqp = listen(config.amqp, "amqp") if not is_supervised else []
+    http = listen(config.http, "http") if is_first else []
+    amqps = listen(config.amqps, "amqps") if config.amqps and not is_supervised else []
+    https = listen(config.https, "https") if config.https and is_first else []
+    metrics = listen(config.metrics, "metrics") if config.metrics and is_first else []
     if len(config.members) > 1 or not config.may_bootstrap:
         for probe in listen(config.cluster, "cluster"):
             probe.close()  # gRPC binds the port itself, but its errors are less clear
-    return Resources(
-        claim(config), amqp, http, amqps, https, metrics, tls, tokens, definitions, levels, lines
-    )
+    directory = open_claimed(config) if is_supervised and is_first else claim(config)
+    return Resources(directory, amqp, http, amqps, https, metrics, tls, tokens, definitions, levels, lines)

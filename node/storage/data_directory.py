@@ -80,10 +80,11 @@ class DirectoryHistory:
 class DataDirectory:
     """A data directory that this process owns. Get it from `claim`; close it after the store."""
 
-    def __init__(self, path: Path, lock: int, identity: DirectoryIdentity) -> None:
+    def __init__(self, path: Path, lock: int | None, identity: DirectoryIdentity) -> None:
+        """`lock` is None if the supervisor of this process holds it."""
         self.path = path
         self.identity = identity
-        self._lock = lock
+        self.lock = lock
 
     @property
     def has_identity(self) -> bool:
@@ -112,8 +113,9 @@ class DataDirectory:
 
     def close(self) -> None:
         """Release the lock and remove the pid file."""
-        (self.path / "warren.pid").unlink(missing_ok=True)
-        os.close(self._lock)
+        if self.lock is not None:
+            (self.path / "warren.pid").unlink(missing_ok=True)
+            os.close(self.lock)
 
 
 def claim(config: Config) -> DataDirectory:
@@ -135,6 +137,14 @@ def claim(config: Config) -> DataDirectory:
         os.close(lock)
         raise
     return DataDirectory(path, lock, identity)
+
+
+def open_claimed(config: Config) -> DataDirectory:
+    """The directory that the supervisor of this process has claimed. Raises StartupError."""
+    try:
+        return DataDirectory(config.data, None, _verify_identity(config.data, config))
+    except OSError as error:
+        raise StartupError(f"data directory {config.data}: {describe(error)}") from error
 
 
 def write_pid(path: Path, *, is_needed: bool) -> None:

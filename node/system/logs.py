@@ -57,10 +57,10 @@ AREAS = {
 }
 
 
-def configure(level: str, log_format: Literal["text", "json"], node: str) -> "Levels":
-    """Log to stderr, with `level` as the default of all areas."""
+def configure(level: str, log_format: Literal["text", "json"], node: str, process: str = "") -> "Levels":
+    """Log to stderr, with `level` as the default of all areas. `process`: its name, if the node has several."""
     handler = logging.StreamHandler(sys.stderr)
-    handler.setFormatter(_Lines() if log_format == "text" else _Json(node))
+    handler.setFormatter(_Lines(process) if log_format == "text" else _Json(node, process))
     logging.basicConfig(level=level.upper(), handlers=[handler])
     return Levels(level)
 
@@ -109,8 +109,9 @@ def area_of(module: str) -> str:
 
 
 class _Lines(logging.Formatter):
-    def __init__(self) -> None:
-        super().__init__("%(asctime)s %(levelname)s %(area)s: %(message)s")
+    def __init__(self, process: str) -> None:
+        label = f"[{process}] " if process else ""
+        super().__init__(f"%(asctime)s %(levelname)s {label}%(area)s: %(message)s")
 
     def format(self, record: logging.LogRecord) -> str:
         record.area = area_of(record.name)
@@ -118,15 +119,15 @@ class _Lines(logging.Formatter):
 
 
 class _Json(logging.Formatter):
-    def __init__(self, node: str) -> None:
+    def __init__(self, node: str, process: str) -> None:
         super().__init__()
-        self._node = node
+        self._origin = {"node": node, "process": process} if process else {"node": node}
 
     def format(self, record: logging.LogRecord) -> str:
         line = {
             "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
             "level": record.levelname.lower(),
-            "node": self._node,
+            **self._origin,
             "area": area_of(record.name),
             "message": record.getMessage(),
         }

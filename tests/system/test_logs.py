@@ -47,6 +47,8 @@ LOGGERS = {
         "node.auth.oauth.tokens",
     ],
     "node": [
+        "node.runtime.processes.directories",
+        "node.runtime.processes.supervisor",
         "node.app",
         "node.management.http.malformed_requests",
         "node.net.sockets",

@@ -1,6 +1,5 @@
 """One node of `warren dev`: its files, its process, and what it says of itself."""
 
-import ctypes
 import os
 import re
 import signal
@@ -13,11 +12,11 @@ from typing import Any, Self
 from node.cli.http_client import RequestError, Target, send_request
 from node.cli.status import fetch
 from node.config.settings import Config, load
+from node.runtime.processes.child import die_with_parent
 from node.storage.data_directory import read_pid
 
 READY_S_MAX = 60.0
 POLL_S = 0.05
-PR_SET_PDEATHSIG = 1
 START_FILE = "warren.restart"
 """In the folder of a node, it asks the running `warren dev` to start that node."""
 # Settings of one node: a variable of the shell must not give all nodes the same name or port.
@@ -72,7 +71,7 @@ class Child:
                 # Linux may also give each session equal processor time. A node must not share that time with clients.
                 start_new_session=True,
                 # The parent has one thread, so running code between fork and exec is safe.
-                preexec_fn=lambda: _die_with_parent(parent),  # noqa: PLW1509
+                preexec_fn=lambda: die_with_parent(parent, signal.SIGTERM),  # noqa: PLW1509
             )
 
     def status(self) -> dict[str, Any] | None:
@@ -117,10 +116,3 @@ def is_full_member(name: str, status: dict[str, Any] | None) -> bool:
         return False
     own = next(member for member in status["members"] if member["name"] == name)
     return bool(own.get("votes", 0) >= own.get("votes_wanted", 0))
-
-
-def _die_with_parent(parent: int) -> None:
-    """Have the kernel end this process when its parent dies, even by SIGKILL."""
-    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
-    if os.getppid() != parent:
-        os._exit(1)

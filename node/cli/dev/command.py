@@ -25,8 +25,11 @@ NODES_DEFAULT = 3
 EARLIER_RELEASE = "--add: the cluster runs an earlier release: start `warren dev` again with this one"
 
 
-def run_dev(data: Path, nodes: int | None, ports: Ports) -> int:
-    """Run the cluster until a signal stops it; returns the exit code. `nodes`: None for the default, or as it is."""
+def run_dev(data: Path, nodes: int | None, ports: Ports, processes: int | None = None) -> int:
+    """Run the cluster until a signal stops it; returns the exit code.
+
+    `nodes`, `processes`: None for the default, or as it is.
+    """
     directory = DevDirectory(data)
     lock = lock_directory(data)
     try:
@@ -37,8 +40,9 @@ def run_dev(data: Path, nodes: int | None, ports: Ports) -> int:
         if nodes not in (None, len(founders), len(members)):
             raise ConfigError(f"--nodes: {data} holds a cluster of {len(members)} nodes, not {nodes}")
         directory.make_secret()
+        processes = processes or directory.processes()
         for name in sorted({*directory.names(), *members}):
-            directory.write_config(name, ports, founders=founders, members=members)
+            directory.write_config(name, ports, founders=founders, members=members, processes=processes)
         return Supervisor(directory, [Child.load(directory.config_file(name)) for name in members]).run()
     finally:
         (data / "warren.pid").unlink(missing_ok=True)
@@ -79,7 +83,13 @@ def add_node(data: Path) -> int:
     except StartupError:
         (directory.path / name).rmdir()
         raise
-    directory.write_config(name, ports, founders=directory.founders(), members=[*directory.members(), name])
+    directory.write_config(
+        name,
+        ports,
+        founders=directory.founders(),
+        members=[*directory.members(), name],
+        processes=directory.processes(),
+    )
     child = Child.load(directory.config_file(name))
     _start_and_wait(directory, child)
     print(f"ready    {name} has joined, {amqp_url(child.config)}  http://{child.config.http}", flush=True)

@@ -3,8 +3,10 @@
 Node nK lives in the folder nK, and its ports follow from K. The folder of a drained node stays.
 """
 
+import contextlib
 import re
 import secrets
+import tomllib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -87,11 +89,18 @@ class DevDirectory:
 
     def members(self) -> list[str]:
         roster = self.roster()
-        return self.names() if roster is None else _in_order([each.name for each in roster.members.values()])
+        return self.names() if roster is None else _in_order(roster.node_names)
 
     def founders(self) -> list[str]:
         roster = self.roster()
         return self.names() if roster is None else list(roster.formation.founders)
+
+    def processes(self) -> int:
+        """Of each node, as its file was written last."""
+        for name in self.names():
+            with contextlib.suppress(OSError, ValueError):
+                return int(tomllib.loads(self.config_file(name).read_text()).get("processes", 1))
+        return 1
 
     def departure(self, name: str) -> Tombstone | None:
         """How a node that is no member any more has left."""
@@ -122,7 +131,9 @@ class DevDirectory:
         if not self.secret_file.exists():
             write_file(self.secret_file, f"{secrets.token_hex(SECRET_BYTES)}\n", mode=0o600)
 
-    def write_config(self, name: str, ports: Ports, *, founders: list[str], members: list[str]) -> None:
+    def write_config(
+        self, name: str, ports: Ports, *, founders: list[str], members: list[str], processes: int = 1
+    ) -> None:
         """Write the settings of a node; the ports may change from run to run, names and data may not."""
         home = self.path / name
         home.mkdir(exist_ok=True)
@@ -134,6 +145,8 @@ class DevDirectory:
             values["seeds"] = ",".join(ports.listeners(each)["cluster"] for each in others)
         values["cluster_secret_file"] = str(self.secret_file)
         values["memory_bytes_max"] = str(usable_bytes() // len(members))
+        if processes > 1:  # an earlier release does not know the setting
+            values["processes"] = str(processes)
         if ports.has_tls:
             values |= self._certificates(name)
         lines = [f"{key} = {_toml(value)}\n" for key, value in values.items()]

@@ -1,0 +1,95 @@
+"""One process as its supervisor sees it: starting it, its reports, and when it may start again."""
+
+import ctypes
+import os
+import signal
+import socket
+import subprocess
+import sys
+from dataclasses import dataclass, field
+from functools import partial
+
+from cluster.roster import member_name
+from node.config.settings import Config
+from node.runtime.processes.channel import ORDERS_VARIABLE, Orders, Report, make_channel
+
+PR_SET_PDEATHSIG = 1
+BACKOFFS_S = (0.0, 1.0, 2.0, 4.0)
+"""Before the restarts of a process that keeps ending. After the last one the node stops."""
+STABLE_S = 60.0
+"""A process that has run for so long has its backoff reset."""
+
+
+def die_with_parent(parent: int, number: signal.Signals) -> None:
+    """Have the kernel send this process a signal when its parent dies, even by SIGKILL."""
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, number, 0, 0, 0)
+    if os.getppid() != parent:
+        os._exit(1)
+
+
+@dataclass(slots=True)
+class Child:
+    """Args:
+    heard_s: when it last reported; None until it has been ready, because a start may block it for long.
+    due_s: it does not start earlier.
+    """
+
+    config: Config
+    number: int
+    process: subprocess.Popen[bytes] | None = None
+    channel: socket.socket | None = None
+    report: Report = field(default_factory=Report)
+    heard_s: float | None = None
+    due_s: float = 0.0
+    _other_end: socket.socket | None = (
+        None  # stays open, or `channel` would be readable while the process exits
+    )
+    _started_s: float = 0.0
+    _restarts: int = 0
+
+    @property
+    def name(self) -> str:
+        return member_name(self.config.name, self.number)
+
+    def start(self, lock: int, now_s: float) -> None:
+        """Run the command of this process again, with orders. Raises OSError."""
+        self.channel, self._other_end = make_channel()
+        channel = self._other_end.fileno()
+        orders = Orders(self.config, self.number, channel, lock).write()
+        try:
+            self.process = subprocess.Popen(  # noqa: S603 - the very same command
+                [sys.executable, *sys.orig_argv[1:]],
+                stdin=subprocess.DEVNULL,
+                env=os.environ | {ORDERS_VARIABLE: str(orders)},
+                pass_fds=(orders, channel, lock),
+                # The supervisor has one thread, so running code between fork and exec is safe.
+                preexec_fn=partial(die_with_parent, os.getpid(), signal.SIGKILL),  # noqa: PLW1509
+            )
+        finally:
+            os.close(orders)
+        self.report, self._started_s = Report(), now_s
+
+    def send_signal(self, number: signal.Signals) -> None:
+        if self.process is not None:
+            self.process.send_signal(number)
+
+    def reap(self) -> int | None:
+        """The exit code, once, if the process has ended. It is negative for a signal."""
+        if self.process is None or (code := self.process.poll()) is None:
+            return None
+        assert self.channel is not None and self._other_end is not None
+        self.channel.close()
+        self._other_end.close()
+        self.process, self.channel, self.heard_s = None, None, None
+        self.report = Report("has ended", is_done=True)
+        return code
+
+    def back_off(self, now_s: float) -> bool:
+        """Set the time of the next start. False: it has ended too often."""
+        if now_s - self._started_s >= STABLE_S:
+            self._restarts = 0
+        if self._restarts == len(BACKOFFS_S):
+            return False
+        self.due_s = now_s + BACKOFFS_S[self._restarts]
+        self._restarts += 1
+        return True

@@ -1,0 +1,97 @@
+"""The part that a supervised process plays in its node: it reports its state, and takes clients while it is ready."""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cluster.host import Host
+from cluster.roster import State
+from cluster.types import METADATA_GROUP
+from node.broker.version import NEWEST
+from node.config.settings import Config
+from node.management.status import CoreStatus
+from node.net.listener import Listener
+from node.net.sockets import listen
+from node.net.tls.transport import TlsWrapper
+from node.runtime.processes.siblings import Siblings
+from node.storage.data_directory import StartupError
+
+POLL_S = 0.1
+VERSION = NEWEST
+"""Further processes join from this version on: an earlier planner would take them for nodes."""
+
+
+@dataclass(slots=True)
+class Participant:
+    """Args: on_failure: is told if a port cannot be bound."""
+
+    config: Config
+    siblings: Siblings
+    host: Host
+    status: CoreStatus
+    listener: Listener
+    tls: TlsWrapper
+    on_failure: Callable[[Exception], None]
+    _is_listening: bool = False
+    _is_stopping: bool = False
+
+    async def run(self) -> None:
+        try:
+            while not self._is_stopping:
+                reason = self.status.own_unready_reason()
+                await self._set_listening(is_wanted=self._should_listen(is_ready=reason is None))
+                self.siblings.report(reason, may_admit=self._may_admit)
+                await asyncio.sleep(POLL_S)
+        except StartupError as error:
+            self.on_failure(error)
+
+    def stop(self) -> None:
+        self._is_stopping = True
+        self.siblings.report("is stopping")
+
+    async def finish(self, timeout_s: float) -> None:
+        """The last acks of one process's clients may need another process, so none ends before all are applied."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while self.host.membership.member is not None:
+                    if self._is_idle and self.siblings.report_done():
+                        return
+                    await asyncio.sleep(POLL_S)
+
+    @property
+    def _is_idle(self) -> bool:
+        return all(group.stream.applied == group.stream.submitted for group in self.host.groups.values())
+
+    def unready_reason(self) -> str | None:
+        """Why the node is not ready although this process is.
+
+        It does not wait for processes that can join only after an upgrade, because the upgrade would wait for it.
+        """
+        is_upgrading = any(not peer.up or peer.version < VERSION for peer in self.host.peers.values())
+        return None if is_upgrading and not self._has_version else self.siblings.unready_reason()
+
+    @property
+    def _has_version(self) -> bool:
+        return self.host.groups[METADATA_GROUP].machine.version >= VERSION
+
+    @property
+    def _may_admit(self) -> bool:
+        member = self.host.membership.member
+        return self._has_version and member is not None and member.state is State.ACTIVE
+
+    def _should_listen(self, *, is_ready: bool) -> bool:
+        """While no process is ready, the first one treats clients as a node of one process does."""
+        if not self.status.serving or self.siblings.process > self.config.processes:
+            return False
+        return is_ready or (self.siblings.is_first and not self.siblings.is_any_ready)
+
+    async def _set_listening(self, *, is_wanted: bool) -> None:
+        """The kernel spreads new connections over the processes that listen."""
+        if is_wanted and not self._is_listening:
+            await self.listener.start(listen(self.config.amqp, "amqp", is_shared=True))
+            if self.config.amqps is not None:
+                await self.listener.start(listen(self.config.amqps, "amqps", is_shared=True), self.tls)
+        elif self._is_listening and not is_wanted:
+            self.listener.stop_accepting()
+        self._is_listening = is_wanted

@@ -1,0 +1,94 @@
+"""A process's view of the other processes of its node, through the supervisor. Without one, it is the only process."""
+
+import asyncio
+import os
+import socket
+from dataclasses import replace
+
+from cluster.roster import member_name
+from node.config.settings import Config
+from node.runtime.address_book import advertised_address
+from node.runtime.processes.channel import REASON_CHARACTERS_MAX, Orders, Report, Reports, receive, send
+from node.runtime.processes.directories import directory_of
+from node.runtime.processes.shares import further_process, share_of
+from node.storage.data_directory import stored_cluster_id
+from node.storage.roster_file import read_roster
+
+REPORT_S = 1.0
+
+
+def process_config(orders: Orders) -> Config:
+    """The settings of a supervised process."""
+    config = share_of(orders.config, orders.process)
+    if orders.process == 1:
+        return config
+    stored = read_roster(config.data)
+    members = sorted(stored.roster.members.items(), key=lambda each: each[0] != stored.node) if stored else []
+    hosts = [each.profile.address.rpartition(":")[0].strip("[]") for _, each in members if each.profile.store]
+    first = asyncio.run(advertised_address(config, hosts + [seed.host for seed in config.seeds]))
+    has_cluster = bool(stored_cluster_id(directory_of(config.data, orders.process)))
+    return further_process(config, orders.process, first, has_cluster=has_cluster)
+
+
+class Siblings:
+    """Attributes: pid: the node's, which is the supervisor's if there is one."""
+
+    def __init__(self, orders: Orders | None) -> None:
+        self._orders = orders
+        self.is_supervised = orders is not None
+        self.process = orders.process if orders is not None else 1
+        self.pid = os.getppid() if orders is not None else os.getpid()
+        self._report = Report()
+        self._reports: Reports = {}
+        # A copy, because the inherited descriptor must stay open for a restart by exec.
+        self._channel = socket.socket(fileno=os.dup(orders.channel)) if orders is not None else None
+
+    @property
+    def is_first(self) -> bool:
+        return self.process == 1
+
+    def start(self) -> None:
+        """Begin to exchange reports. They also show the supervisor that the event loop runs."""
+        if self._channel is not None:
+            self._channel.setblocking(False)
+            asyncio.get_running_loop().add_reader(self._channel, self._receive, self._channel)
+            self._repeat()
+
+    def _repeat(self) -> None:
+        self._send()
+        asyncio.get_running_loop().call_later(REPORT_S, self._repeat)
+
+    def _send(self) -> None:
+        if self._channel is not None:
+            send(self._channel, {self.process: self._report})
+
+    def _receive(self, channel: socket.socket) -> None:
+        if (reports := receive(channel)) is not None:
+            self._reports = {number: each for number, each in reports.items() if number != self.process}
+
+    def report(self, unready_reason: str | None, *, may_admit: bool = False) -> None:
+        reason = unready_reason and unready_reason[:REASON_CHARACTERS_MAX]
+        if (report := replace(self._report, unready_reason=reason, may_admit=may_admit)) != self._report:
+            self._report = report
+            self._send()
+
+    @property
+    def is_any_ready(self) -> bool:
+        return any(each.unready_reason is None for each in self._reports.values())
+
+    def unready_reason(self) -> str | None:
+        """Why one of the other processes that the node should have is not ready, phrased to follow "this node"."""
+        if self._orders is None:
+            return None
+        config = self._orders.config
+        for number in range(1, config.processes + 1):
+            reason = self._reports.get(number, Report()).unready_reason
+            if number != self.process and reason is not None:
+                return f"waits for its process {member_name(config.name, number)}: {reason}"
+        return None
+
+    def report_done(self) -> bool:
+        """Returns whether all the others are done too."""
+        self._report = replace(self._report, is_done=True)
+        self._send()
+        return all(each.is_done for each in self._reports.values())

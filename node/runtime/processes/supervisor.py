@@ -1,0 +1,214 @@
+"""The supervisor of a node's processes: it starts them, restarts those that die, and stops them together.
+
+It takes no part in the cluster. It holds the lock and the pid file of the node's directory, and passes on what the
+processes report. If it is killed, the kernel kills them.
+"""
+
+import logging
+import os
+import secrets
+import select
+import signal
+import time
+from types import FrameType
+
+from cluster.roster import Departure
+from node.config.addresses import Address, Member
+from node.config.settings import Config
+from node.runtime.processes.channel import Report, Reports, receive, send
+from node.runtime.processes.child import Child
+from node.runtime.processes.directories import directory_of, empty_trash, is_member, retire, stored_processes
+from node.runtime.processes.ports import claim_ports
+from node.runtime.processes.shares import check_shares
+from node.storage.data_directory import StartupError, claim, describe
+from node.storage.roster_file import read_roster
+from node.system import logs
+
+logger = logging.getLogger(__name__)
+
+POLL_S = 1.0
+"""Reports and signals end the wait earlier."""
+SILENT_S_MAX = 30.0
+"""A process that is frozen still gets its share of new connections, so after this time it is killed."""
+STOP_S_MAX = 25.0
+"""Less than the 30 s after which Kubernetes would kill the whole node."""
+
+
+def needs_supervisor(config: Config) -> bool:
+    return config.processes > 1 or bool(stored_processes(config.data))
+
+
+def supervise(config: Config) -> int:
+    """Run a node until a signal stops it, it is drained, or a process fails. Returns the exit code.
+
+    Raises:
+        StartupError, ConfigError
+    """
+    logs.configure(config.log_level, config.log_format, config.name)
+    numbers = sorted({*range(1, config.processes + 1), *stored_processes(config.data)})
+    check_shares(config, numbers[-1])
+    config = _with_secret(config)
+    claims = claim_ports(config, numbers)
+    directory = claim(config)
+    try:
+        empty_trash(config.data)
+        assert directory.lock is not None
+        return Supervisor(config, numbers, directory.lock).run()
+    finally:
+        directory.close()
+        for each in claims:
+            each.close()
+
+
+def _with_secret(config: Config) -> Config:
+    """The processes of a single node need a secret even if no other node is to join. They then talk over loopback."""
+    if config.cluster_secret:
+        return config
+    stored = read_roster(config.data)
+    if stored is not None and not stored.roster.is_one_node:
+        raise StartupError("this node has peers, but no cluster_secret: give it the one that they have")
+    logger.info("no node can join this one: for that, give all of them the same cluster_secret")
+    update: dict[str, object] = {"cluster_secret": secrets.token_hex(32)}
+    if config.cluster_certificate_file is None:  # it would not name that address
+        address = Address("127.0.0.1", config.cluster.port) if config.cluster.is_wildcard else config.cluster
+        update |= {"cluster": address, "advertise": None, "peers": (Member(config.name, address),)}
+    return config.model_copy(update=update)
+
+
+class Supervisor:
+    """Args: numbers: the processes that the settings ask for, and the surplus ones that still have a directory."""
+
+    def __init__(self, config: Config, numbers: list[int], lock: int) -> None:
+        self._config = config
+        self._lock = lock
+        self._children = {number: Child(config, number) for number in numbers}
+        self._code: int | None = None  # the exit code, once the node stops
+        self._now_s = 0.0  # does not count the times when the supervisor itself stood still
+        self._published: Reports = {}
+        self._publish_s = 0.0
+        self._wakeup, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
+
+    def run(self) -> int:
+        for number in (signal.SIGTERM, signal.SIGINT, signal.SIGCHLD):
+            signal.signal(number, self._on_signal)
+        try:
+            while self._code is None:
+                for child in list(self._children.values()):
+                    self._tend(child)
+                self._exchange_reports()
+        finally:
+            self._stop_all()
+        return self._code
+
+    def _on_signal(self, number: int, _frame: FrameType | None) -> None:
+        if number != signal.SIGCHLD and self._code is None:
+            self._code = 0
+
+    def _tend(self, child: Child) -> None:
+        if (code := child.reap()) is not None and self._code is None:
+            self._on_exit(child, code)
+        if self._code is not None:
+            return
+        is_surplus = child.number > self._config.processes
+        if child.process is None:
+            if is_surplus and not is_member(directory_of(self._config.data, child.number)):
+                self._retire(child)
+            elif self._now_s >= child.due_s and self._may_start(child):
+                self._start(child)
+        elif child.heard_s is not None and self._now_s - child.heard_s > SILENT_S_MAX:
+            logger.error("process %s has not responded for %d s, and is killed", child.name, SILENT_S_MAX)
+            child.send_signal(signal.SIGKILL)
+            child.heard_s = None
+        elif is_surplus and child.heard_s is None and self._has_left(child) and not child.report.is_done:
+            child.send_signal(
+                signal.SIGTERM
+            )  # it has learned that at its start, and would wait to be let in again
+
+    def _may_start(self, child: Child) -> bool:
+        """A member may have votes that the first process needs. Any other joins through that one."""
+        is_needed = child.number == 1 or is_member(directory_of(self._config.data, child.number))
+        if is_needed or self._children[1].report.may_admit:
+            return True
+        child.report = Report("waits to join", is_done=True)
+        return False
+
+    def _start(self, child: Child) -> None:
+        try:
+            child.start(self._lock, self._now_s)
+        except OSError as error:
+            raise StartupError(f"cannot start process {child.name}: {describe(error)}") from error
+
+    def _on_exit(self, child: Child, code: int) -> None:
+        """A process that exits with an error has said why, and as on a node of one process, that ends the node."""
+        if code > 0:
+            logger.error("process %s has failed, so node %s stops", child.name, self._config.name)
+            self._code = code
+        elif code == 0 and self._has_left(child) and child.number == 1:
+            self._code = 0
+        elif not self._has_left(child) or child.number == 1:
+            if child.back_off(self._now_s):
+                logger.warning("process %s has ended %s, and is started again", child.name, _how(code))
+            else:
+                logger.error("process %s has ended %s once more, so its node stops", child.name, _how(code))
+                self._code = 1
+
+    def _has_left(self, child: Child) -> bool:
+        """Whether it was drained or given up. One that was removed for being dead joins again by itself."""
+        stored = read_roster(directory_of(self._config.data, child.number))
+        tombstone = stored.roster.tombstone(stored.node) if stored is not None else None
+        return tombstone is not None and tombstone.departure is not Departure.DEAD
+
+    def _retire(self, child: Child) -> None:
+        del self._children[child.number]
+        try:
+            retire(self._config.data, child.number)
+        except OSError as error:
+            logger.warning("the directory of process %s stays for now: %s", child.name, describe(error))
+        else:
+            logger.info("process %s is gone, because processes = %d", child.name, self._config.processes)
+
+    def _exchange_reports(self) -> None:
+        """Pass the reports on, and wait for new ones."""
+        self._publish()
+        channels = {
+            child.channel.fileno(): child for child in self._children.values() if child.channel is not None
+        }
+        before_s = time.monotonic()
+        readable = select.select([self._wakeup, *channels], [], [], POLL_S)[0]
+        self._now_s += min(time.monotonic() - before_s, POLL_S)
+        if self._wakeup in readable:
+            os.read(self._wakeup, 4096)
+        for child in channels.values():
+            if child.channel is not None and (received := receive(child.channel)) is not None:
+                child.report = received[child.number]
+                if child.heard_s is not None or child.report.unready_reason is None:
+                    child.heard_s = self._now_s
+
+    def _publish(self) -> None:
+        reports = {number: child.report for number, child in self._children.items()}
+        if reports != self._published or self._now_s >= self._publish_s:
+            self._published, self._publish_s = reports, self._now_s + POLL_S
+            for child in self._children.values():
+                if child.channel is not None:
+                    send(child.channel, reports)
+
+    def _stop_all(self) -> None:
+        children, deadline_s = self._children.values(), self._now_s + STOP_S_MAX
+        for child in children:
+            child.send_signal(signal.SIGTERM)
+            child.send_signal(signal.SIGCONT)
+        while running := [child for child in children if child.process is not None]:
+            for child in running:
+                if (code := child.reap()) is not None and code > 0:
+                    self._code = self._code or code
+                elif code is None and self._now_s > deadline_s:
+                    logger.error("process %s has not stopped in %d s, and is killed", child.name, STOP_S_MAX)
+                    child.send_signal(signal.SIGKILL)
+                    self._code = self._code or 1
+            if any(child.process is not None for child in running):
+                self._exchange_reports()
+
+
+def _how(code: int) -> str:
+    return f"by signal {-code}" if code else "by itself"
