@@ -21,6 +21,8 @@ WARREN = "Warren"
 BASELINE = "Warren baseline"
 NODES = 3
 NODES_MAX = 9
+PROCESSES_MAX = 4
+PROCESS_PORT_STEP = 10
 AMQP_OFFSET = 10
 HTTP_OFFSET = 20
 CLUSTER_OFFSET = 60
@@ -78,17 +80,26 @@ class Warren:
     """Nodes on this machine, in a temporary data directory."""
 
     def __init__(
-        self, nodes: int = NODES, *, checkout: Path | None = None, environment: dict[str, str] | None = None
+        self,
+        nodes: int = NODES,
+        *,
+        processes: int = 1,
+        checkout: Path | None = None,
+        environment: dict[str, str] | None = None,
     ) -> None:
         """`checkout`: another one, with its own .venv, to run as the baseline. `environment`: of every node."""
-        assert nodes <= NODES_MAX
+        assert nodes <= NODES_MAX and processes <= PROCESSES_MAX
         self.name = WARREN if checkout is None else BASELINE
         self._python = sys.executable if checkout is None else str(checkout / ".venv/bin/python")
         self._ports = PortBlock()
         self.nodes = range(nodes)
         self.hosts = [f"127.0.0.1:{self._ports.base + AMQP_OFFSET + node}" for node in self.nodes]
         self.cluster_ports = [self._ports.base + CLUSTER_OFFSET + node for node in self.nodes]
-        self._environment = environment or {}
+        self._environment = dict(environment or {})
+        self._shape = [f"--nodes={nodes}"]
+        if processes > 1:  # a baseline may not know the flag
+            self._shape.append(f"--processes={processes}")
+            self._environment["WARREN_CLUSTER_PORT_STEP"] = str(PROCESS_PORT_STEP)
         self._folder = tempfile.TemporaryDirectory(
             prefix="warren-bench-", dir=SCRATCH, ignore_cleanup_errors=True
         )
@@ -106,6 +117,11 @@ class Warren:
     def pid(self, node: int) -> int:
         """Process of a node, from 0."""
         return int((self.data / f"n{node + 1}" / "warren.pid").read_text())
+
+    def children(self, node: int) -> list[int]:
+        """The processes that a node of several processes supervises."""
+        pid = self.pid(node)
+        return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
     def __enter__(self) -> Self:
         try:
@@ -130,7 +146,7 @@ class Warren:
         log = Path(self._folder.name) / "warren.log"
         with log.open("ab") as output:
             self._process = subprocess.Popen(
-                [*self._command(), f"--nodes={len(self.nodes)}"],
+                [*self._command(), *self._shape],
                 stdout=output,
                 stderr=output,
                 env={**os.environ, **self._environment},

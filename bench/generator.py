@@ -75,27 +75,39 @@ def run(job: str, hosts: list[str], settings: Settings, *, timeout_s: float = 60
 
 
 @contextlib.contextmanager
-def background_traffic(hosts: list[str], settings: Settings) -> Iterator[None]:
+def background_traffic(hosts: list[str], settings: Settings) -> Iterator[Figures]:
     """Run traffic for as long as the block takes; it begins when the warm-up is over.
 
+    Yields:
+        its figures, which are empty until the block has ended.
+
     Raises:
-        LoadError: if it fails, or does not keep to its `rate`.
+        LoadError: if it fails, loses messages, or does not keep to its `rate`.
     """
     command = arguments("traffic", hosts, {**settings, "until_eof": 1})
+    result: Figures = {}
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, text=True) as process:
         assert process.stderr is not None
         first_line = process.stderr.readline()
         try:
             if first_line == "measuring\n":
-                yield
+                yield result
         finally:
             report, errors = process.communicate()
     if process.returncode != 0:
         raise LoadError(f"traffic: {(errors or first_line).strip() or f'ended with {process.returncode}'}")
-    reached, wanted = figures(json.loads(report))["rate"], float(settings["rate"])
-    if abs(reached - wanted) > RATE_TOLERANCE * wanted:
-        raise LoadError(f"traffic: {reached:,.0f} messages a second instead of {wanted:,.0f}")
+    result.update(figures(json.loads(report)))
+    check_complete(result)
+    wanted = float(settings.get("rate", result["rate"]))
+    if abs(result["rate"] - wanted) > RATE_TOLERANCE * wanted:
+        raise LoadError(f"traffic: {result['rate']:,.0f} messages a second instead of {wanted:,.0f}")
+
+
+def check_complete(traffic: Figures) -> None:
+    """Raises LoadError unless all that was published has been consumed."""
+    if traffic["missing"] > 0:
+        raise LoadError(f"traffic: {traffic['missing']:,.0f} messages were not consumed")
 
 
 def figures(report: dict[str, Any]) -> Figures:

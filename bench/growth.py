@@ -10,9 +10,9 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from bench import generator
+from bench.cgroups import memory_limit
 from bench.clusters import NODES, Warren, cpu_s, folder_bytes, private_bytes, written_bytes
 from bench.generator import Figures, Settings
-from bench.memory import limited
 from bench.workload import Plan
 
 MIB = 1 << 20
@@ -128,7 +128,7 @@ def small_node(plan: Plan) -> list[Row]:
     """Nodes with little memory queue and deliver far more messages than fit into it."""
     count = 500_000 if plan.quick else 10_000_000
     bytes_max = (256 if plan.quick else 512) * MIB
-    with Warren() as cluster, limited(cluster.pids(), bytes_max):
+    with Warren() as cluster, memory_limit(cluster.pids(), bytes_max):
         set_up(cluster, "many")
         filled = fill(cluster, "many", count)
         private = max(private_bytes(pid) for pid in cluster.pids())

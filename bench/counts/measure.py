@@ -17,6 +17,8 @@ from bench.workload import Plan
 RATE = 100
 """Messages a second: so few that each has a round of consensus to itself."""
 LOAD: Settings = {"name": "counts", "rate": RATE, "ack": 1, "publish_at": 0, "consume_at": 1}
+YOUNG_S = 7.0
+"""For so long after it has settled, an idle cluster sends up to twice the frames that it sends later."""
 IDLE = "idle:"
 """Before the name of a figure: its count in a second of an idle cluster. Without it: for a message, net of that."""
 TITLES = {
@@ -71,6 +73,7 @@ def _count(meter: Meter, plan: Plan, baseline: Path | None, environment: dict[st
             cluster.wait_until_settled()
             generator.run("setup", cluster.hosts, {"name": LOAD["name"]})
             contenders[cluster.name] = partial(_round, meter, cluster, plan)
+        time.sleep(0 if plan.quick else YOUNG_S)
         return in_turns(contenders, plan.rounds)
 
 

@@ -55,6 +55,7 @@ typedef struct {
     int expiration;              /* of each message in ms, 0: none */
     int dead;                    /* 1: publish to queues in which everything expires at once, and consume the dead letters */
     int tx;                      /* 1: each window of messages is a transaction */
+    int ahead;                   /* most messages of a producer that its consumer has not got yet, 0: any number */
     int until_eof;               /* 1: say "measuring" on stderr after the warm-up, and go on until stdin ends */
     double seconds, warmup, drain, rate;
     int64_t count;   /* messages in all, 0: by time */

@@ -61,6 +61,7 @@ static bool set_integer(const char *key, double value) {
         {"publish_at", &settings.publish_at}, {"consume_at", &settings.consume_at},
         {"clients", &settings.clients},       {"connections", &settings.connections},
         {"threads", &settings.threads},       {"until_eof", &settings.until_eof},
+        {"ahead", &settings.ahead},
         {"ttl", &settings.ttl},               {"length", &settings.length},
         {"priorities", &settings.priorities}, {"expiration", &settings.expiration},
         {"dead", &settings.dead},             {"tx", &settings.tx},

@@ -16,7 +16,7 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-enum { TEMPLATE_BYTES = 262144, EVENTS_MAX = 64, IDLE_MS = 20, PARTS = 6 };
+enum { TEMPLATE_BYTES = 262144, EVENTS_MAX = 64, IDLE_MS = 20, AHEAD_POLL_MS = 5, PARTS = 6 };
 
 typedef struct {
     Conn *conn;
@@ -137,6 +137,10 @@ static int64_t allowed(const Producer *self, int64_t now) {
     int64_t can = (int64_t)(self->count - self->cursor);
     if (settings.window > 0 && settings.window - (self->seq - self->done) < can) can = settings.window - (self->seq - self->done);
     if (self->limit - self->seq < can) can = self->limit - self->seq;
+    if (settings.ahead > 0) {
+        int64_t room = settings.ahead - (self->seq - consumers[self->number].consumed);
+        if (room < can) can = room;
+    }
     if (settings.rate > 0) {
         int64_t due = (int64_t)((double)(now - self->began_ns) / 1e9 * settings.rate / settings.producers) - self->seq;
         if (due < can) can = due;
@@ -257,7 +261,7 @@ static void *produce_all(void *argument) {
     }
     struct epoll_event events[EVENTS_MAX];
     while (!is_over) {
-        int count = epoll_wait(epoll, events, EVENTS_MAX, IDLE_MS);
+        int count = epoll_wait(epoll, events, EVENTS_MAX, settings.ahead > 0 ? AHEAD_POLL_MS : IDLE_MS);
         for (int i = 0; i < count; i++) {
             Producer *self = events[i].data.ptr;
             /* A timer and a socket look alike here; to read both costs one call that would block. */
@@ -268,6 +272,8 @@ static void *produce_all(void *argument) {
             if (self->timer != -1 || !(events[i].events == EPOLLOUT)) read_confirms(self);
             produce(self, epoll);
         }
+        /* No event tells a producer that its consumer has made room. */
+        for (int i = worker->first; settings.ahead > 0 && i < settings.producers; i += worker->step) produce(&producers[i], epoll);
     }
     close(epoll);
     return NULL;
@@ -464,6 +470,8 @@ static void report(Totals before, Totals after, Totals end, double seconds) {
 
 void traffic(void) {
     if (settings.size < STAMP_BYTES) fail("size: at least %d", STAMP_BYTES);
+    bool is_paired = settings.producers == settings.queues && settings.consumers == settings.queues;
+    if (settings.ahead > 0 && !is_paired) fail("ahead: needs one producer and one consumer for each queue");
     run_id = (uint32_t)now_ns() ^ (uint32_t)getpid() << 16;
     producers = allocate((size_t)(settings.producers + 1) * sizeof *producers);
     consumers = allocate((size_t)(settings.consumers + 1) * sizeof *consumers);

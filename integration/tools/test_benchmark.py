@@ -59,6 +59,14 @@ def test_latency_is_known_for_the_start_and_the_end_of_a_run(clients: Remote) ->
     assert found["p99_growth"] == found["last_p99_ms"] / found["first_p99_ms"]
 
 
+def test_a_publisher_that_may_be_one_message_ahead_waits_for_its_consumer(clients: Remote) -> None:
+    """Whenever it is counted, at most one message is on its way; and it goes on when that one is consumed."""
+    found = _measure(clients, "traffic", {"backlog": 0, "seconds": 0.6, "ahead": 1, "ack": 1})
+    assert abs(found["publish_rate"] - found["consume_rate"]) * found["seconds"] < 2.5
+    assert found["consumed"] > 1
+    assert found["missing"] == 0
+
+
 def test_celery_does_the_tasks_that_are_sent(clients: Remote) -> None:
     found = _measure(clients, "celery", {"count": 20})
     assert found["done"] == 20

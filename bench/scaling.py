@@ -1,0 +1,199 @@
+"""What more nodes and more processes cost and carry, with clients on all nodes.
+
+One machine has too few cores for nine nodes, so capacity is measured with each process capped to a part of a core.
+"""
+
+import contextlib
+import itertools
+import random
+import statistics
+import time
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+
+from bench import generator
+from bench.cgroups import cpu_limit
+from bench.clusters import Warren, cpu_s, written_bytes
+from bench.comparison import FILL_S_MAX, Results, Series, in_turns, ratios
+from bench.generator import Figures, Settings
+from bench.goals import judged
+from bench.tables import Table, with_spread
+from bench.workload import Plan
+from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
+
+QUEUES = 18
+SIZE = 1024
+RATE = 9000
+BYSTANDER_RATE = 2000
+CORES = 0.15
+REPLICAS = 3
+WAL_FILLS = 1.25
+"""Of the average store, so that one with less than its share fills too."""
+LOAD: Settings = {"name": "scaling", "queues": QUEUES, "producers": QUEUES, "consumers": QUEUES, "size": SIZE}
+FLAT_BACKLOG: Settings = {"ahead": 1000, "drain": 60}
+"""A publisher waits while 1,000 of its messages are not consumed, so no rate is bought with a growing queue."""
+LAYOUTS = {"own": "clients on the node that declared their queue", "random": "clients on random nodes"}
+WRITTEN_GOAL = 1.35
+NODES_GOAL = 2
+PROCESSES_GOAL = 1.7
+
+Clusters = dict[str, Warren]
+Round = Callable[[Warren, list[str], Settings], Figures]
+"""Measures traffic with these hosts and settings."""
+
+
+def measure_cost(plan: Plan) -> Results:
+    """Bytes written and CPU at a fixed rate, and the CPU of nodes that have nothing to do."""
+    with _running({"3 nodes": (3, 1), "9 nodes": (9, 1)}, plan) as clusters:
+        results = _in_each_layout(clusters, _cost, {"rate": RATE, "warmup": 0}, plan)
+        nine = clusters["9 nodes"]
+        results["bystander"] = in_turns({"9 nodes": partial(_bystander, nine, plan)}, plan.rounds)
+        return results
+
+
+def measure_nodes(plan: Plan) -> Results:
+    return _capacity({"3 nodes": (3, 1), "9 nodes": (9, 1)}, plan)
+
+
+def measure_processes(plan: Plan) -> Results:
+    return _capacity({"3 nodes of 1 process": (3, 1), "3 nodes of 3 processes": (3, 3)}, plan)
+
+
+def _capacity(shapes: dict[str, tuple[int, int]], plan: Plan) -> Results:
+    with _running(shapes, plan) as clusters:
+        groups = [group for cluster in clusters.values() for group in _capped_together(cluster)]
+        with cpu_limit(groups, CORES):
+            return _in_each_layout(clusters, _sustained, {**FLAT_BACKLOG, "warmup": plan.warmup}, plan)
+
+
+def _capped_together(cluster: Warren) -> Iterator[list[int]]:
+    """Each process has a cap of its own. A supervisor gets none beyond that: it shares that of its first child."""
+    for node in cluster.nodes:
+        first, *others = cluster.children(node) or [cluster.pid(node)]
+        yield list({first, cluster.pid(node)})
+        yield from ([pid] for pid in others)
+
+
+@contextlib.contextmanager
+def _running(shapes: dict[str, tuple[int, int]], plan: Plan) -> Iterator[Clusters]:
+    """Settled clusters with their queues, of so many nodes and processes."""
+    with contextlib.ExitStack() as stack:
+        clusters = {
+            name: stack.enter_context(Warren(nodes, processes=processes))
+            for name, (nodes, processes) in shapes.items()
+        }
+        for cluster in clusters.values():
+            cluster.wait_until_settled()
+            generator.run("setup", cluster.hosts, {"name": LOAD["name"], "queues": QUEUES})
+        for name, (nodes, processes) in shapes.items():
+            _fill_wal(clusters[name], nodes * processes, plan)
+        yield clusters
+
+
+def _fill_wal(cluster: Warren, stores: int, plan: Plan) -> None:
+    """Until its WAL has filled once, a store flushes nothing into LMDB, and writes less than half of what it will."""
+    count = QUEUES if plan.quick else round(WAL_FILLS * SEGMENTS * SEGMENT_BYTES * stores / REPLICAS / SIZE)
+    filling: Settings = {**LOAD, **FLAT_BACKLOG, "count": count, "seconds": FILL_S_MAX}
+    generator.check_complete(generator.run("traffic", cluster.hosts, filling))
+
+
+def _in_each_layout(clusters: Clusters, measure: Round, settings: Settings, plan: Plan) -> Results:
+    def next_round(cluster: Warren, layout: str, seeds: Iterator[int]) -> Figures:
+        hosts, placed = place_clients(cluster.hosts, layout, next(seeds))
+        return measure(cluster, hosts, {**LOAD, **settings, **placed, "seconds": plan.seconds})
+
+    return {
+        layout: in_turns(
+            {
+                name: partial(next_round, cluster, layout, itertools.count())
+                for name, cluster in clusters.items()
+            },
+            plan.rounds,
+        )
+        for layout in LAYOUTS
+    }
+
+
+def place_clients(hosts: Sequence[str], layout: str, seed: int) -> tuple[list[str], Settings]:
+    """Hosts and settings for the generator. Every node gets equally many publishers, and consumers."""
+    if layout == "own":
+        return list(hosts), {}
+    seats = [hosts[number % len(hosts)] for number in range(QUEUES)]
+    chance = random.Random(seed)
+    return chance.sample(seats, QUEUES) + chance.sample(seats, QUEUES), {
+        "publish_at": 0,
+        "consume_at": QUEUES,
+    }
+
+
+def _cost(cluster: Warren, hosts: list[str], settings: Settings) -> Figures:
+    pids = cluster.pids()
+    written, used_s = sum(map(written_bytes, pids)), sum(map(cpu_s, pids))
+    figures = generator.run("traffic", hosts, settings)
+    generator.check_complete(figures)
+    return {
+        "rate": figures["rate"],
+        "written": (sum(map(written_bytes, pids)) - written) / (figures["confirmed"] * SIZE),
+        "cpu_us": (sum(map(cpu_s, pids)) - used_s) * 1e6 / figures["confirmed"],
+    }
+
+
+def _bystander(cluster: Warren, plan: Plan) -> Figures:
+    """One queue, with its clients on one node, concerns at most four of nine nodes; so the median node is none."""
+    one_queue: Settings = {"name": LOAD["name"], "rate": BYSTANDER_RATE, "warmup": plan.warmup}
+    idle = _median_cpu_percent(cluster, plan.seconds / 2)
+    with generator.background_traffic(cluster.hosts[:1], one_queue):
+        return {"idle": idle, "beside_load": _median_cpu_percent(cluster, plan.seconds / 2)}
+
+
+def _median_cpu_percent(cluster: Warren, seconds: float) -> float:
+    pids = cluster.pids()
+    began, before = time.monotonic(), [cpu_s(pid) for pid in pids]
+    time.sleep(seconds)
+    used_s = [cpu_s(pid) - was for pid, was in zip(pids, before, strict=True)]
+    return 100 * statistics.median(used_s) / (time.monotonic() - began)
+
+
+def _sustained(cluster: Warren, hosts: list[str], settings: Settings) -> Figures:
+    """`cap_used` far under 100 % means that the load is uneven, or that something else than the cap bounds it."""
+    groups = list(_capped_together(cluster))
+    pids = [pid for group in groups for pid in group]
+    with generator.background_traffic(hosts, settings) as figures:
+        began, before = time.monotonic(), sum(map(cpu_s, pids))
+        time.sleep(float(settings["seconds"]))
+        cores = (sum(map(cpu_s, pids)) - before) / (time.monotonic() - began)
+    return {"rate": figures["rate"], "cap_used": 100 * cores / (CORES * len(groups))}
+
+
+def cost_table(results: Results) -> Table:
+    table = [["", *results["own"], "ratio", "goal", "result"]]
+    for layout, title in LAYOUTS.items():
+        few, many = results[layout].values()
+        verdict = judged(ratios(many, few, "written"), WRITTEN_GOAL, is_ceiling=True)
+        table += [
+            [f"{title}: bytes written for a published byte", *_both(few, many, "written"), *verdict],
+            ["the same: CPU of all nodes, µs a message", *_both(few, many, "cpu_us"), "", "", ""],
+            ["the same: messages a second", *_both(few, many, "rate"), "", "", ""],
+        ]
+    (nine,) = results["bystander"].values()
+    titles = {
+        "idle": "CPU of the median node in an idle cluster, % of a core",
+        "beside_load": f"the same while one queue carries {BYSTANDER_RATE:,} a second for clients on one node",
+    }
+    return table + [[title, "", with_spread(nine, figure), "", "", ""] for figure, title in titles.items()]
+
+
+def capacity_table(results: Results, goal: float) -> Table:
+    table = [["", *results["own"], "ratio", "goal", "result"]]
+    for layout, title in LAYOUTS.items():
+        few, many = results[layout].values()
+        verdict = judged(ratios(many, few, "rate"), goal, is_ceiling=False)
+        table += [
+            [f"{title}: messages a second", *_both(few, many, "rate"), *verdict],
+            ["the same: share of the capped CPU that is used, %", *_both(few, many, "cap_used"), "", "", ""],
+        ]
+    return table
+
+
+def _both(few: Series, many: Series, figure: str) -> list[str]:
+    return [with_spread(few, figure), with_spread(many, figure)]
