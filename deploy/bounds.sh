@@ -15,7 +15,6 @@ for end in lowest-direct highest; do
   (
     cd "$copy"
     "$uv" venv --quiet --python "$python"
-    # Without [tool.uv], which holds the lock back and no user.
     "$uv" pip install --quiet --no-config --resolution "$end" -r pyproject.toml --extra test
     "$uv" pip install --quiet --no-deps --no-build-isolation --editable .
     "$uv" pip list --quiet
