@@ -512,7 +512,7 @@ class Host:
             group.raft.on_persisted(waiting.ready_number)
         if waiting.checkpoint:
             group.compactor.on_persisted()
-        self._send(group, waiting.messages)
+        self._send(group, waiting.messages + group.raft.take_messages())
         if group.raft.has_ready():
             group.touch()
 

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from cluster.cluster_time import Clock, LogTime
 from cluster.ports import LogView
 from cluster.raft import candidate, follower, leader, membership
+from cluster.raft.commit_offers import commit_offered
 from cluster.raft.leader import Leadership
 from cluster.raft.log import RaftLog, size_bytes
 from cluster.raft.membership import MembershipChange, MembershipRefused
@@ -82,6 +83,7 @@ class Raft:
         "applying_bytes",
         "campaign_in",
         "clock",
+        "commit_offer",
         "configuration",
         "draw",
         "election_elapsed",
@@ -134,6 +136,7 @@ class Raft:
         self.leader = 0
         self.leadership: Leadership | None = None
         self.votes: dict[int, bool] = {}
+        self.commit_offer = 0  # of the leader of this term; this log matches up to there
         self.is_lazy = False  # set from outside: no client of this node waits for commits
         self.is_transfer = False  # the old leader requested this campaign
         self.self_vote_number = 0  # number of the Ready that makes the own vote durable; 0: none yet
@@ -401,7 +404,9 @@ class Raft:
         has_grown = self.log.on_persisted(number)
         if self.role is Role.LEADER:
             if has_grown:
-                leader.maybe_commit(self)
+                leader.on_persisted(self)
+        elif self.commit_offer > self.log.commit:
+            commit_offered(self)
         elif self.role is Role.CANDIDATE and 0 < self.self_vote_number <= number:
             candidate.record_vote(self, self.id, granted=True)
 
@@ -454,6 +459,7 @@ class Raft:
         assert role in MAY_BECOME[self.role], f"{self.role.name} cannot become {role.name}"
         self.role, self.leader = role, leader
         self.leadership = None
+        self.commit_offer = 0
         self.votes = {}
 
     def become_follower(self, term: int, leader: int) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from cluster.raft import candidate
+from cluster.raft.commit_offers import commit_offered
 from cluster.raft.ready import ReadState
 from cluster.raft.rpc import (
     AppendEntries,
@@ -39,6 +40,9 @@ def step_append(raft: "Raft", message: AppendEntries) -> None:
     # This log may go on after the entries of this message. That part may differ from the leader's log (Raft figure 2).
     matched = previous + len(entries)
     log.commit_to(min(message.leader_commit, matched))
+    if message.commit_offer:
+        raft.commit_offer = max(raft.commit_offer, min(message.commit_offer, matched))
+        commit_offered(raft)
     if not message.quiet:
         acknowledge(raft, matched)
 

@@ -11,7 +11,7 @@ new commit index at once. Two kinds of peers learn of it later:
 - A peer at which nobody waits (`AppendReply.lazy`) learns the new commit index with the next append or heartbeat.
 - A peer with a batch of its own still uncommitted learns the new commit index together with that batch.
 
-`lazy_followers` says which peers also get new entries later.
+`lazy_followers` says which peers also get new entries later, and `commit_offers` which learn of a commit sooner.
 """
 
 from collections.abc import Callable
@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from cluster.ports import Compacted, RepairPending
 from cluster.raft import membership, recovering
+from cluster.raft.commit_offers import offer_for
 from cluster.raft.damaged_entries import blocks_followers, step_down
 from cluster.raft.lazy_followers import is_stuck, lazy_followers, window_bytes
 from cluster.raft.log import size_bytes
@@ -54,6 +55,7 @@ class Leadership:
         term_start: index of this leader's first entry, the no-op. Only entries from here on are committed by counting
             (Raft 5.4.2).
         pending_change: no new membership change is accepted until this index is applied.
+        offered: the highest index that a follower may have committed by itself.
         uncommitted_bytes: data of this leader's entries that were not handed out for applying yet.
         appended_bytes: data of all entries that this leader was asked to append.
         moved_ms: when the commit index last rose, or when an entry came while all others were committed.
@@ -67,6 +69,7 @@ class Leadership:
     progress: dict[int, Progress] = field(default_factory=dict)
     peers: list[Progress] = field(default_factory=list)  # the values of `progress`, by ascending id
     reads: ReadRounds = field(default_factory=ReadRounds)
+    offered: int = 0
     uncommitted_bytes: int = 0
     appended_bytes: int = 0
     moved_ms: int = 0
@@ -208,6 +211,17 @@ def _send_heartbeats(raft: "Raft", lead: Leadership) -> None:
         raft.messages.append(Heartbeat(raft.id, progress.id, raft.term, known, token))
 
 
+def on_persisted(raft: "Raft") -> None:
+    """More of this leader's log is durable. Offers leave at once: they need no Ready."""
+    lead = raft.leadership
+    assert lead is not None
+    maybe_commit(raft)
+    if not lead.wants_broadcast:
+        for progress in lead.peers:
+            if offer_for(raft, progress) >= max(progress.commit_sent + 1, progress.awaited_index):
+                _send_commit(raft, progress)
+
+
 def maybe_commit(raft: "Raft") -> None:
     """Commit what a majority holds durably, if the last of these entries is of this term (Raft 5.4.2, figure 8)."""
     lead, log, configuration = raft.leadership, raft.log, raft.configuration
@@ -218,6 +232,8 @@ def maybe_commit(raft: "Raft") -> None:
     if index >= lead.term_start and log.commit_to(index):
         lead.moved_ms = raft.clock.now_ms
         lead.wants_broadcast = True
+        if lead.reads.count:
+            _answer_reads(raft, lead)
 
 
 def broadcast(raft: "Raft") -> None:
@@ -237,7 +253,7 @@ def broadcast(raft: "Raft") -> None:
             pass  # the peer gets the entry once its row is repaired
     # Until an entry of this term is committed, an earlier leader may have given readers a higher commit index.
     if lead.reads.waiting and raft.log.commit >= lead.term_start:
-        lead.reads.begin(raft.log.commit)
+        lead.reads.begin(max(raft.log.commit, lead.offered))
         _send_heartbeats(raft, lead)
         _answer_reads(raft, lead)
 
@@ -258,32 +274,37 @@ def _send_entries(raft: "Raft", progress: Progress, slices: Slices) -> None:
             _want_snapshot(raft, progress)
             return
         entries, size = piece
-        _send_append(raft, progress, entries)
         progress.sent(entries[-1].index, size)
+        _send_append(raft, progress, entries[0].index - 1, entries)
         has_sent = True
     if progress.next_index > log.last_index:
         progress.fed_bytes = lead.appended_bytes
-    if not has_sent and not progress.wants_echo and _can_wait(raft, progress):
-        return
-    if not has_sent and (progress.wants_echo or progress.commit_sent < log.commit):
-        if progress.next_index < log.first_index:
-            _want_snapshot(raft, progress)
-            return
-        _send_append(raft, progress, (), quiet=not progress.wants_echo)
-    progress.commit_sent = log.commit
-    progress.wants_echo = False
+    if has_sent:
+        progress.wants_echo = False
+    elif progress.wants_echo or _needs_commit(raft, progress):
+        _send_commit(raft, progress)
 
 
-def _can_wait(raft: "Raft", progress: Progress) -> bool:
-    """Whether the peer need not get a message for the new commit index alone.
+def _needs_commit(raft: "Raft", progress: Progress) -> bool:
+    """Whether the peer must get a message for a new commit index or offer alone.
 
-    Either nobody waits at the peer, or a batch of the peer is still uncommitted: then it learns of both commits
-    together. But all peers learn of a committed membership change at once.
+    It need not if nobody waits at the peer, or if a batch of the peer is still uncommitted: then it learns of both
+    commits together. But all peers learn of a committed membership change at once.
     """
     lead = raft.leadership
     assert lead is not None
-    is_deferred = progress.is_lazy or raft.log.commit < progress.awaited_index
-    return is_deferred and lead.pending_change <= progress.commit_sent
+    index = offer_for(raft, progress) or raft.log.commit
+    is_deferred = progress.is_lazy or index < progress.awaited_index
+    return progress.commit_sent < index and (not is_deferred or lead.pending_change > progress.commit_sent)
+
+
+def _send_commit(raft: "Raft", progress: Progress) -> None:
+    """Send an append without entries."""
+    if progress.next_index < raft.log.first_index:
+        _want_snapshot(raft, progress)
+        return
+    _send_append(raft, progress, progress.next_index - 1, (), quiet=not progress.wants_echo)
+    progress.wants_echo = False
 
 
 def _probe(raft: "Raft", progress: Progress, slices: Slices) -> None:
@@ -298,7 +319,7 @@ def _probe(raft: "Raft", progress: Progress, slices: Slices) -> None:
     if progress.next_index < log.first_index or (not entries and progress.next_index <= log.last_index):
         _want_snapshot(raft, progress)
         return
-    _send_append(raft, progress, entries)
+    _send_append(raft, progress, progress.next_index - 1, entries)
 
 
 def _slice(raft: "Raft", first: int, slices: Slices) -> tuple[tuple[Entry, ...], int] | None:
@@ -315,12 +336,17 @@ def _slice(raft: "Raft", first: int, slices: Slices) -> tuple[tuple[Entry, ...],
 
 
 def _send_append(
-    raft: "Raft", progress: Progress, entries: tuple[Entry, ...], *, quiet: bool = False
+    raft: "Raft", progress: Progress, previous: int, entries: tuple[Entry, ...], *, quiet: bool = False
 ) -> None:
-    previous, log = progress.next_index - 1, raft.log
+    lead, log = raft.leadership, raft.log
+    assert lead is not None
+    offer = offer_for(raft, progress)
+    lead.offered = max(lead.offered, offer)
+    if progress.flow is ProgressState.REPLICATE:
+        progress.commit_sent = max(progress.commit_sent, log.commit, offer)
     raft.messages.append(
         AppendEntries(
-            raft.id, progress.id, raft.term, previous, log.term(previous), log.commit, entries, quiet
+            raft.id, progress.id, raft.term, previous, log.term(previous), log.commit, entries, quiet, offer
         )
     )
 
@@ -350,7 +376,7 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
         recovering.on_append_reply(lead, progress, message)
     if progress.is_lazy and not message.lazy:
         lead.wants_broadcast = True
-    progress.is_lazy = message.lazy
+    progress.is_lazy, progress.takes_offers = message.lazy, message.takes_offers
     if message.rejected:
         hint = message.hint_index
         if message.hint_term:
@@ -411,7 +437,7 @@ def read(raft: "Raft", node: int, token: int) -> bool:
 
 
 def _answer_reads(raft: "Raft", lead: Leadership) -> None:
-    for confirmed in lead.reads.take_confirmed(raft.configuration, raft.id):
+    for confirmed in lead.reads.take_confirmed(raft.configuration, raft.id, raft.log.commit):
         for node, token in confirmed.requests:
             if node == raft.id:
                 raft.read_states.append(ReadState(token, confirmed.commit))

@@ -38,6 +38,7 @@ class Progress:
         "next_index",
         "recovering",
         "snapshot_index",
+        "takes_offers",
         "wants_echo",
     )
 
@@ -52,7 +53,8 @@ class Progress:
         self.is_paused = False  # PROBE: the one message is sent and not answered
         self.wants_echo = False  # send an append even without entries: its answer shows what was lost
         self.awaited_index = 0  # the newest entry for which a client of the peer waits
-        self.commit_sent = 0
+        self.takes_offers = False  # see commit_offers.py
+        self.commit_sent = 0  # or offered
         self.fed_bytes = NEVER  # `Leadership.appended_bytes` when the peer had last been sent all entries
         self.snapshot_index = 0
         self.inflights: deque[tuple[int, int]] = deque()  # (last index, bytes) of each append not answered

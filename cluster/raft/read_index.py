@@ -43,7 +43,7 @@ class ReadRounds:
         self.count += 1
 
     def begin(self, commit: int) -> None:
-        """Put all waiting reads into a new round. `commit` is the commit index now, after all of them have arrived."""
+        """Put all waiting reads into a new round. By now, no member has committed more than `commit`."""
         self.number += 1
         self._rounds.append(Round(self.number, commit, self.waiting))
         self.waiting = []
@@ -55,12 +55,15 @@ class ReadRounds:
         self._acks[node] = number
         return bool(self._rounds)
 
-    def take_confirmed(self, configuration: Configuration, leader: int) -> list[Round]:
-        """Rounds that a majority has confirmed, oldest first. In a joint configuration both majorities must confirm."""
+    def take_confirmed(self, configuration: Configuration, leader: int, commit: int) -> list[Round]:
+        """Rounds that a majority has confirmed, oldest first. In a joint configuration both majorities must confirm.
+
+        A round also waits until its index is committed. Otherwise its readers might wait for an entry that gets lost.
+        """
         acks: Mapping[int, int] = {**self._acks, leader: self.number}
         confirmed = joint_value(configuration.voters, configuration.outgoing, acks)
         taken = []
-        while self._rounds and self._rounds[0].number <= confirmed:
+        while self._rounds and self._rounds[0].number <= confirmed and self._rounds[0].commit <= commit:
             taken.append(self._rounds.popleft())
             self.count -= len(taken[-1].requests)
         return taken

@@ -35,6 +35,7 @@ class AppendEntries:
         entries: ascending, contiguous from prev_log_index + 1. Empty if only the commit index is new, or if the leader
             asks how far the logs match.
         quiet: the member answers only if it rejects the message.
+        commit_offer: the member may commit up to this index once it is durable there (commit_offers.py). 0: no offer.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.APPEND_ENTRIES
@@ -46,6 +47,7 @@ class AppendEntries:
     leader_commit: int
     entries: tuple[Entry, ...] = ()
     quiet: bool = False
+    commit_offer: int = 0
 
 
 @dataclass(slots=True)
@@ -60,6 +62,7 @@ class AppendReply:
         lazy: no client waits at this member for commits. It is enough to tell it of them with the next append or
             heartbeat.
         recovering: the member is recovering, so a leader must not count this answer towards a majority.
+        takes_offers: False from an older release, which ignores `commit_offer`.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.APPEND_REPLY
@@ -72,6 +75,7 @@ class AppendReply:
     hint_term: int = 0
     lazy: bool = False
     recovering: bool = False
+    takes_offers: bool = True
 
 
 @dataclass(slots=True)

@@ -212,6 +212,8 @@ def _read_meta(proto: pb.SnapshotMeta) -> SnapshotMeta:
 def _write_append_entries(out: pb.AppendEntries, message: rpc.AppendEntries, data: list[bytes]) -> None:
     out.prev_log_index, out.prev_log_term = message.prev_log_index, message.prev_log_term
     out.leader_commit, out.quiet = message.leader_commit, message.quiet
+    if message.commit_offer:
+        out.commit_offer = message.commit_offer
     if message.entries:
         _write_entries(out.entries, message.entries, data)
 
@@ -220,7 +222,7 @@ def _write_append_reply(target: pb.Rpc, message: rpc.AppendReply) -> None:
     out = target.append_reply
     out.index, out.rejected = message.index, message.rejected
     out.hint_index, out.hint_term = message.hint_index, message.hint_term
-    out.lazy, out.recovering = message.lazy, message.recovering
+    out.lazy, out.recovering, out.takes_offers = message.lazy, message.recovering, message.takes_offers
 
 
 def _write_heartbeat(target: pb.Rpc, message: rpc.Heartbeat) -> None:
@@ -283,14 +285,22 @@ def _read_message(proto: pb.Rpc, source: int, target: int, next_payload: NextPay
         m = proto.append_entries
         entries = _read_entries(m.entries, next_payload) if m.entries else ()
         return rpc.AppendEntries(
-            source, target, proto.term, m.prev_log_index, m.prev_log_term, m.leader_commit, entries, m.quiet
+            source,
+            target,
+            proto.term,
+            m.prev_log_index,
+            m.prev_log_term,
+            m.leader_commit,
+            entries,
+            m.quiet,
+            m.commit_offer,
         )
     return _READERS[kind](getattr(proto, kind), source, target, proto.term)
 
 
 _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
     "append_reply": lambda m, s, t, term: rpc.AppendReply(
-        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering
+        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering, m.takes_offers
     ),
     "heartbeat": lambda m, s, t, term: rpc.Heartbeat(s, t, term, m.leader_commit, m.token),
     "heartbeat_reply": lambda m, s, t, term: rpc.HeartbeatReply(s, t, term, m.token),

@@ -257,34 +257,38 @@ class Entry(_message.Message):
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., kind: _Optional[int] = ..., ts: _Optional[int] = ...) -> None: ...
 
 class AppendEntries(_message.Message):
-    __slots__ = ("prev_log_index", "prev_log_term", "leader_commit", "entries", "quiet")
+    __slots__ = ("prev_log_index", "prev_log_term", "leader_commit", "entries", "quiet", "commit_offer")
     PREV_LOG_INDEX_FIELD_NUMBER: _ClassVar[int]
     PREV_LOG_TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_COMMIT_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     QUIET_FIELD_NUMBER: _ClassVar[int]
+    COMMIT_OFFER_FIELD_NUMBER: _ClassVar[int]
     prev_log_index: int
     prev_log_term: int
     leader_commit: int
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
     quiet: bool
-    def __init__(self, prev_log_index: _Optional[int] = ..., prev_log_term: _Optional[int] = ..., leader_commit: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., quiet: _Optional[bool] = ...) -> None: ...
+    commit_offer: int
+    def __init__(self, prev_log_index: _Optional[int] = ..., prev_log_term: _Optional[int] = ..., leader_commit: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., quiet: _Optional[bool] = ..., commit_offer: _Optional[int] = ...) -> None: ...
 
 class AppendReply(_message.Message):
-    __slots__ = ("index", "rejected", "hint_index", "hint_term", "lazy", "recovering")
+    __slots__ = ("index", "rejected", "hint_index", "hint_term", "lazy", "recovering", "takes_offers")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
     HINT_INDEX_FIELD_NUMBER: _ClassVar[int]
     HINT_TERM_FIELD_NUMBER: _ClassVar[int]
     LAZY_FIELD_NUMBER: _ClassVar[int]
     RECOVERING_FIELD_NUMBER: _ClassVar[int]
+    TAKES_OFFERS_FIELD_NUMBER: _ClassVar[int]
     index: int
     rejected: bool
     hint_index: int
     hint_term: int
     lazy: bool
     recovering: bool
-    def __init__(self, index: _Optional[int] = ..., rejected: _Optional[bool] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ..., lazy: _Optional[bool] = ..., recovering: _Optional[bool] = ...) -> None: ...
+    takes_offers: bool
+    def __init__(self, index: _Optional[int] = ..., rejected: _Optional[bool] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ..., lazy: _Optional[bool] = ..., recovering: _Optional[bool] = ..., takes_offers: _Optional[bool] = ...) -> None: ...
 
 class Heartbeat(_message.Message):
     __slots__ = ("leader_commit", "token")

@@ -74,6 +74,8 @@ class Invariants:
         has_committed = member.raft.commit > self.commits.get(member.id, member.raft.commit)
         self._marks(member)
         self._stability(member)
+        if has_committed and not member.raft.is_leader and member.raft.commit > self.highest_commit:
+            self._offer_taken(member)
         self._commit(member)
         self._applied(member)
         self._reads(member)
@@ -130,6 +132,12 @@ class Invariants:
             index -= 1
             if index in self.committed:
                 break
+
+    def _offer_taken(self, member: Member) -> None:
+        """A follower is the first to commit an entry: it must be durable there and on the leader that made it."""
+        index, log = member.raft.commit, member.raft.log
+        holders = self._holders(index, log.term(index))
+        assert {member.id, self.leaders[log.term(index)]} <= set(holders), f"only {holders} hold {index}"
 
     def _applied(self, member: Member) -> None:
         """Every member is in the same state after the same entry."""

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cluster.raft import candidate, core, follower, leader, recovering
+from cluster.raft import candidate, commit_offers, core, follower, leader, recovering
 from cluster.raft.log import RaftLog
 from cluster.raft.quorum import joint_value, majority_value
 from cluster.raft.read_index import ReadRounds
@@ -156,10 +156,10 @@ def reads_are_answered_before_the_terms_first_commit(patch: Patch) -> None:
 def reads_are_answered_without_asking_anybody(patch: Patch) -> None:
     original = ReadRounds.take_confirmed
 
-    def take(reads: Any, configuration: Any, leading: int) -> Any:
+    def take(reads: Any, configuration: Any, leading: int, commit: int) -> Any:
         for node in range(1, 10):
             reads.acknowledged(node, reads.number)
-        return original(reads, configuration, leading)
+        return original(reads, configuration, leading, commit)
 
     patch.setattr(ReadRounds, "take_confirmed", take)
 
@@ -282,34 +282,62 @@ def doubt_ends_with_a_leader(patch: Patch) -> None:
     after(patch, core.Raft, "on_leader_message", lambda raft, _: recovering.finish(raft))
 
 
+def commit_is_offered_before_the_leader_is_durable(patch: Patch) -> None:
+    def offer(raft: Any, progress: Any) -> int:
+        before, raft.log.persisted = raft.log.persisted, raft.log.last_index
+        index = commit_offers.offer_for(raft, progress)
+        raft.log.persisted = before
+        return index
+
+    patch.setattr(leader, "offer_for", offer)
+
+
+def commit_is_offered_without_a_majority(patch: Patch) -> None:
+    patch.setattr(
+        leader, "offer_for", lambda raft, progress: min(raft.log.persisted, progress.next_index - 1)
+    )
+
+
+def offer_is_taken_before_the_follower_is_durable(patch: Patch) -> None:
+    patch.setattr(follower, "commit_offered", lambda raft: raft.log.commit_to(raft.commit_offer))
+
+
+def reads_ignore_offers(patch: Patch) -> None:
+    after(patch, core.Raft, "ready", lambda raft: raft.is_leader and setattr(raft.leadership, "offered", 0))
+
+
 MUTANTS: list[tuple[Mutant, int]] = [
-    (lost_disk_goes_unnoticed, 7),
-    (recovering_member_votes, 7),
-    (recovering_member_campaigns, 7),
-    (recovering_member_is_counted, 346),
+    (commit_is_offered_before_the_leader_is_durable, 11),
+    (commit_is_offered_without_a_majority, 1),
+    (offer_is_taken_before_the_follower_is_durable, 4),
+    (reads_ignore_offers, 41),
+    (lost_disk_goes_unnoticed, 9),
+    (recovering_member_votes, 10),
+    (recovering_member_campaigns, 120),
+    (recovering_member_is_counted, 2165),
     (recovering_member_confirms_reads, 7),
     (doubt_ends_with_whatever_is_applied, 289),
-    (doubt_ends_with_a_leader, 16),
+    (doubt_ends_with_a_leader, 10),
     (append_is_acknowledged_before_it_is_durable, 1),
     (vote_leaves_before_it_is_durable, 1),
     (vote_is_forgotten_at_restart, 36),
     (entry_of_an_older_term_is_committed_by_counting, 5),
     (leader_counts_itself_before_its_write_is_durable, 7),
     (learners_are_counted, 1),
-    (old_majority_is_not_asked_in_a_joint_change, 4),
+    (old_majority_is_not_asked_in_a_joint_change, 12),
     (truncation_does_not_lower_persisted, 5),
     (late_write_vouches_for_overwritten_entries, 5),
     (follower_commits_what_the_leader_did_not_send, 4),
     (late_append_truncates_what_matches, 9),
     (reads_are_answered_before_the_terms_first_commit, 5),
-    (reads_are_answered_without_asking_anybody, 18),
+    (reads_are_answered_without_asking_anybody, 34),
     (several_changes_are_in_flight, 3),
     (snapshot_brings_no_configuration, 43),
     (own_vote_counts_before_it_is_durable, 1),
     (heartbeat_commits_what_the_member_may_not_have, 4),
-    (any_log_gets_the_vote, 7),
+    (any_log_gets_the_vote, 16),
     (term_changes_keep_the_old_vote, 2),
-    (vote_is_given_anew_after_stepping_down, 41),
+    (vote_is_given_anew_after_stepping_down, 25),
     (commit_is_left_out_beside_entries, 316),
 ]
 """The mutants, each with a seed that told once: tried first, so that the test is quick."""

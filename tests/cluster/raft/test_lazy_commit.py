@@ -12,8 +12,9 @@ def group_with_lazy_2() -> Network:
     group = Network(2)
     leader = group.elect(1)
     group[2].raft.is_lazy = True
-    leader.propose(b"first")
-    group.settle()
+    for data in (b"answered as lazy", b"first"):
+        leader.propose(data)
+        group.settle()
     return group
 
 
@@ -53,7 +54,7 @@ def test_lazy_member_that_reads_is_told_at_once() -> None:
 
 
 def test_member_is_told_of_commits_when_the_entry_that_came_from_it_is_committed() -> None:
-    group = Network(3)
+    group = Network(4)  # too many for commit offers
     leader = group.elect(1)
     leader.propose(b"first")
     group.pump()
@@ -76,10 +77,10 @@ def test_member_is_told_of_commits_when_the_entry_that_came_from_it_is_committed
     group.deliver(lambda message: message.source != 1)
     group.pump()
     assert leader.raft.commit == second - 1
-    assert reports == [3]
+    assert reports == [3, 4]
     group.settle()
     assert leader.raft.commit == group[2].raft.commit == second
-    assert reports == [3, 2, 3]
+    assert reports == [3, 4, 2, 3, 4]
 
 
 def test_member_whose_entry_never_commits_learns_of_what_did_with_a_heartbeat() -> None:

@@ -64,7 +64,7 @@ def test_learners_are_not_counted_but_told_at_once() -> None:
 
 def test_commit_reaches_followers_without_a_heartbeat_or_an_answer() -> None:
     """The commit index leaves at once, as one quiet append that nobody needs to answer."""
-    group = Network(3)
+    group = Network(5)  # too many for commit offers
     leader = group.elect(1)
     leader.propose(b"x")
     group.pump()

@@ -66,9 +66,12 @@ def test_node_without_clients_knows_a_new_queue_when_the_first_one_comes() -> No
     step(cluster, one)
     one.amqp.open_channel(1)
     step(cluster, one)
+    one.amqp.declare(1, "first", durable=True)  # the replies tell the leader that the others are lazy
+    step(cluster, one)
+    seen = len(one.events)
     one.amqp.declare(1, "q", durable=True)
     one.flush()
-    while not (isinstance(one.events[-1], Replied) and "Declare" in type(one.events[-1].method).__name__):
+    while not any(isinstance(event, Replied) for event in one.events[seen:]):
         cluster.world.run(until_ms=cluster.world.now_ms + 1)
     knows = [cluster.cores[node].metadata.topology.queue("/", "q") is not None for node in others]
     assert not all(knows), "every node knew it at once"

@@ -344,10 +344,14 @@ def test_returning_node_does_not_deliver_what_others_have_delivered(away, takes)
     assert publish(cluster, one, "q") == [True]
     slow.amqp.consume(1, "q") if takes == "consume" else slow.amqp.get(1, "q")
     slow.flush()
-    machine = cluster.cores[1].queues[(record := cluster.cores[1].metadata.topology.queue("/", "q")).group]
-    while not machine.counts(record.uid)[1]:
+    record = cluster.cores[1].metadata.topology.queue("/", "q")
+    raft = cluster.cores[1].host.groups[record.group].raft
+    before = raft.last_index
+    while raft.last_index == before:
         world.run(steps=1)
     world.pause(3) if away == "paused" else cut(cluster, (1, 3), (2, 3))
+    while not cluster.cores[1].queues[record.group].counts(record.uid)[1]:
+        world.run(steps=1)
     assert flags(slow) == []
     one.amqp.consume(1, "q")
     step(cluster, one, 7_000)
