@@ -29,6 +29,7 @@ from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.http.server import AdminServer, build, build_metrics
+from node.management.metrics.endpoints import Scrapes
 from node.management.stats.cluster import ClusterStats, answer_peer
 from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
@@ -45,7 +46,7 @@ from node.runtime.housekeeping import Housekeeping
 from node.runtime.load_definitions import begin_load
 from node.runtime.login_gate import LoginGate
 from node.runtime.monitor import ClusterMonitor
-from node.runtime.processes.channel import Orders
+from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import Participant
 from node.runtime.processes.siblings import Siblings, process_config
 from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
@@ -276,6 +277,7 @@ class Node:
             ),
             self._resources.tls.expiries,
         )
+        local_stats.scrape = Scrapes(self._status, managed).of_process
         self._http_server = AdminServer(build(self._status, managed))
         self._metrics_server = AdminServer(build_metrics(self._status, managed))
         self._default_user = DefaultUser(config, core, self._administration)
@@ -324,7 +326,7 @@ class Node:
         participant = self._participant = Participant(
             self._config,
             self._siblings,
-            self._core.host,
+            self._core,
             self._status,
             self._listener,
             self._resources.tls.for_amqp,
@@ -332,6 +334,7 @@ class Node:
         )
         if self._siblings.is_first:
             self._status.unready_siblings = participant.unready_reason
+            self._status.clients_of_siblings = self._siblings.clients
         self._tasks.append(_spawn(participant.run()))
 
     async def _serve_clients(self) -> None:
@@ -389,6 +392,7 @@ class Node:
     async def _close(self) -> None:
         """Stop the client ports first and the store last. Writes that were submitted still complete."""
         self._status.serving = False
+        self._siblings.report(Report("is stopping", is_done=True))
         self._alarms.stop()
         self._housekeeping.stop()
         for task in self._tasks:

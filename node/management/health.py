@@ -5,11 +5,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from cluster.host import Host
 from cluster.membership.availability import Readiness
 from cluster.replication.envelope import Health
-from cluster.roster import State
+from cluster.roster import State, node_name_of
 from node.management.ports import AlarmStatus
 
 LINKING_MS_MAX = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
+
+
+def own_processes(host: Host) -> list[int]:
+    """The ids of this member and of the other processes of its node."""
+    node_name = node_name_of(host.membership.names[host.node])
+    return [member.id for member in host.roster.processes_of(node_name)]
 
 
 class ClusterHealth:
@@ -41,7 +47,7 @@ class ClusterHealth:
     def unstoppable_reason(self) -> str | None:
         """None if the others keep their quorums without this node, or if no waiting could give them one."""
         host = self._host
-        groups = host.availability.groups_that_need(host.node)
+        groups = {gid for member in own_processes(host) for gid in host.availability.groups_that_need(member)}
         if not groups:
             return None
         causes = [f"{self._names[node]} is away" for node in self._unreachable()]
@@ -83,7 +89,7 @@ class ClusterHealth:
         availability = self._host.availability
         text = f"this node {self.unready_reason()}; it disconnects its clients"
         if availability.readiness is Readiness.NO_MAJORITY:
-            count = len(self._host.roster.members)
+            count = len(self._host.roster.node_names)
             advice = (
                 f"start the nodes (on Kubernetes, scale back to {count} pods), or repair the network; "
                 "only if they are lost for good, see `warren recover`"
@@ -110,4 +116,8 @@ class ClusterHealth:
         return self._host.roster.members[node].state is State.JOINING
 
     def _join_names(self, nodes: Iterable[int]) -> str:
-        return ", ".join([self._names[node] for node in nodes])
+        names = [self._names[node] for node in nodes]
+        # A node's name covers its further processes.
+        return ", ".join(
+            [name for name in names if name == node_name_of(name) or node_name_of(name) not in names]
+        )

@@ -7,6 +7,7 @@ from cluster.host import Host
 from cluster.membership.moves import Move, Moves
 from cluster.roster import Member
 from node.management.ports import CopyProgress, MemberStatus, MoveStatus
+from node.management.processes import fold_members, fold_moves
 
 
 class Members:
@@ -24,7 +25,7 @@ class Members:
         leads = Counter([raft.leader for raft in rafts])
         leads_wanted = Counter([placement.leader for placement in placements])
         moves = Moves(host.membership, host.groups)
-        return [
+        return fold_members(
             MemberStatus(
                 node,
                 member.name,
@@ -40,13 +41,14 @@ class Members:
                 note=moves.silence(member, host.now_ms) or self._own_note(member),
             )
             for node, member in host.roster.members.items()
-        ]
+        )
 
     def _own_note(self, member: Member) -> str:
         return self._host.membership.profile_refusal if member.id == self._host.node else ""
 
     def moves(self) -> list[MoveStatus]:
-        return [self._move(move) for move in Moves(self._host.membership, self._host.groups).in_flight()]
+        moves = Moves(self._host.membership, self._host.groups).in_flight()
+        return fold_moves([self._move(move) for move in moves])
 
     def _move(self, move: Move) -> MoveStatus:
         host = self._host

@@ -7,6 +7,7 @@ from cluster.host import Host
 from cluster.roster import Departure, Member, State
 from node.management.members import Members
 from node.management.ports import AlarmStatus, MoveStatus
+from node.management.processes import by_node
 
 DOWN_MS_MAX = 15_000
 """Several members that are silent for so long are no restart."""
@@ -50,13 +51,16 @@ class MembershipAlarms:
     def _nodes_down(self) -> Iterator[AlarmStatus]:
         """Without a majority, the alarm `no_majority` has the advice."""
         host, members = self._host, self._active_members()
-        silent_ms = {each.name: host.membership.lifecycle.silent_ms(each.id, host.now_ms) for each in members}
+        silent_ms = {
+            name: min([host.membership.lifecycle.silent_ms(each.id, host.now_ms) for each in processes])
+            for name, processes in by_node((each.name, each) for each in members).items()
+        }
         down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
         if len(down) < 2 or not host.availability.has_majority:
             return
         text = (
             f"{', '.join(down)} are down, but still members: start them (on Kubernetes, scale back to "
-            f"{len(members)} pods), or take them out with `warren drain {' '.join(down)}`"
+            f"{len(silent_ms)} pods), or take them out with `warren drain {' '.join(down)}`"
         )
         yield AlarmStatus("nodes_down", text, host.now_ms - min([silent_ms[name] for name in down]))
 
@@ -77,7 +81,7 @@ class MembershipAlarms:
 
     def _few_replicas(self) -> str:
         """A cluster that was founded with fewer nodes than replicas is meant to be so."""
-        roster, nodes = self._host.roster, len(self._active_members())
+        roster, nodes = self._host.roster, len({each.profile.node_name for each in self._active_members()})
         has_lost_nodes = any(each.departure is Departure.LOST for each in roster.tombstones)
         if nodes >= roster.replicas or not (has_lost_nodes or roster.replicas > roster.formation.replicas):
             return ""
@@ -100,7 +104,9 @@ class MembershipAlarms:
                 if count > 1 and len(voters) > 2 and 2 * count >= len(voters)
             )
             for domain, groups in critical.most_common(1):
-                names = ", ".join([each.name for each in members if domains[each.id] == domain])
+                names = ", ".join(
+                    {each.profile.node_name: None for each in members if domains[each.id] == domain}
+                )
                 return (
                     f"{names} share the {kind} {domain!r}, without which {groups} of {len(placements)} groups "
                     f"have no majority: add a node on another {kind}"

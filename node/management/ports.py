@@ -17,6 +17,19 @@ from node.session.token_scopes import Grant, Identity
 
 
 @dataclass(slots=True, frozen=True)
+class ProcessStatus:
+    """One of several processes of a node; see `MemberStatus`."""
+
+    id: int
+    name: str
+    address: str
+    is_up: bool
+    state: str
+    votes: int
+    leads: int
+
+
+@dataclass(slots=True, frozen=True)
 class MemberStatus:
     """A node of the cluster as this node sees it.
 
@@ -25,6 +38,7 @@ class MemberStatus:
         state: joining, active or leaving.
         votes, leads: in how many groups, the metadata included.
         note: what an operator should know, phrased to follow its name, such as when it is replaced.
+        processes: empty if it has only one. Id, address and state of the node are those of the first.
     """
 
     id: int
@@ -40,6 +54,7 @@ class MemberStatus:
     leads: int = 0
     leads_wanted: int = 0
     note: str = ""
+    processes: list[ProcessStatus] = field(default_factory=list)
 
 
 @dataclass(slots=True, frozen=True)

@@ -10,11 +10,12 @@ from cluster.recovery import participant
 from cluster.recovery.coordinator import Procedure
 from cluster.recovery.participant import Message
 from cluster.recovery.plan import Loss, Plan
-from cluster.roster import State
+from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.records import RECOVERED_VHOST
 from node.control.recovery import repairs
 from node.core import NodeCore
+from node.management.processes import by_node
 
 PROCEDURE_S_MAX = 40.0
 """Below the time for which the command waits for a response."""
@@ -77,11 +78,15 @@ def describe_plan(core: NodeCore, plan: Plan, replies: list[Message]) -> dict[st
     return {
         "plan": plan.id,
         "lost": list(plan.lost),
-        "survivors": list(names.values()),
-        "cancelled_drains": [names[node] for node in core.host.roster.ids(State.LEAVING) if node in names],
+        "survivors": plan.roster.node_names,
+        "cancelled_drains": [
+            names[node]
+            for node in core.host.roster.ids(State.LEAVING)
+            if names.get(node) in plan.roster.node_names
+        ],
         "is_begun": plan.is_begun,
         "groups": [
-            {"group": each.group, "source": names[each.source], "loss": each.loss.value}
+            {"group": each.group, "source": node_name_of(names[each.source]), "loss": each.loss.value}
             for each in plan.restarts
         ],
         "are_definitions_at_risk": METADATA_GROUP in groups_at_risk(core, plan),
@@ -98,7 +103,10 @@ def describe_progress(core: NodeCore, replies: list[Message]) -> dict[str, Any]:
         "generation": roster.generation,
         "group_count": len(groups),
         "waiting": {
-            roster.members[node].name: waiting.get(node, groups) for node in roster.ids(State.ACTIVE)
+            name: sorted({gid for node in processes for gid in waiting.get(node, groups)})
+            for name, processes in by_node(
+                (roster.members[n].name, n) for n in roster.ids(State.ACTIVE)
+            ).items()
         },
         "replicas": roster.replicas,
         "recovered_queues": _describe_queues([(each.vhost, each.name, each.group) for each in recovered]),

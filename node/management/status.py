@@ -10,7 +10,7 @@ import node
 from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group
 from cluster.replication.histogram import Histogram
-from cluster.roster import State
+from cluster.roster import State, node_name_of
 from cluster.types import owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.last_backup import last_backup_ms
@@ -31,6 +31,7 @@ from node.management.ports import (
     ReplicaStatus,
     ShardStatus,
 )
+from node.management.processes import fold_replicas
 from node.session.ports import NOT_LOOPBACK
 from node.session.token_scopes import Identity
 from node.system.cooperative import map_cooperatively
@@ -71,11 +72,12 @@ class CoreStatus:
         self.serving = False
         self.pid = os.getpid()
         self.unready_siblings: Callable[[], str | None] = lambda: None
+        self.clients_of_siblings: Callable[[], tuple[int, int]] = lambda: (0, 0)  # connections and channels
 
     def status(self) -> NodeStatus:
-        core = self._core
+        core, (connections, channels) = self._core, self.clients_of_siblings()
         return NodeStatus(
-            node=self._config.name,
+            node=node_name_of(self._config.name),
             pid=self.pid,
             cluster=self._config.cluster_name,
             version=node.__version__,
@@ -87,8 +89,8 @@ class CoreStatus:
             ],
             alarms=self.alarms(),
             queue_count=core.metadata.topology.queue_count,
-            connections=core.frontend.connection_count,
-            channels=core.frontend.channel_count,
+            connections=core.frontend.connection_count + connections,
+            channels=core.frontend.channel_count + channels,
             uptime_s=int(time.monotonic() - self._started_s),
             failures_tolerated=core.host.availability.failures_tolerated(),
             replicas=core.host.roster.replicas,
@@ -100,13 +102,13 @@ class CoreStatus:
         raft = group.raft
         return ShardStatus(
             group=group.id,
-            leader=self._names.get(raft.leader),
+            leader=node_name_of(self._names[raft.leader]) if raft.leader in self._names else None,
             term=raft.term,
             commit=raft.commit,
             applied=group.applied,
             queues=queues,
             log_bytes=self._log_bytes(group.id),
-            replicas=self._replicas(group),
+            replicas=fold_replicas(self._replicas(group)),
         )
 
     def _replicas(self, group: Group) -> list[ReplicaStatus]:
@@ -138,7 +140,7 @@ class CoreStatus:
         # The lag of an unreachable node is unknown.
         up = [self._names[node] for node in self._core.host.failure_detector.contacts]
         behind = [
-            {"group": gid, "node": replica.node, "lag": replica.lag}
+            {"group": gid, "node": node_name_of(replica.node), "lag": replica.lag}
             for gid, group in self._core.host.groups.items()
             if group.raft.is_leader
             for replica in self._replicas(group)
@@ -163,7 +165,7 @@ class CoreStatus:
     def _queue(self, record: QueueRecord) -> QueueStatus:
         machine = self._core.queues.get(record.group)
         ready, unacked, consumers = machine.counts(record.uid) if machine is not None else (0, 0, 0)
-        owner = self._names[owner_of(record.group)] if owner_of(record.group) else None
+        owner = node_name_of(self._names[owner_of(record.group)]) if owner_of(record.group) else None
         delayed, dead_letters = machine.waiting(record.uid) if machine is not None else (0, 0)
         return QueueStatus(
             record.vhost, record.name, record.group, owner, ready, unacked, consumers, delayed, dead_letters

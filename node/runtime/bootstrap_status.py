@@ -6,6 +6,7 @@ import time
 import node
 from node.config.settings import Config
 from node.management.ports import AlarmStatus, MemberStatus, Metric, NodeStatus, QueueStatus
+from node.runtime.processes.channel import Report
 from node.runtime.processes.siblings import Siblings
 from node.session.ports import BAD_CREDENTIALS
 
@@ -27,7 +28,7 @@ class BootstrapStatus:
         if text != self._text:
             self._text = text
             logger.warning("node %s %s", self._config.name, text)
-            self._siblings.report(text)
+            self._siblings.report(Report(text))
 
     def status(self) -> NodeStatus:
         members = [

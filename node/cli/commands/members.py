@@ -43,7 +43,11 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
         show_json(cluster["members"])
         return
     header = ["NAME", "ID", "STATE", "UP", "HOST", "ZONE", "ADDRESS", "VOTES", "LEADS"]
-    print(table(header, map(_row, cluster["members"])), end="\n\n")
+    rows = list(map(_row, cluster["members"]))
+    if any(member.get("processes") for member in cluster["members"]):  # an older release does not report them
+        header.append("PROCESSES")
+        rows = [[*row, _processes(member)] for row, member in zip(rows, cluster["members"], strict=True)]
+    print(table(header, rows), end="\n\n")
     print_line(_tolerance(cluster))
     print_line(f"last backup: {_age(cluster['last_backup_age_s'])}")
     for member in cluster["members"]:
@@ -65,6 +69,12 @@ def _row(member: Item) -> list[str]:
         share("votes"),
         share("leads"),
     ]
+
+
+def _processes(member: Item) -> str:
+    processes = member["processes"] or [member]
+    up = sum([each["is_up"] for each in processes])
+    return f"{up}" if up == len(processes) else f"{up} of {len(processes)}"
 
 
 def _age(age_s: int | None) -> str:

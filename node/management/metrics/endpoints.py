@@ -10,11 +10,14 @@ from typing import Final
 from aiohttp import web
 
 from node.management.api.request import ManagedNode
+from node.management.health import own_processes
 from node.management.metrics import queues
 from node.management.metrics.exposition import node_families, render
+from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX, identity
 from node.management.metrics.rabbitmq import node_families as rabbitmq_families
 from node.management.ports import StatusSource
+from node.session.client import Row
 from node.system.cooperative import yield_if_due, yield_to_loop
 
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -44,21 +47,46 @@ class Scrapes:
 
     async def _node(self, request: web.Request) -> web.StreamResponse:
         """All metrics, with queues aggregated."""
-        return await _stream(request, self._of_node(None, is_aggregated=True))
+        return await self._serve(request, "aggregated", None)
 
     async def _per_object(self, request: web.Request) -> web.StreamResponse:
         """All metrics, with one series per queue."""
-        return await _stream(request, self._of_node(_vhosts(), is_aggregated=False))
+        return await self._serve(request, "per-object", _vhosts())
 
     async def _detailed(self, request: web.Request) -> web.StreamResponse:
         """Only the families of metrics that the query names, of all vhosts or of those that it names."""
-        families = request.query.getall("family", [])
-        columns = [column for family in families for column in queues.DETAILED.get(family, ())]
-        return await _stream(request, self._of_queues(columns, _vhosts(request.query.getall("vhost", []))))
+        vhosts = _vhosts(request.query.getall("vhost", []))
+        return await self._serve(request, "detailed", vhosts, request.query.getall("family", []))
 
     async def _queues(self, request: web.Request) -> web.StreamResponse:
         """Warren's own metrics of each queue."""
-        return await _stream(request, self._lines("warren_", queues.WARREN, _vhosts()))
+        return await self._serve(request, "queues", _vhosts())
+
+    async def _serve(
+        self, request: web.Request, endpoint: str, vhosts: Vhosts, families: Collection[str] = ()
+    ) -> web.StreamResponse:
+        managed = self._managed
+        wanted = {
+            "endpoint": endpoint,
+            "vhosts": None if vhosts is None else list(vhosts),
+            "families": list(families),
+        }
+        if managed is None or len(own_processes(managed.core.host)) < 2:
+            return await _stream(request, self.of_process(wanted))
+        own = b"".join([part async for part in self.of_process(wanted)]).decode()
+        others = await managed.stats.query_siblings({"scrape": wanted})
+        scrapes = {managed.stats.local.name: own} | {name: "".join(parts) for name, parts in others.items()}
+        return await _stream(request, merge(scrapes))
+
+    def of_process(self, wanted: Row) -> Parts:
+        """A scrape of this process alone. `wanted` is JSON, because the first process of a node asks the others."""
+        vhosts = None if wanted["vhosts"] is None else frozenset(wanted["vhosts"])
+        if wanted["endpoint"] == "detailed":
+            columns = [column for family in wanted["families"] for column in queues.DETAILED.get(family, ())]
+            return self._of_queues(columns, vhosts)
+        if wanted["endpoint"] == "queues":
+            return self._lines("warren_", queues.WARREN, vhosts)
+        return self._of_node(vhosts, is_aggregated=wanted["endpoint"] == "aggregated")
 
     async def _of_node(self, vhosts: Vhosts, *, is_aggregated: bool) -> Parts:
         yield await render(node_families(self._source))

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from cluster.roster import node_name_of
 from node.management.stats.local import CLOSED, ROWS_MAX, LocalStats
 from node.management.stats.message_stats import add
 from node.management.stats.time_series import Key, key_of
@@ -161,13 +162,28 @@ class ClusterStats:
             await yield_if_due()
         return traffic
 
-    async def query(self, query: Row) -> Reported:
-        """Query all nodes concurrently, including this one."""
-        payload = json.dumps(query).encode()
+    async def query_siblings(self, query: Row) -> dict[str, list[Any]]:
+        """The rows of this node's other processes, by name. Those that do not respond are left out."""
+        payload, own = json.dumps(query).encode(), node_name_of(self.local.name)
+        names = {node: name for node, name in self._other_members().items() if node_name_of(name) == own}
+        responses = await asyncio.gather(*[self._peers[node].query(payload) for node in names])
+        return {
+            name: [row for encoded in parts for row in json.loads(encoded)]
+            for name, parts in zip(names.values(), responses, strict=True)
+            if parts is not None
+        }
+
+    def _other_members(self) -> dict[int, str]:
+        """Their names. Each has an entry in `_peers` afterwards."""
         names = {node: name for node, name in self._names.items() if node != self.local.core.node_id}
         self._peers = {
             node: self._peers.get(node) or _Peer(partial(self._query_peer, node)) for node in names
         }
+        return names
+
+    async def query(self, query: Row) -> Reported:
+        """Query all nodes concurrently, including this one."""
+        payload, names = json.dumps(query).encode(), self._other_members()
         responses = asyncio.gather(*[peer.query(payload) for peer in self._peers.values()])
         rows = await self._query_local(query)
         unreachable = []

@@ -4,6 +4,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from cluster.roster import node_name_of
 from cluster.types import transient_group_of
 from node.core import NodeCore
 from node.management import recovery
@@ -32,6 +33,7 @@ class LocalStats:
         describe: the statistics of the process and its machine.
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
+        scrape: the metrics of this process, for the first process of its node.
     """
 
     name: str
@@ -43,11 +45,22 @@ class LocalStats:
     lines: LogBuffer
     history: History = field(default_factory=History)
     samples: Samples = field(default_factory=Samples)
+    scrape: Callable[[Row], AsyncIterator[bytes]] = field(init=False)
+
+    @property
+    def _origin(self) -> Row:
+        """Where a client is."""
+        node = node_name_of(self.name)
+        return {"node": node} if node == self.name else {"node": node, "process": self.name}
 
     async def answer(self, query: dict[str, Any]) -> AsyncIterator[list[Any]]:
         """The rows for a query, in batches. A query that this release does not know yields none."""
         if query == {"about": "totals"}:
             yield [await own_totals(self.core)]
+            return
+        if "scrape" in query:
+            async for text in self.scrape(query["scrape"]):
+                yield [text.decode()]
             return
         if "recovery" in query:
             reply = recovery.answer(self.core, query["recovery"])
@@ -80,7 +93,11 @@ class LocalStats:
             case {"about": "history"}:
                 return iter([(self.name, *row) for row in self.history.rows()])
             case {"about": "log", "node": node, "wanted": criteria}:
-                lines = self.lines.find(LogQuery(*criteria)) if node in ("", self.name) else []
+                lines = (
+                    self.lines.find(LogQuery(*criteria))
+                    if node in ("", self.name, node_name_of(self.name))
+                    else []
+                )
                 return iter([{"node": self.name, **line} for line in lines])
             case {"close": str(name), "reason": str(reason)}:
                 return self._close(name, reason)
@@ -119,17 +136,17 @@ class LocalStats:
         name = socket["name"]
         peer = {"peer_host": socket["peer_host"], "peer_port": socket["peer_port"]}
         if kind == "connections":
-            return {**row, **socket, "node": self.name, "type": "network"}
+            return {**row, **socket, **self._origin, "type": "network"}
         if kind == "channels":
             return {
                 **row,
                 "name": f"{name} ({row['number']})",
-                "node": self.name,
+                **self._origin,
                 "connection_details": {"name": name, **peer},
             }
         number = row.pop("channel_number")
         details = {"name": f"{name} ({number})", "number": number, "connection_name": name, **peer}
-        return {**row, "channel_details": {**details, "node": self.name, "user": row.pop("user")}}
+        return {**row, "channel_details": {**details, **self._origin, "user": row.pop("user")}}
 
     def _traffic(self, uids: list[int] | None) -> Iterator[Any]:
         """All counters that have counted something, each with what it belongs to. Args: uids: only of these queues."""

@@ -54,13 +54,17 @@ def read_orders() -> Orders | None:
 class Report:
     """Args:
     unready_reason: phrased to follow the name of the process; None while it accepts clients.
+    is_running: it is past its start, which may block it for long, and so reports every second.
     may_admit: it is an active member, and further processes can join through it.
     is_done: it stops, and its clients need the other processes no more.
     """
 
     unready_reason: str | None = "is starting"
+    is_running: bool = False
     may_admit: bool = False
     is_done: bool = False
+    connections: int = 0
+    channels: int = 0
 
 
 Reports = dict[int, Report]

@@ -30,7 +30,7 @@ def die_with_parent(parent: int, number: signal.Signals) -> None:
 @dataclass(slots=True)
 class Child:
     """Args:
-    heard_s: when it last reported; None until it has been ready, because a start may block it for long.
+    heard_s: when it last reported; None while it starts.
     due_s: it does not start earlier.
     """
 

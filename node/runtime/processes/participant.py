@@ -10,10 +10,12 @@ from cluster.roster import State
 from cluster.types import METADATA_GROUP
 from node.broker.version import NEWEST
 from node.config.settings import Config
+from node.core import NodeCore
 from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.net.sockets import listen
 from node.net.tls.transport import TlsWrapper
+from node.runtime.processes.channel import Report
 from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import StartupError
 
@@ -28,7 +30,7 @@ class Participant:
 
     config: Config
     siblings: Siblings
-    host: Host
+    core: NodeCore
     status: CoreStatus
     listener: Listener
     tls: TlsWrapper
@@ -36,19 +38,32 @@ class Participant:
     _is_listening: bool = False
     _is_stopping: bool = False
 
+    @property
+    def host(self) -> Host:
+        return self.core.host
+
     async def run(self) -> None:
+        frontend = self.core.frontend
         try:
             while not self._is_stopping:
                 reason = self.status.own_unready_reason()
                 await self._set_listening(is_wanted=self._should_listen(is_ready=reason is None))
-                self.siblings.report(reason, may_admit=self._may_admit)
+                self.siblings.report(
+                    Report(
+                        reason,
+                        is_running=True,
+                        may_admit=self._may_admit,
+                        connections=frontend.connection_count,
+                        channels=frontend.channel_count,
+                    )
+                )
                 await asyncio.sleep(POLL_S)
         except StartupError as error:
             self.on_failure(error)
 
     def stop(self) -> None:
         self._is_stopping = True
-        self.siblings.report("is stopping")
+        self.siblings.report(Report("is stopping"))
 
     async def finish(self, timeout_s: float) -> None:
         """The last acks of one process's clients may need another process, so none ends before all are applied."""

@@ -66,15 +66,21 @@ class Siblings:
         if (reports := receive(channel)) is not None:
             self._reports = {number: each for number, each in reports.items() if number != self.process}
 
-    def report(self, unready_reason: str | None, *, may_admit: bool = False) -> None:
-        reason = unready_reason and unready_reason[:REASON_CHARACTERS_MAX]
-        if (report := replace(self._report, unready_reason=reason, may_admit=may_admit)) != self._report:
+    def report(self, report: Report) -> None:
+        reason = report.unready_reason
+        report = replace(report, unready_reason=reason and reason[:REASON_CHARACTERS_MAX])
+        if report != self._report:
             self._report = report
             self._send()
 
     @property
     def is_any_ready(self) -> bool:
         return any(each.unready_reason is None for each in self._reports.values())
+
+    def clients(self) -> tuple[int, int]:
+        """The connections and the channels of the others."""
+        reports = self._reports.values()
+        return sum([each.connections for each in reports]), sum([each.channels for each in reports])
 
     def unready_reason(self) -> str | None:
         """Why one of the other processes that the node should have is not ready, phrased to follow "this node"."""

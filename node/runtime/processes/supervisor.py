@@ -28,6 +28,8 @@ logger = logging.getLogger(__name__)
 
 POLL_S = 1.0
 """Reports and signals end the wait earlier."""
+UNREADY_S = 5.0
+"""A process that has not reported for so long is not ready."""
 SILENT_S_MAX = 30.0
 """A process that is frozen still gets its share of new connections, so after this time it is killed."""
 STOP_S_MAX = 25.0
@@ -120,7 +122,9 @@ class Supervisor:
             logger.error("process %s has not responded for %d s, and is killed", child.name, SILENT_S_MAX)
             child.send_signal(signal.SIGKILL)
             child.heard_s = None
-        elif is_surplus and child.heard_s is None and self._has_left(child) and not child.report.is_done:
+        elif child.heard_s is not None and self._now_s - child.heard_s > UNREADY_S:
+            child.report = Report("does not respond")
+        elif is_surplus and child.heard_s is None and self._has_left(child):
             child.send_signal(
                 signal.SIGTERM
             )  # it has learned that at its start, and would wait to be let in again
@@ -182,8 +186,7 @@ class Supervisor:
         for child in channels.values():
             if child.channel is not None and (received := receive(child.channel)) is not None:
                 child.report = received[child.number]
-                if child.heard_s is not None or child.report.unready_reason is None:
-                    child.heard_s = self._now_s
+                child.heard_s = self._now_s if child.report.is_running else None
 
     def _publish(self) -> None:
         reports = {number: child.report for number, child in self._children.items()}

@@ -12,6 +12,8 @@ export interface Member {
   /** Phrased to follow the name, or empty. */
   note: string;
   move: Move | null;
+  /** Empty if the node has only one. */
+  processes: { is_up: boolean }[];
 }
 
 export interface Move {

@@ -143,9 +143,9 @@ async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
 
 
 async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
-    """Tag, channel and connection of the consumers that the caller may see, by (node name, consumer id)."""
+    """Tag, channel and connection of the consumers that the caller may see, by (member name, consumer id)."""
     return {
-        (row["channel_details"]["node"], row["consumer_id"]): {
+        (row["channel_details"].get("process", row["channel_details"]["node"]), row["consumer_id"]): {
             "consumer_tag": row["consumer_tag"],
             "channel": row["channel_details"]["name"],
             "connection": row["channel_details"]["connection_name"],

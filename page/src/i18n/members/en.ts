@@ -1,6 +1,7 @@
 /** English texts of the members and their moves. */
 export const members = {
   states: { joining: "joining", leaving: "leaving" },
+  processes: (up: string, all: string) => (up === all ? `${all} processes` : `${up} of ${all} processes`),
   place: "Zone and host",
   votes: "Votes",
   actions: "Actions",

@@ -3,6 +3,7 @@ import type { members as en } from "./en";
 
 export const members: typeof en = {
   states: { joining: "합류 중", leaving: "탈퇴 중" },
+  processes: (up, all) => (up === all ? `프로세스 ${all}개` : `프로세스 ${all}개 중 ${up}개`),
   place: "영역 및 호스트",
   votes: "투표권",
   actions: "작업",

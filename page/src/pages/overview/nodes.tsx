@@ -35,7 +35,7 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
           </thead>
           <tbody>
             {members.map((member) => {
-              const { name, state, votes, votes_wanted: wanted } = member;
+              const { name, state, processes, votes, votes_wanted: wanted } = member;
               const node = nodes.find((each) => each.name === name);
               return (
                 <tr key={name}>
@@ -43,6 +43,7 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
                   <td>
                     <span class={node?.running ? "up" : "down"}>{node?.running ? texts.running : texts.down}</span>
                     {state !== "active" && `, ${more.states[state]}`}
+                    {processes.length > 1 && `, ${more.processes(count(processes.filter((each) => each.is_up).length), count(processes.length))}`}
                   </td>
                   {hasPlaces && <td>{placeOf(member) || "–"}</td>}
                   <td class="n">{count(votes)}{votes !== wanted && ` → ${count(wanted)}`}</td>

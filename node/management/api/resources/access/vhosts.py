@@ -5,6 +5,7 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator
 
+from cluster.roster import node_name_of
 from node.broker.metadata import changes
 from node.broker.metadata.records import VhostMetadata
 from node.broker.version import Behaviour
@@ -147,7 +148,7 @@ async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> d
         **described,
         "metadata": described,
         "tracing": False,
-        "cluster_state": dict.fromkeys(node.names.values(), "running"),
+        "cluster_state": dict.fromkeys(map(node_name_of, node.names.values()), "running"),
         "queues": totals.queues,
         **show_lengths(
             totals.ready, totals.unacked, [node.stats.growth(key, traffic) for key in lengths_keys([name])]

@@ -11,13 +11,14 @@ from cluster.membership import roster_changes
 from cluster.membership.moves import MoveKind
 from cluster.membership.roster_changes import ChangeRefused, UnknownMember
 from cluster.membership.roster_requests import Change
-from cluster.roster import Roster
+from cluster.roster import Roster, node_name_of
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
 from node.management.ports import MoveStatus
+from node.management.processes import by_node
 
 NAMES_MAX = 2 * roster_changes.MEMBERS_MAX
 
@@ -84,7 +85,10 @@ class ClusterMembers(Resource, path="cluster/members", read_tag=Tag.MONITORING, 
         def keep(roster: Roster) -> Roster:
             removed = {tombstone.name for tombstone in roster.tombstones}
             for name in names:
-                if name in removed or roster.named(name) is not None:
+                # Not for a node that stays anyway: that would cancel the drain of its surplus processes.
+                member = roster.named(name)
+                is_leaving = member is not None and member.departure is not None
+                if is_leaving or (member is None and name in removed):
                     roster = roster_changes.undrain(roster, name)
             return membership.drain(roster, _other_members(roster, names))
 
@@ -133,13 +137,14 @@ class Replicas(Resource, path="cluster/replicas", read_tag=Tag.MONITORING, write
 
 
 def _other_members(roster: Roster, names: list[str]) -> list[str]:
-    return [member.name for member in roster.members.values() if member.name not in names]
+    return [name for name in roster.node_names if name not in names]
 
 
 def _draining(request: ApiRequest, roster: Roster, names: list[str]) -> dict[str, Any]:
-    members = [member for member in roster.members.values() if member.name in names]
+    nodes = by_node((member.name, member) for member in roster.members.values())
+    members = [processes[0] for name, processes in nodes.items() if name in names]  # the first leaves last
     request.node.changes.watch_drain([member.id for member in members])
-    return {"draining": [{"id": member.id, "name": member.name} for member in members]}
+    return {"draining": [{"id": member.id, "name": member.profile.node_name} for member in members]}
 
 
 async def _drain(request: ApiRequest, names: list[str]) -> Roster:
@@ -162,8 +167,8 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
     host = request.node.core.host
     status, roster = request.node.status.status(), host.roster
     moves = await _with_copy_progress(request, status.moves)
-    by_node = {move.node: asdict(move) for move in moves}
-    rebalance = by_node.get(None)
+    by_name = {move.node: asdict(move) for move in moves}
+    rebalance = by_name.get(None)
     return {
         "node": status.node,
         "is_current": is_current,
@@ -174,12 +179,13 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
         "last_backup_ms": status.last_backup_ms,
         "last_backup_age_s": status.last_backup_ms and max(0, host.clock.ts - status.last_backup_ms) // 1000,
         "members": [
-            asdict(member) | {"move": by_node.get(member.name, rebalance)} for member in status.members
+            asdict(member) | {"move": by_name.get(member.name, rebalance)} for member in status.members
         ],
-        "moves": list(by_node.values()),
+        "moves": list(by_name.values()),
         "removed": [
             {"name": each.name, "id": each.id, "reason": each.departure.value, "may_rejoin": each.may_rejoin}
             for each in roster.tombstones
+            if each.name == node_name_of(each.name)
         ],
     }
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from pydantic import Field
 
+from cluster.roster import node_name_of
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.errors import ResourceLocked
@@ -166,4 +167,4 @@ async def _name_holders(request: ApiRequest, messages: list[dict[str, Any]]) -> 
     for message in held:
         origin, number = message["holder"]
         node = request.node.names.get(origin, "")
-        message["holder"] = {"node": node, **consumers.get((node, number), {})}
+        message["holder"] = {"node": node_name_of(node), **consumers.get((node, number), {})}

@@ -6,12 +6,13 @@ from itertools import chain
 from typing import Any
 
 from cluster.replication.envelope import Health
-from cluster.roster import State
+from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.permissions import read_pattern
 from node.management.api import errors
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Failed, Resource
+from node.management.health import own_processes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicGet, BasicPublish, ConfirmSelect, QueueDeclare
 from node.system.cooperative import filter_cooperatively
@@ -34,13 +35,7 @@ class ClusterAlarms(Resource, path="health/checks/alarms"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if no node has an alarm that blocks publishers."""
-        core = request.node.core
-        alarms = _own_alarms(request) + [
-            {"node": core.names[node], "resource": name}
-            for node, shortage in core.host.failure_detector.shortages().items()
-            for name, resource in RESOURCE_ALARMS.items()
-            if resource in shortage
-        ]
+        alarms = _alarms(request)
         return _failed("There are alarms in effect in the cluster", alarms=alarms) if alarms else PASSED
 
 
@@ -49,15 +44,20 @@ class LocalAlarms(Resource, path="health/checks/local-alarms"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if it has no alarm that blocks publishers."""
-        alarms = _own_alarms(request)
+        own = request.node.status.status().node
+        alarms = [alarm for alarm in _alarms(request) if alarm["node"] == own]
         return _failed("There are alarms in effect on the node", alarms=alarms) if alarms else PASSED
 
 
-def _own_alarms(request: ApiRequest) -> list[dict[str, str]]:
-    status = request.node.status.status()
-    return [
-        {"node": status.node, "resource": each.name} for each in status.alarms if each.name in RESOURCE_ALARMS
+def _alarms(request: ApiRequest) -> list[dict[str, str]]:
+    core, status = request.node.core, request.node.status.status()
+    alarms = [(status.node, each.name) for each in status.alarms if each.name in RESOURCE_ALARMS] + [
+        (node_name_of(core.names[node]), name)
+        for node, shortage in core.host.failure_detector.shortages().items()
+        for name, resource in RESOURCE_ALARMS.items()
+        if resource in shortage
     ]
+    return [{"node": node, "resource": name} for node, name in dict.fromkeys(alarms)]
 
 
 class InService(Resource, path="health/checks/is-in-service"):
@@ -149,13 +149,14 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if every group keeps its quorum without this node, and on a single-node cluster."""
         core = request.node.core
-        if set(core.host.roster.ids(State.JOINING)) >= core.host.peers.keys():
+        own = own_processes(core.host)
+        if {*own, *core.host.roster.ids(State.JOINING)} >= core.host.peers.keys():
             return PASSED
         groups = [
             int(gid)
             for gid, group in core.host.groups.items()
-            if core.node_id in (voters := group.raft.configuration.voters)
-            and not core.host.failure_detector.has_quorum(voters, without=(core.node_id,))
+            if set(own).intersection(voters := group.raft.configuration.voters)
+            and not core.host.failure_detector.has_quorum(voters, without=tuple(own))
         ]
         if not groups:
             return PASSED

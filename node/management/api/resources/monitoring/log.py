@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import Field, WithJsonSchema
 
+from cluster.roster import node_name_of
 from node.management.api.parsing.models import Count, Model, falsy_as, one_of, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
@@ -38,5 +39,5 @@ class Log(Resource, path="log", read_tag=Tag.MONITORING):
         query = LogQuery(count, params.level, params.area, params.text)
         reported = await request.node.stats.query({"about": "log", "node": node, "wanted": [*query]})
         newest = sorted(reported.rows, key=lambda line: line["at_ms"], reverse=True)
-        unreachable = [name for name in reported.unreachable if node in ("", name)]
+        unreachable = [name for name in reported.unreachable if node in ("", name, node_name_of(name))]
         return {"lines": newest[:count], "unreachable": unreachable, "silent": unreachable}

@@ -1,4 +1,4 @@
-"""`/api/nodes`: the processes of the cluster and their machines."""
+"""`/api/nodes`: the nodes of the cluster and their machines."""
 
 from typing import Any
 
@@ -8,6 +8,7 @@ from node.management.api.rate_details import SampleRange
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
+from node.management.processes import SHARED, by_node, fold_node_row
 from node.management.stats.process import absent
 from node.session.client import Row
 
@@ -81,8 +82,14 @@ async def _nodes(request: ApiRequest) -> list[Row]:
     reported = await request.node.stats.nodes()
     samples = SampleRange(request, "node_stats")
     await samples.load([("node", row["name"]) for row in reported.rows], rows=len(reported.rows))
-    rows = [samples.add_to(row, [("node", row["name"])]) for row in reported.rows]
-    return [*rows, *map(absent, reported.unreachable)]
+    rows = []
+    for name, processes in by_node(
+        (row["name"], row) for row in (*reported.rows, *map(absent, reported.unreachable))
+    ).items():
+        row, keys = fold_node_row(name, processes), [("node", each["name"]) for each in processes]
+        shared = {key: row[key] for key in (SHARED, f"{SHARED}_details") if key in row}
+        rows.append(samples.add_to(row, keys) | samples.add_to(shared, keys[:1]))
+    return rows
 
 
 async def _find(request: ApiRequest, name: str) -> Row:

@@ -9,6 +9,7 @@ from typing import Any
 
 from pydantic import Field
 
+from cluster.roster import node_name_of
 from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
 from node.management.api import errors
@@ -252,9 +253,8 @@ async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) ->
 def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
     """The leader and the replicas of a group."""
     if owner_of(group):
-        owner = node.names[
-            owner_of(group)
-        ]  # an exclusive queue outlasts the removal of its node for a moment
+        # An exclusive queue outlasts the removal of its node for a moment.
+        owner = node_name_of(node.names[owner_of(group)])
         return {"node": owner, "leader": owner, "members": [owner], "online": [owner]}
     raft = node.core.host.groups[group].raft
     peers = node.core.host.peers
@@ -262,11 +262,11 @@ def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
     online = [
         member for member in members if member == node.core.node_id or (member in peers and peers[member].up)
     ]
-    leader = node.names.get(raft.leader)
+    leader = node_name_of(node.names[raft.leader]) if raft.leader in node.names else None
     # While there is no leader, `node` is missing. If it were null, some tools could not read the whole list.
     return {
         **({"node": leader} if leader is not None else {}),
         "leader": leader,
-        "members": [node.names[member] for member in members],
-        "online": [node.names[member] for member in online],
+        "members": [node_name_of(node.names[member]) for member in members],
+        "online": [node_name_of(node.names[member]) for member in online],
     }

@@ -1,0 +1,69 @@
+"""Merges the scrapes of a node's processes, in Prometheus's text format, into one.
+
+A gauge is one series for the node. Counters and histograms get the label `process` instead: their sum would fall
+when one process restarts, and Prometheus would take that for a reset of the whole.
+"""
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from dataclasses import dataclass, field
+from operator import add
+from typing import Final
+
+from node.system.cooperative import yield_if_due
+
+_SUMMED: Final = (
+    "warren_memory_blocks", "warren_unfinished_message_bytes", "warren_unread_bytes", "warren_connections_waiting",
+    "warren_shards_led", "rabbitmq_connections", "rabbitmq_channels", "rabbitmq_consumers",
+    "rabbitmq_channel_consumers", "rabbitmq_global_consumers", "rabbitmq_global_publishers", "rabbitmq_queues",
+    "rabbitmq_queue_messages", "rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked",
+    "rabbitmq_queue_consumers", "rabbitmq_process_resident_memory_bytes", "rabbitmq_resident_memory_limit_bytes",
+    "rabbitmq_process_open_fds", "rabbitmq_process_max_fds",
+)  # fmt: skip
+_HIGHEST: Final = (
+    "warren_raft_log_bytes", "warren_replica_lag_entries", "rabbitmq_alarms_memory_used_watermark",
+    "rabbitmq_alarms_free_disk_space_watermark", "rabbitmq_alarms_file_descriptor_limit",
+    "rabbitmq_raft_entry_commit_latency_seconds", "rabbitmq_raft_commit_latency_seconds",
+)  # fmt: skip
+COMBINE: Final[Mapping[str, Callable[[float, float], float]]] = {
+    **dict.fromkeys(_SUMMED, add),
+    **dict.fromkeys(_HIGHEST, max),
+}
+"""Any other gauge describes the cluster or the whole node, and the first process that has the series is right."""
+
+
+@dataclass(slots=True)
+class _Family:
+    header: list[str] = field(default_factory=list)
+    is_gauge: bool = True
+    samples: dict[str, str] = field(default_factory=dict)  # the series with its labels -> the value
+
+
+async def merge(scrapes: Mapping[str, str]) -> AsyncIterator[bytes]:
+    """`scrapes`: by the name of the process, the first one first."""
+    families: dict[str, _Family] = {}
+    for process, text in scrapes.items():
+        name, family = "", _Family()
+        for line in filter(None, text.split("\n")):
+            if line.startswith("# "):
+                _, kind, name, *rest = line.split(" ", 3)
+                family = families.setdefault(name, _Family())
+                family.header += [line] if line not in family.header else []
+                family.is_gauge = rest == ["gauge"] if kind == "TYPE" else family.is_gauge
+            else:
+                _add(family, line, process, COMBINE.get(name))
+                await yield_if_due()
+    for family in families.values():
+        lines = [*family.header, *map(" ".join, family.samples.items()), ""]
+        yield "\n".join(lines).encode()
+        await yield_if_due()
+
+
+def _add(family: _Family, line: str, process: str, combine: Callable[[float, float], float] | None) -> None:
+    series, _, value = line.rpartition(" ")
+    if not family.is_gauge:
+        opened = f"{series[:-1]}," if series.endswith("}") else f"{series}{{"
+        family.samples[f'{opened}process="{process}"}}'] = value
+    elif series not in family.samples:
+        family.samples[series] = value
+    elif combine is not None:
+        family.samples[series] = repr(combine(float(family.samples[series]), float(value)))
