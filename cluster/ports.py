@@ -66,6 +66,7 @@ class GroupWrite:
 
     Args:
         install: replace the whole checkpoint by `install_rows`, and set the snapshot. The log begins after it.
+            At index 0 it deletes the replica: no row stays, in the log or beside it.
         install_applied: with `install`: log rows up to this index stay, because they are committed and may have live
             messages. Later log rows are deleted.
         truncate_from: delete every log row at or above this index.
@@ -107,6 +108,12 @@ class LogStore(Protocol):
     @property
     def is_full(self) -> bool:
         """Whether the remaining disk space is reserved for writes that free space (raft/catch_up_throttle.py)."""
+
+    def groups(self) -> list[int]:
+        """The groups that were formed. One whose replica was deleted stays among them, empty."""
+
+    def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
+        """Create an empty group, durably. This blocks. Nothing happens if the group exists."""
 
     def view(self, group: int) -> LogView:
         """The log of one group."""

@@ -18,6 +18,7 @@ class GroupDelta:
     """Changes of one group. The order of the fields is the order of the changes.
 
     Args:
+        is_deleted: the replica was deleted, so all rows that LMDB has in its log and beside it go first.
         truncate_from: log rows from this index on are deleted.
         replaces_rows: all rows of the snapshot are deleted first.
         entries: new log rows, by index. There may be gaps where entries were trimmed.
@@ -26,6 +27,7 @@ class GroupDelta:
         live_rows: entries to keep beside the log.
     """
 
+    is_deleted: bool = False
     truncate_from: int | None = None
     replaces_rows: bool = False
     entries: dict[int, RowLocation] = field(default_factory=dict)
@@ -65,6 +67,8 @@ class GroupDelta:
     def _install(self, write: GroupWrite, meta: SnapshotMeta) -> None:
         # Applied rows stay. They are the same on all members, so the live ones among them were not sent again.
         self._truncate(min(write.install_applied, meta.index) + 1)
+        if not meta.index:
+            self.is_deleted, self.trims, self.skipped, self.live_rows = True, [], [], {}
         self.replaces_rows, self.rows = True, dict(write.install_rows)
         self.snapshot = meta
         self.compacted = meta.index, meta.term

@@ -88,6 +88,9 @@ class DeltaWriter:
         After an error the same delta may be flushed again.
         """
         self._is_retry, self._bytes = self._environment.is_flushing, 0
+        if delta is not None and (deleted := {gid for gid, each in delta.groups.items() if each.is_deleted}):
+            # These trims would hit the rows of the next replica.
+            self._trims = deque([trim for trim in self._trims if trim[1] not in deleted])
         waiting = len(self._trims)
         self._txn = self._environment.lmdb.begin(write=True)
         try:
@@ -118,6 +121,9 @@ class DeltaWriter:
 
     def _write_group(self, group: int, changes: GroupDelta) -> None:
         log = self._environment.log(group)
+        if changes.is_deleted:
+            self._delete_all(log, b"")
+            self._delete_all(self._tables[b"live"], schema.group_prefix(group))
         if changes.truncate_from is not None:
             _delete_from(self._txn, log, changes.truncate_from)
         if self._is_retry and changes.entries:
@@ -144,6 +150,17 @@ class DeltaWriter:
         for index, location in changes.live_rows.items():
             self._put_live_entry(group, index, self._read(location))
             self._count_bytes(location.length)
+
+    def _delete_all(self, table: Any, prefix: bytes) -> None:
+        """Delete the keys with a prefix, `TRIMS_MAX` in each transaction."""
+        while True:
+            with self._txn.cursor(table) as cursor:
+                more = cursor.set_range(prefix)
+                for _ in range(TRIMS_MAX):
+                    if not (more and cursor.key() and cursor.key().startswith(prefix)):
+                        return
+                    more = cursor.delete()
+            self._count_bytes(TRANSACTION_BYTES_MAX)
 
     def _put_group(self, group: int, kind: int, row: bytes) -> None:
         self._txn.put(schema.group_key(group, kind), row, db=self._tables[b"groups"])

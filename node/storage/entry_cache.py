@@ -43,6 +43,10 @@ class EntryCache:
         if cached is not None:
             self.bytes -= len(cached[1].data)
 
+    def drop_group(self, group: int) -> None:
+        for key in [key for key in self._entries if key[0] == group]:
+            self.drop(*key)
+
     def settle(self, write: int) -> None:
         """All writes up to this one are durable."""
         self._durable = write

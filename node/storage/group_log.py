@@ -52,6 +52,7 @@ class GroupLog:
         # (write, first index whose rows in LMDB no longer count).
         self._hidden: deque[tuple[int, int]] = deque()
         self._installing = 0  # the write that replaces all rows of the snapshot; 0: none is pending
+        self._deleting = 0  # the same for the write that deletes all rows beside the log
         self._rows: dict[bytes, tuple[int, bytes | None]] = {}
         self._unflushed: Overlay = {}
         self._live: Overlay = {}  # the same for rows beside the log
@@ -134,7 +135,7 @@ class GroupLog:
         is_in_log = all(index < start for _, start in self._hidden)
         with self._environment.reading() as txn:
             row = txn.get(schema.log_key(index), db=self._log) if is_in_log else None
-            if row is None:
+            if row is None and not self._deleting:
                 row = txn.get(schema.live_key(group, index), db=self._environment.tables[b"live"])
             if row is None:
                 raise KeyError(f"group {group} index {index}: no row")
@@ -164,7 +165,7 @@ class GroupLog:
                     if piece == 0:
                         in_log.append(stored)
             with txn.cursor(self._environment.tables[b"live"]) as cursor:
-                more = cursor.set_range(schema.live_key(self._group, 0))
+                more = not self._deleting and cursor.set_range(schema.live_key(self._group, 0))
                 while more:
                     group, stored, piece = schema.split_live_key(cursor.key())
                     if group != self._group or stored > index:
@@ -240,6 +241,8 @@ class GroupLog:
             self._hidden.popleft()
         if self._installing <= number:
             self._installing = 0
+        if self._deleting <= number:
+            self._deleting = 0
 
     def journal_bytes(self) -> int:
         """Bytes of entries that are in the journal and not in LMDB."""
@@ -248,6 +251,10 @@ class GroupLog:
 
     def _note_install(self, number: int, write: GroupWrite, meta: SnapshotMeta) -> None:
         # Applied rows stay here and in LMDB. They are the same on all members, so the live ones were not sent again.
+        if not meta.index:
+            self._deleting, self._unflushed, self._live, self._last = number, {}, {}, 0
+            self._cache.drop_group(self._group)
+            self._warm.drop_group(self._group)
         self._truncate(number, min(write.install_applied, meta.index) + 1)
         self._starts, self._terms, self._last = [meta.index], [meta.term], meta.index
         self._installing = number
@@ -342,6 +349,8 @@ class GroupLog:
         return self._read_pieces(self._log, index, lambda piece: schema.log_key(index, piece))
 
     def _read_live(self, index: int) -> Entry | None:
+        if self._deleting:
+            return None
         table = self._environment.tables[b"live"]
         return self._read_pieces(table, index, lambda piece: schema.live_key(self._group, index, piece))
 

@@ -88,6 +88,8 @@ class GroupImage:
         kept = {index: entry for index, entry in self.log.items() if index <= write.install_applied}
         self.live.update(kept)
         self.log.clear()
+        if not meta.index:
+            self.live.clear()
         self.damaged = {index: None for index in self.damaged if index in self.live}
         self.rows = dict(write.install_rows)
         self.snapshot = meta
@@ -189,9 +191,14 @@ class Disk:
         self, group: int, configuration: Configuration, *, recovering: bool = False, version: int = FIRST
     ) -> None:
         """Create a group as it is when the cluster is formed."""
+        if group in self.images:
+            return
         image = GroupImage(SnapshotMeta(0, 0, 0, configuration, version), HardState(0, 0, 0, recovering))
         self.durable[group] = image
         self.images[group] = image.copy()
+
+    def groups(self) -> list[int]:
+        return sorted(self.images)
 
     def view(self, group: int) -> DiskView:
         return DiskView(self, group)
