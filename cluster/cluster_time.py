@@ -12,6 +12,8 @@ would stand still with it. So it is slewed: it runs a tenth slower than the cloc
 
 from collections.abc import Mapping
 
+TICK_MS = 50
+"""The period of the ticks that drive a core."""
 CLOSE_MS = 1_000
 """Clocks that differ by no more count as equal: an envelope takes time to arrive, and nodes pause now and then."""
 SAMPLE_AGE_MS_MAX = 5_000

@@ -10,23 +10,24 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cluster.backup.manager import BackupManager
-from cluster.cluster_time import Clock, LogTime
+from cluster.cluster_time import TICK_MS, Clock, LogTime
 from cluster.membership.availability import Availability
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leader_balancer import LeaderBalancer
 from cluster.membership.leases import Leases
 from cluster.membership.manager import MembershipManager
 from cluster.membership.peer import Peer
-from cluster.membership.peer_validation import PeerValidator
+from cluster.membership.peer_validation import PeerValidator, check_shard
 from cluster.membership.session_expiry import SessionExpiry
 from cluster.membership.upgrade import Upgrade
 from cluster.ports import AnyGroup, DamagedRow, LogStore, Stream
 from cluster.raft.core import Raft, RaftOptions
-from cluster.raft.rpc import HeartbeatReply, RaftMessage
+from cluster.raft.rpc import AppendEntries, Heartbeat, HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
+from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import (
     Batch,
     Envelope,
@@ -34,10 +35,19 @@ from cluster.replication.envelope import (
     Handler,
     Health,
     HealthReport,
+    Rare,
+    RelayFrame,
+    RelayNote,
+    RelayRequest,
+    RelayStatus,
+    RepairReply,
+    RepairRequest,
     RosterProposal,
 )
-from cluster.replication.group import Group
+from cluster.replication.gateway import Gateway
+from cluster.replication.group import Group, Handle
 from cluster.replication.origin import EPOCH_SHIFT, OriginStream
+from cluster.replication.relay import Relay
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
 from cluster.replication.turn import GroupOutput, Turn
@@ -51,6 +61,10 @@ PAUSE_MS_MAX = 1_000
 """If turns and ticks are further apart, this process was paused. Then the silence of others proves nothing."""
 TICK_TASKS = 10
 """Ticks between two rounds of the host's background tasks."""
+STATUS_REPORTS = 4
+"""A gateway knows no leader if it has had no status for so many periods of the health reports."""
+
+_RELAY_MESSAGES = (RelayStatus, RelayRequest, RelayFrame, RelayNote)
 
 
 @dataclass(slots=True)
@@ -112,13 +126,17 @@ class Host:
         draw: Callable[[int, int], int],
         now_ms: int,
     ) -> None:
-        """Args: machines: one for each replicated group, and one for this node's transient group."""
+        """Args: machines: one for each replicated group of the roster, and one for this node's transient group."""
         self.options = options
         self.node = options.node
         self.now_ms = now_ms
         self.clock = Clock(now_ms, len(options.roster.node_names))
         self.all: dict[int, AnyGroup] = _AllGroups(self._open_link)  # groups of every kind
-        self.groups: dict[int, Group] = {}
+        self._draw = draw
+        replicated = {gid: machine for gid, machine in machines.items() if not owner_of(gid)}
+        self.replicas = ReplicaSet(self.node, options.boot << EPOCH_SHIFT, store, replicated, self._new_group)
+        self.groups, self.handles = self.replicas.groups, self.replicas.handles
+        self.on_handle_changed: Callable[[int], None] = lambda _: None  # set from outside
         self._touched: dict[int, Group] = {}
         self.active: dict[int, AnyGroup] = {}  # groups that had something to do in the open turn
         self._touched_next: dict[int, Group] = {}  # these take part in the next turn, not in this one
@@ -150,43 +168,46 @@ class Host:
         self._handlers: dict[type, Handler] = {HealthReport: self._receive_report}
         for part in (self.consistency_check, self.repair, self.senders, self.receivers, self.backups.freezer):
             self._handlers.update(part.handlers())
+        self._open_relay()
         # Heartbeat replies that can wait, by peer.
         self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}
         self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
         self._ticks = 0
         self._pause_ms_max = min(PAUSE_MS_MAX, options.silent_ms_max // 2)
-        self._open_groups(machines, draw)
+        self.leases = Leases(self.handles, self.failure_detector)
+        self._open_groups(machines[transient_group_of(self.node)])
         self._validator = PeerValidator(self.groups, self.transient, self.links, options.version)
-        self.leases = Leases(self.groups, self.failure_detector)
-        self.availability = Availability(self.groups, self.failure_detector, self.leases, now_ms)
+        self.availability = Availability(self.handles, self.failure_detector, self.leases, now_ms)
         self._turn = Turn(1)
         self._open_membership()
 
-    def _open_groups(self, machines: Mapping[int, StateMachine], draw: Callable[[int, int], int]) -> None:
-        options = self.options
-        epoch = options.boot << EPOCH_SHIFT
-        time = LogTime(self.clock, self.now_ms)
-        self.transient = TransientGroup(machines[transient_group_of(options.node)], options.node, epoch, time)
-        for gid in sorted(machines):
-            if gid != self.transient.id:
-                self._open_group(gid, machines[gid], epoch, draw)
-        self.all.update({**self.groups, self.transient.id: self.transient})
-
-    def _open_group(
-        self, gid: int, machine: StateMachine, epoch: int, draw: Callable[[int, int], int]
-    ) -> None:
-        view = self._store.view(gid)
-        options = RaftOptions(
-            id=self.node,
-            group=gid,
-            heartbeat_ticks=self.options.heartbeat_ticks,
-            election_ticks=self.options.election_ticks,
+    def _open_relay(self) -> None:
+        self.relay = Relay(self.groups, self.peers, self._envelope)
+        self._handlers[RelayStatus], self._handlers[RelayRequest] = (
+            self._receive_status,
+            self.relay.receive_request,
         )
-        raft = Raft(options, view, draw, view.snapshot_meta().index, self.clock)
-        stream = OriginStream(self.node, gid, epoch)
-        group = Group(raft, machine, self._store, stream, self._touched, newest=self.options.version)
-        group.submit(())  # begins the epoch of this process, and so ends the earlier one
-        self.groups[gid] = group
+        self._handlers[RelayFrame], self._handlers[RelayNote] = self._receive_frame, self.relay.receive_note
+
+    def _open_groups(self, transient: StateMachine) -> None:
+        epoch, time = self.options.boot << EPOCH_SHIFT, LogTime(self.clock, self.now_ms)
+        self.transient = TransientGroup(transient, self.node, epoch, time)
+        self.all[self.transient.id] = self.transient
+        # As of the last turn. A store that was lost knows all shards by the time that its metadata has recovered.
+        self._is_intact = not self._store.view(METADATA_GROUP).initial_state()[0].recovering
+        self.replicas.on_change = self._handle_changed
+        self.replicas.follow(self.options.roster, is_intact=self._is_intact)
+
+    def _new_group(self, machine: StateMachine, stream: OriginStream) -> Group:
+        view, own = self._store.view(stream.group), self.options
+        options = RaftOptions(self.node, stream.group, own.heartbeat_ticks, own.election_ticks)
+        raft = Raft(options, view, self._draw, view.snapshot_meta().index, self.clock)
+        raft.ticks = self._ticks  # so that the heartbeats of all groups leave together
+        # A gateway that is silent for longer is taken for dead.
+        outbox_ticks = (own.silent_ms_max + RESEND_MS) // TICK_MS
+        return Group(
+            raft, machine, self._store, stream, self._touched, newest=own.version, outbox_ticks=outbox_ticks
+        )
 
     def _open_link(self, node: int) -> TransientLink:
         group = transient_group_of(node)
@@ -204,6 +225,7 @@ class Host:
             self.groups,
             self.peers,
             self.failure_detector,
+            handles=self.handles,
             envelope=self._envelope,
             dead_node_ms=options.dead_node_ms,
         )
@@ -218,9 +240,12 @@ class Host:
     def adopt_roster(self, roster: Roster) -> None:
         """Go by a committed roster from now on, unless this node has a newer one. `Turn.roster` reports it."""
         if roster.revision > self.roster.revision:
+            if roster.generation > self.roster.generation:
+                self._reset_gateways()
             self.membership.follow(roster)
             self._turn.roster = roster
             self._update_peers(roster)
+            self.replicas.follow(roster, is_intact=self._is_intact)
 
     def _adopt_applied_roster(self) -> None:
         roster = self.groups[METADATA_GROUP].register.roster
@@ -232,6 +257,7 @@ class Host:
         for node in [node for node in self.peers if node not in roster.members]:
             self.peer_down(node, refused=False)
             self.senders.drop_peer(node)
+            self.relay.drop_peer(node)
             self._deferred_replies.pop(node, None)
             self._turn.envelopes.pop(node, None)
             del self.peers[node]
@@ -262,11 +288,13 @@ class Host:
 
     def log_time(self, group: int) -> int:
         """The present time in the log of a group. The group's queues go by this time."""
-        return (self.transient.time if group == self.transient.id else self.groups[group].raft.time).now()
+        if group == self.transient.id:
+            return self.transient.time.now()
+        return self.groups[METADATA_GROUP if group in self.replicas.gateways else group].raft.time.now()
 
     def barrier(self, group: int, request_id: int) -> None:
         """Put the request id into `Turn.passed` once this replica of the group is current."""
-        self.groups[group].barrier(request_id)
+        self.handles[group].barrier(request_id)
 
     def entry_data(self, group: int, index: int) -> bytes:
         """Data of a live entry. Raises KeyError if it is gone, RepairPending while it is repaired."""
@@ -293,7 +321,11 @@ class Host:
         for group in self.groups.values():
             self._send(group, group.tick())
             if group.stream.pending and group.raft.leader:
-                self._resend_overdue(group)
+                self._resend_overdue(self.handles[group.id], group.raft.leader)
+        for gateway in self.replicas.gateways.values():
+            gateway.tick(self.now_ms, STATUS_REPORTS * self.failure_detector.report_ms)
+            if gateway.stream.pending and gateway.leader:
+                self._resend_overdue(gateway, gateway.leader)
         self.transient.hurry()
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
         if self._ticks % self.options.heartbeat_ticks == 0:
@@ -355,6 +387,7 @@ class Host:
         self.availability.update(now_ms)
         for node, report in detector.due_reports(now_ms, self._turn.envelopes):
             self._envelope(node).rare.append(report)
+            self.relay.report_to(node)
         for link in self.links.values():
             via = link.owner if link.owner in detector.contacts else detector.relay_to(link.owner)
             if via != link.via:
@@ -364,7 +397,7 @@ class Host:
     def _health(self) -> Health:
         health = self.shortage | Health.DRAINED if self.is_drained else self.shortage
         is_stuck = self.leases.lapsed and self._store.is_full
-        if is_stuck or any(group.raft.recovering for group in self.groups.values()):
+        if is_stuck or self.replicas.is_recovering:
             health |= Health.RECOVERING
         return health if self.leases.lapsed else health | Health.LEASED
 
@@ -378,18 +411,18 @@ class Host:
         if batches:
             self._envelope(link.via).batches += batches
 
-    def _resend_overdue(self, group: Group) -> None:
+    def _resend_overdue(self, group: Handle, leader: int) -> None:
         stream = group.stream
         if self.now_ms - stream.resent_at_ms < RESEND_MS:
             return
         oldest = stream.pending[0].seq
         # Its Expect may be lost; a leader that is not ready ignores the batches.
-        stream.leader = group.raft.leader
-        if group.resend_mark == oldest:
+        stream.leader = leader
+        if stream.resend_mark == oldest:
             output = GroupOutput()
             group.resend(oldest, self.now_ms, output)
-            self._dispatch(group, output)
-        group.resend_mark = oldest
+            self._dispatch_any(group, output)
+        stream.resend_mark = oldest
         stream.resent_at_ms = self.now_ms
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
@@ -400,6 +433,7 @@ class Host:
         peer.up, peer.ended, peer.version = True, False, version
         peer.heard_ms = peer.since_ms = peer.contact_ms = self.now_ms
         self.failure_detector.reset_reported(node)
+        self.relay.drop_peer(node)
         self._check_links()
         for group in self.groups.values():
             if group.leads:
@@ -415,6 +449,9 @@ class Host:
             for group in self.groups.values():
                 group.raft.peer_lost(node)
                 group.touch()
+            for gateway in self.replicas.gateways.values():
+                if gateway.leader == node:
+                    gateway.leader = 0
             self._check_links()
         if refused and not peer.ended:
             peer.ended = True
@@ -458,9 +495,13 @@ class Host:
             peer.clock_ms = envelope.clock_ms
             self.clock.observe(node, envelope.clock_ms)
         for gid, message in envelope.messages:
-            group = validator.check_message(gid, message)
-            self._send(group, group.step(message))
+            if gid in self.groups or self._creates_replica(gid, message):
+                group = validator.check_message(gid, message)
+                self._send(group, group.step(message))
         for batch in envelope.batches:
+            if batch.group not in self.groups and not owner_of(batch.group):
+                check_shard(batch.group)  # its next leader requests the batch
+                continue
             validator.check_batch(node, envelope.boot, batch)
             if batch.group == self.transient.id:
                 self._emit(
@@ -477,8 +518,21 @@ class Host:
             validator.check_expect(node, expect)
             self._receive_expect(node, expect)
         for rare in envelope.rare:
-            validator.check_rare(rare)
+            self._receive_rare(node, rare)
+
+    def _creates_replica(self, gid: int, message: RaftMessage) -> bool:
+        check_shard(gid)
+        return isinstance(message, AppendEntries | Heartbeat) and self.replicas.create(gid) is not None
+
+    def _receive_rare(self, node: int, rare: Rare) -> None:
+        gid = getattr(rare, "group", METADATA_GROUP)
+        if gid in self.groups or isinstance(rare, _RELAY_MESSAGES):
+            self._validator.check_rare(rare)
             self._handlers[rare.__class__](node, rare)
+            return
+        check_shard(gid)
+        if isinstance(rare, RepairRequest):
+            self._envelope(node).rare.append(RepairReply(gid, rare.index, ()))
 
     def _relay_batch(self, batch: Batch) -> None:
         """Pass on a batch for the transient group of a third node. An older release would take it for a fault."""
@@ -493,13 +547,14 @@ class Host:
             elif (link := self.links.get(expect.group)) is not None:
                 self._emit(link.id, link.receive_expect(expect, self.now_ms))
             return
-        group = self.groups[expect.group]
-        output = GroupOutput()
-        group.receive_expect(node, expect, self.now_ms, output)
-        self._dispatch(group, output)
+        if (group := self.handles.get(expect.group)) is not None:
+            output = GroupOutput()
+            group.receive_expect(node, expect, self.now_ms, output)
+            self._dispatch_any(group, output)
 
     def persisted(self, number: int) -> None:
         self._durable = max(self._durable, number)
+        self.replicas.persisted(number)
         self._finish_durable()
 
     def _finish(self, waiting: _Waiting) -> None:
@@ -515,6 +570,47 @@ class Host:
         self._send(group, waiting.messages + group.raft.take_messages())
         if group.raft.has_ready():
             group.touch()
+
+    # -- gateways --------------------------------------------------------------------------------------
+
+    def _receive_status(self, node: int, status: RelayStatus) -> None:
+        group = self.groups.get(status.group)
+        if group is not None and self.replicas.is_surplus(group, status):
+            self._delete_replica(group)
+        if (gateway := self.replicas.gateways.get(status.group)) is not None:
+            output = GroupOutput()
+            gateway.receive_status(node, status, self.now_ms, output)
+            self._dispatch_any(gateway, output)
+
+    def _receive_frame(self, node: int, frame: RelayFrame) -> None:
+        if (gateway := self.replicas.gateways.get(frame.group)) is None:
+            self._envelope(node).rare.append(RelayRequest(frame.group, 0, 0))
+            return
+        output = GroupOutput()
+        gateway.receive_frame(frame, self.relay.port.unpack, self.now_ms, output)
+        self._dispatch_any(gateway, output)
+
+    def _reset_gateways(self) -> None:
+        """A recovery may have taken back entries, and terms, that they have seen."""
+        for gateway in self.replicas.gateways.values():
+            output = GroupOutput()
+            gateway.leader = gateway.term = gateway.applied = 0
+            gateway.reset(self.now_ms, output)
+            self._dispatch_any(gateway, output)
+
+    def _delete_replica(self, group: Group) -> None:
+        self._turn.writes.append(self.replicas.delete(group, self._turn.number))
+        self._waiting = deque([waiting for waiting in self._waiting if waiting.group is not group])
+        for groups in (self._touched, self._touched_next, self.active):
+            groups.pop(group.id, None)
+        for part in (self.senders, self.receivers, self.repair, self.consistency_check):
+            part.drop_group(group.id)
+
+    def _handle_changed(self, gid: int) -> None:
+        if gid not in self.all:
+            self.leases.revoke(gid)
+        self.all[gid] = self.handles[gid]
+        self.on_handle_changed(gid)
 
     # -- the turn --------------------------------------------------------------------------------------
 
@@ -538,8 +634,11 @@ class Host:
                 output = GroupOutput()
                 group.collect(turn.number, self.now_ms, output)
                 self._dispatch(group, output)
+        if self.replicas.touched_gateways:
+            self._collect_gateways()
         if METADATA_GROUP in self.active:
             self._adopt_applied_roster()
+            self._is_intact = not self.groups[METADATA_GROUP].raft.recovering
             # Behind a broken link, only the metadata shows a restart, and it does so before it has its queues.
             origins = self.groups[METADATA_GROUP].origins
             for link in self.links.values():
@@ -562,6 +661,14 @@ class Host:
         self._finish_durable()
         return turn
 
+    def _collect_gateways(self) -> None:
+        touched = self.replicas.touched_gateways
+        for gateway in touched.values():
+            output = GroupOutput()
+            gateway.collect(self._turn.number, self.now_ms, output)
+            self._dispatch_any(gateway, output)
+        touched.clear()
+
     def close_turn(self) -> Turn:
         """Return the open turn, which must now be carried out, and begin the next one."""
         turn = self._turn
@@ -574,7 +681,7 @@ class Host:
             self.repair.noted()
             self._written = turn.number
             for write in turn.writes:
-                if write.compact_to is not None:
+                if write.compact_to is not None and write.group in self.groups:
                     self.groups[write.group].raft.log_compacted()
         if self.consistency_check.has_pending_work:
             self.consistency_check.report(turn)
@@ -587,7 +694,9 @@ class Host:
 
     def has_work(self) -> bool:
         """Whether another `flush` would do something now."""
-        return bool(self._touched or self.transient.dirty or self._dirty_links)
+        return bool(
+            self._touched or self.transient.dirty or self._dirty_links or self.replicas.touched_gateways
+        )
 
     def has_pending_work(self) -> bool:
         """Whether a `flush` would do or send anything now. Often what came in changes nothing."""
@@ -623,9 +732,8 @@ class Host:
                 )
             )
         self._send(group, output.messages)
-        for node, batch in output.batches:
-            if node in self.peers:
-                self._envelope(node).batches.append(batch)
+        if output.has_taken_over:
+            self.replicas.on_take_over(group)
         for node, expect in output.expects:
             if node != self.node:
                 self._envelope(node).expects.append(expect)
@@ -633,18 +741,36 @@ class Host:
                 resent = GroupOutput()
                 group.receive_expect(self.node, expect, self.now_ms, resent)
                 self._dispatch(group, resent)
-        self._emit(group.id, output.effects)
-        if output.passed:
-            self._turn.passed += self.leases.renew(group.id, output.passed)
+        self._dispatch_stream(group.id, output)
+        if (group.outboxes.fresh or group.has_new_status) and group.leads:
+            self.relay.publish(group)
         for report in output.checksums:
             self.consistency_check.applied(group, report)
-        if output.reset:
-            self._turn.resets.append(group.id)
-            self.leases.revoke(group.id)
         if output.goes_on:
             self._touched_next[group.id] = group
         for peer in output.snapshots_wanted:
             self.senders.offer(group, peer)
+
+    def _dispatch_any(self, handle: Handle, output: GroupOutput) -> None:
+        if not isinstance(handle, Gateway):
+            self._dispatch(handle, output)
+            return
+        for node, request in output.requests:
+            self._envelope(node).rare.append(request)
+        self._dispatch_stream(handle.id, output)
+
+    def _dispatch_stream(self, gid: int, output: GroupOutput) -> None:
+        """The part of an output that concerns this node's own commands and sessions."""
+        for node, batch in output.batches:
+            if node in self.peers:
+                self._envelope(node).batches.append(batch)
+        if output.effects:
+            self._turn.effects.append((gid, output.effects))
+        if output.passed:
+            self._turn.passed += self.leases.renew(gid, output.passed)
+        if output.reset:
+            self._turn.resets.append(gid)
+            self.leases.revoke(gid)
 
     def _emit(self, group: int, effects: list[Any]) -> None:
         if effects:

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, Self, TypeVar
 
 NODE_ID_MAX = 0xFFFF
 """Batches name their origin in 16 bits."""
+SHARDS_MAX = 1024
 GENERATION_SHIFT = 32
 """The high bits of a revision count recoveries. So a recovered roster is newer than any that lost nodes can commit."""
 REVISION_MAX = (1 << 63) - 1
@@ -101,7 +102,7 @@ class Tombstone:
 
 
 class Placement(NamedTuple):
-    """The wanted voters of a group, ascending, and its wanted leader. All other members are learners."""
+    """The wanted voters of a group, ascending, and its wanted leader."""
 
     voters: tuple[int, ...]
     leader: int
@@ -130,6 +131,7 @@ class Roster:
         members: by id, ascending.
         placements: by group.
         tombstones: the members that were removed last, oldest first.
+        added_shards: the first voters of each shard that was added after the formation.
     """
 
     revision: int
@@ -139,6 +141,11 @@ class Roster:
     members: Mapping[int, Member]
     placements: tuple[Placement, ...]
     tombstones: tuple[Tombstone, ...] = ()
+    added_shards: tuple[tuple[int, ...], ...] = ()
+
+    @property
+    def shard_count(self) -> int:
+        return self.formation.shards + len(self.added_shards)
 
     @property
     def generation(self) -> int:
@@ -193,7 +200,8 @@ class Roster:
             0 <= self.revision <= REVISION_MAX
             and self.replicas > 0
             and all(0 < node < self.next_id <= NODE_ID_MAX + 1 for node in self.members)
-            and len(self.placements) == self.formation.shards + 1
+            and len(self.placements) == self.shard_count + 1 <= SHARDS_MAX + 1
+            and all(self.added_shards)
             and all(
                 leader in voters and self.members.keys() >= set(voters) for voters, leader in self.placements
             )
@@ -215,6 +223,7 @@ def _read_roster(document: Any) -> Roster:
         {member.id: member for member in members},
         tuple([_read_placement(*item) for item in document["placements"]]),
         tuple(map(_read_tombstone, document["tombstones"])),
+        tuple([tuple([_typed(node, int) for node in each]) for each in document.get("added_shards", ())]),
     )
 
 

@@ -10,6 +10,7 @@ from functools import partial
 
 import uvloop
 
+from cluster.cluster_time import TICK_MS
 from cluster.driver import Driver, ProcessClock
 from cluster.ports import GroupWrite
 from cluster.replication.envelope import Envelope
@@ -23,7 +24,6 @@ from node import __version__
 from node.auth.authenticator import Authenticator
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
-from node.core import TICK_MS
 from node.management.administration import Administration
 from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort

@@ -6,31 +6,33 @@ go from the sessions to the host's origin streams, and the effects of applied en
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
+from cluster.cluster_time import TICK_MS
 from cluster.host import Host, HostOptions
 from cluster.ports import LogStore
 from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster
-from cluster.types import METADATA_GROUP, GroupId, transient_group_of
-from node.broker.effects import Reply
+from cluster.types import METADATA_GROUP, transient_group_of
+from node.broker.effects import Reply, Slice
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
+from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms, vhosts_over_quota
 from node.control.drain import drain_clients
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.queue_placement import QueuePlacement
 from node.control.reconciler import Reconciler
+from node.relay.endpoint import RelayEndpoint
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.ports import Output
 
-TICK_MS = 50
 RECONCILE_TICKS = 20
 """About once a second."""
 QUOTA_CHECK_TICKS = 5
@@ -42,32 +44,39 @@ class NodeCore:
 
     Attributes:
         names: of the nodes, by id, for texts. It follows the roster.
-        queues: the queue machines by group: the shards, and this node's transient queues.
+        shards: the queue machines of the replicas that serve this node's sessions. They come and go.
+        queues: these, and the machine of this node's transient queues.
+        relayed: the other shards.
     """
 
     def __init__(
         self,
         options: HostOptions,
         sessions: SessionOptions,
-        shards: int,
         store: LogStore,
         *,
         draw: Callable[[int, int], int],
         draw_bytes: Callable[[int], bytes],
         now_ms: int,
     ) -> None:
-        """Args: shards: how many; draw: a random integer within bounds; draw_bytes: so many random bytes."""
+        """Args: draw: a random integer within bounds; draw_bytes: so many random bytes."""
         self.node_id = options.node
         self.metadata = MetadataMachine(options.node)
-        self.shards = {GroupId(gid): QueueMachine(options.node) for gid in range(1, shards + 1)}
-        self.queues: dict[int, QueueMachine] = dict(self.shards.items())
-        self.queues[transient_group_of(options.node)] = self._transient = TransientQueueMachine(options.node)
-        machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **self.queues}
+        self._transient = TransientQueueMachine(options.node)
+        self.shards: dict[int, QueueMachine] = {}
+        self.queues: dict[int, QueueMachine] = {transient_group_of(options.node): self._transient}
+        shards = {gid: QueueMachine(options.node) for gid in range(1, options.roster.shard_count + 1)}
+        machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **shards, **self.queues}
         self.host = Host(options, store, machines, draw, now_ms)
+        self.relayed = self.host.replicas.gateways
+        self.host.on_handle_changed = self._follow_handle
+        for gid in self.host.handles:
+            self._follow_handle(gid)
         self.names: Mapping[int, str] = self.host.membership.names
         self.frontend = Frontend(sessions, self)
         self.frontend.fence(self.host.leases.lapsed)
-        self._placement = QueuePlacement(self.host, self.metadata, self.shards)
+        self.relay = self.host.relay.port = RelayEndpoint(self.host, self.frontend.on_records)
+        self._placement = QueuePlacement(self.host, self.metadata)
         self._reconciler = Reconciler(self.host, self.metadata, self.queues)
         self._leader_tasks = LeaderTaskRunner(
             self.host, self.queues, self._reconciler, self.frontend.dead_lettering
@@ -78,6 +87,13 @@ class NodeCore:
         self._ticks = 0
         # For each transient group of another node: positions in its origin stream, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
+
+    def _follow_handle(self, gid: int) -> None:
+        if gid in self.relayed:
+            self.shards.pop(gid, None)
+            self.queues.pop(gid, None)
+        elif isinstance(machine := self.host.groups[gid].machine, QueueMachine):
+            self.shards[gid] = self.queues[gid] = machine
 
     # -- NodePort --------------------------------------------------------------------------------------
 
@@ -102,17 +118,17 @@ class NodeCore:
     def has_version(self, group: int, version: int) -> bool:
         """Whether a group has reached a behaviour version."""
         # A transient group has no log. It goes by the metadata's version, which every node supports.
-        versioned = group if group in self.host.groups else METADATA_GROUP
-        return self.host.groups[versioned].machine.version >= version
+        handles = self.host.handles
+        return handles[group if group in handles else METADATA_GROUP].version >= version
 
     def round_ms(self, group: int) -> int:
         """The last measured time from submit to apply in a group."""
-        replica = self.host.groups.get(group)
-        return 0 if replica is None else replica.latencies.answers.last_ms
+        handle = self.host.handles.get(group)
+        return 0 if handle is None else handle.answers.last_ms
 
     def query_queue(self, group: int, uid: int, request_id: int) -> None:
         """Request the state of a queue. A shard's local replica answers after a read barrier, without a log entry."""
-        if group in self.shards:
+        if group in self.shards or (group in self.relayed and not self.has_version(group, Behaviour.RELAY)):
             self._queue_queries[request_id] = (group, uid)
             self.host.barrier(group, request_id)
         else:
@@ -121,7 +137,7 @@ class NodeCore:
     def knows_queue(self, group: int, uid: int) -> bool:
         """Whether the local replica has the queue. True for another node's transient group: its owner creates them."""
         machine = self.queues.get(group)
-        return machine is None or machine.has_queue(uid)
+        return group not in self.relayed if machine is None else machine.has_queue(uid)
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """The consumer that would at once get a plain message of a local transient queue."""
@@ -137,6 +153,13 @@ class NodeCore:
 
     def entry_data(self, group: int, index: int) -> bytes:
         return self.host.entry_data(group, index)
+
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int]:
+        return self.relay.locate(group, piece)
+
+    def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:
+        if group in self.relayed:
+            self.relay.fetch(group, slices)
 
     def place(self, vhost: str, name: str) -> int:  # noqa: ARG002 - a placement by name could use them
         return self._placement.choose_shard()
@@ -174,6 +197,7 @@ class NodeCore:
         self.frontend.set_cut_off(is_cut_off=self.host.availability.readiness.is_cut_off)
         drain_clients(self.host, self.frontend)
         propagate_alarms(self.host, self.frontend, self.node_id, self.names)
+        self.relay.tick()
         self.frontend.tick()
         self._update_lag_control()
         self._leader_tasks.tick()
@@ -254,6 +278,7 @@ class NodeCore:
             self._queue_queries = {
                 request_id: query for request_id, query in self._queue_queries.items() if query[0] != group
             }
+            self.relay.cache.clear()  # a recovery may give the indexes to other entries
             frontend.on_group_reset(group)
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
@@ -268,7 +293,10 @@ class NodeCore:
         for request_id in turn.passed:
             if request_id in self._queue_queries:
                 group, uid = self._queue_queries.pop(request_id)
-                frontend.on_effects(group, (Reply(request_id, self.queues[group].state(uid)),))
+                if group in self.shards:
+                    frontend.on_effects(group, (Reply(request_id, self.shards[group].state(uid)),))
+                else:
+                    self.host.submit(group, commands.probe(request_id, uid))
             else:
                 frontend.on_barrier(request_id)
         turn.lost, turn.unreachable, turn.resets, turn.effects, turn.passed = [], [], [], [], []

@@ -13,7 +13,7 @@ from itertools import combinations
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
 from cluster.replication.envelope import Health
-from cluster.replication.group import Group
+from cluster.replication.group import Handle
 from cluster.types import METADATA_GROUP
 
 
@@ -35,7 +35,7 @@ class Availability:
 
     def __init__(
         self,
-        groups: Mapping[int, Group],
+        groups: Mapping[int, Handle],
         detector: FailureDetector,
         leases: Leases,
         now_ms: int,
@@ -55,7 +55,7 @@ class Availability:
 
     @property
     def _metadata_voters(self) -> tuple[int, ...]:
-        return self._groups[METADATA_GROUP].raft.configuration.voters
+        return self._groups[METADATA_GROUP].configuration.voters
 
     def resume(self, now_ms: int) -> None:
         """This node stood still until now. Perhaps all did, so its silent peers get a new grace period."""
@@ -99,7 +99,7 @@ class Availability:
             for voters in self._voter_sets()
             if len(voters) > 2 and has_quorum(voters) and not has_quorum(voters, (node,))
         ]
-        return [gid for gid, group in self._groups.items() if group.raft.configuration.voters in critical]
+        return [gid for gid, group in self._groups.items() if group.configuration.voters in critical]
 
     def _voter_sets(self) -> list[tuple[int, ...]]:
-        return sorted({group.raft.configuration.voters for group in self._groups.values()})
+        return sorted({group.configuration.voters for group in self._groups.values()})

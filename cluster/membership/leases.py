@@ -13,7 +13,7 @@ No confirm and no read depends on a lease.
 from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
-from cluster.replication.group import Group
+from cluster.replication.group import Group, Handle
 from cluster.types import METADATA_GROUP
 
 
@@ -23,7 +23,7 @@ class Leases:
     `lapsed` has the groups without a lease, each with the request id of the barrier that renews it, or 0.
     """
 
-    def __init__(self, groups: Mapping[int, Group], detector: FailureDetector) -> None:
+    def __init__(self, groups: Mapping[int, Handle], detector: FailureDetector) -> None:
         self._groups = groups
         self._detector = detector
         self._request_id = 0  # negative, so that they differ from the request ids of the host's caller
@@ -31,10 +31,10 @@ class Leases:
 
     def update(self) -> None:
         """Let leases lapse, and request those that can be renewed."""
-        has_majority = self._detector.has_majority(self._groups[METADATA_GROUP].raft.configuration.voters)
+        has_majority = self._detector.has_majority(self._groups[METADATA_GROUP].configuration.voters)
         for gid, group in self._groups.items():
-            if group.throttle.is_backing_off:  # it falls behind, and its clients had better go elsewhere
-                self.lapsed.setdefault(gid, 0)
+            if isinstance(group, Group) and group.throttle.is_backing_off:
+                self.lapsed.setdefault(gid, 0)  # it falls behind, and its clients had better go elsewhere
             if not (has_majority and self._follows_leader(group)):
                 self.lapsed[gid] = 0
             elif self.lapsed.get(gid) == 0:
@@ -52,7 +52,9 @@ class Leases:
             del self.lapsed[group]
         return [request_id for request_id in passed if request_id > 0]
 
-    def _follows_leader(self, group: Group) -> bool:
+    def _follows_leader(self, group: Handle) -> bool:
+        if not isinstance(group, Group):
+            return group.leader in self._detector.contacts
         raft = group.raft
         if raft.is_leader:
             return self._detector.has_majority(raft.configuration.voters)

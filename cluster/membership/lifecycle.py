@@ -11,9 +11,11 @@ from cluster.membership import planner, roster_changes
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.peer import Peer
 from cluster.raft.membership import is_voter
+from cluster.replication import version
 from cluster.replication.envelope import Health
-from cluster.replication.group import Group
+from cluster.replication.group import Handle
 from cluster.roster import Departure, Member, Roster, State
+from cluster.types import METADATA_GROUP
 
 SILENT_SHARE_MAX = 3
 """If more than one member in so many is silent, the cause is likely the network or a mistake, and none is replaced."""
@@ -25,7 +27,7 @@ class Lifecycle:
     def __init__(
         self,
         node: int,
-        groups: Mapping[int, Group],
+        groups: Mapping[int, Handle],
         peers: Mapping[int, Peer],
         detector: FailureDetector,
         dead_node_ms: int,
@@ -45,7 +47,7 @@ class Lifecycle:
         unfit = self.unfit()
         # For the planner, a joining node is available as long as it is on its way.
         available = [n for n, m in roster.members.items() if n not in unfit or self._is_arriving(m)]
-        voting = {gid: group.raft.configuration.voters for gid, group in self._groups.items()}
+        voting = {gid: group.configuration.voters for gid, group in self._groups.items()}
         if not self._detector.reports_health(self._node, Health.LEASED):
             # Its replicas may be behind, as after a restart. Any planned vote may have been granted.
             voting = {
@@ -55,6 +57,10 @@ class Lifecycle:
             return roster
         placements = planner.plan(roster, available, voting)
         if placements == roster.placements:
+            if not unfit and self._groups[METADATA_GROUP].version >= version.RELAY:
+                grown = planner.add_shards(roster, voting)
+                if grown != roster:
+                    return grown
             self._planned = (roster, available, voting)
         return replace(roster, placements=placements)
 
@@ -138,9 +144,9 @@ class Lifecycle:
         return [
             gid
             for gid, group in self._groups.items()
-            if is_voter(group.raft.configuration, member.id)
+            if is_voter(group.configuration, member.id)
             or member.id in roster.placements[gid].voters
-            or group.register.revision < member.since
+            or group.revision < member.since
             or group.installing  # its configuration is newer than its register
         ]
 

@@ -12,7 +12,7 @@ from cluster.membership.reconfiguration import Reconfiguration
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Outcome, RosterRequest, RosterRequests
 from cluster.replication.envelope import Envelope
-from cluster.replication.group import Group
+from cluster.replication.group import Group, Handle
 from cluster.roster import GENERATION_SHIFT, Member, Profile, Roster
 from cluster.types import METADATA_GROUP
 
@@ -51,6 +51,7 @@ class MembershipManager:
         peers: Mapping[int, Peer],
         detector: FailureDetector,
         *,
+        handles: Mapping[int, Handle],
         envelope: Callable[[int], Envelope],
         dead_node_ms: int,
     ) -> None:
@@ -58,7 +59,7 @@ class MembershipManager:
         self._metadata = groups[METADATA_GROUP]
         self.names = NodeNames()
         self.requests = RosterRequests(self._metadata, envelope)
-        self.lifecycle = Lifecycle(node, groups, peers, detector, dead_node_ms)
+        self.lifecycle = Lifecycle(node, handles, peers, detector, dead_node_ms)
         self.profile_refusal = ""
         self.leaves_last = False
         self._registration: tuple[Profile, RosterRequest] | None = None

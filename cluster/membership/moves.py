@@ -10,7 +10,7 @@ from enum import StrEnum
 
 from cluster.membership.manager import MembershipManager
 from cluster.raft.membership import is_voter
-from cluster.replication.group import Group
+from cluster.replication.group import Handle
 from cluster.roster import Departure, Member, State
 from cluster.types import METADATA_GROUP
 
@@ -43,7 +43,7 @@ class Move:
 class Moves:
     """The moves of a cluster at one instant."""
 
-    def __init__(self, membership: MembershipManager, groups: Mapping[int, Group]) -> None:
+    def __init__(self, membership: MembershipManager, groups: Mapping[int, Handle]) -> None:
         self._roster = membership.roster
         self._names = membership.names
         self._lifecycle = membership.lifecycle
@@ -61,7 +61,7 @@ class Moves:
         unsettled = [
             gid
             for gid, group in self._groups.items()
-            if not self._is_settled(group) and not any(is_voter(group.raft.configuration, n) for n in leaving)
+            if not self._is_settled(group) and not any(is_voter(group.configuration, n) for n in leaving)
         ]
         if unsettled:
             done = len(self._groups) - len(unsettled)
@@ -85,7 +85,7 @@ class Moves:
         """The groups that cannot take away a member's vote, because too many of their voters are silent."""
         stopped = []
         for gid, group in self._groups.items():
-            voters = group.raft.configuration.voters
+            voters = group.configuration.voters
             if member.id in voters and 2 * sum(map(self._lifecycle.is_running, voters)) <= len(voters):
                 stopped.append(gid)
         return _lacking(stopped, "majority")
@@ -110,10 +110,10 @@ class Moves:
 
     def _has_vote(self, member: Member, gid: int) -> bool:
         is_planned = member.id in self._roster.placements[gid].voters
-        return is_planned or is_voter(self._groups[gid].raft.configuration, member.id)
+        return is_planned or is_voter(self._groups[gid].configuration, member.id)
 
-    def _is_settled(self, group: Group) -> bool:
-        configuration, wanted = group.raft.configuration, self._roster.placements[group.id].voters
+    def _is_settled(self, group: Handle) -> bool:
+        configuration, wanted = group.configuration, self._roster.placements[group.id].voters
         return (
             configuration.voters == wanted
             and not configuration.outgoing
@@ -136,7 +136,7 @@ class Moves:
     def _blocking(self, gid: int) -> list[int]:
         """The members that a group needs as voters, and that cannot vote now."""
         roster = self._roster
-        wanted, voters = roster.placements[gid].voters, self._groups[gid].raft.configuration.voters
+        wanted, voters = roster.placements[gid].voters, self._groups[gid].configuration.voters
         if self._is_misplanned(gid) or any(roster.members[node].state is State.LEAVING for node in wanted):
             spare = [n for n, m in roster.members.items() if n not in wanted and m.state is not State.LEAVING]
             return spare if all(map(self._problem, spare)) else []
@@ -148,12 +148,12 @@ class Moves:
         return self._unfit.get(node, COPYING if is_joining else "")
 
     def _cluster_obstacle(self) -> str:
-        if not self._groups[METADATA_GROUP].raft.leader:
+        if not self._groups[METADATA_GROUP].leader:
             return "the metadata has no leader"
         return "" if self._is_enabled else "not all nodes have been up with the newest release yet"
 
     def _leaderless(self, gids: Collection[int]) -> str:
-        return _lacking([gid for gid in gids if not self._groups[gid].raft.leader], "leader")
+        return _lacking([gid for gid in gids if not self._groups[gid].leader], "leader")
 
 
 def _lacking(gids: Sequence[int], what: str) -> str:

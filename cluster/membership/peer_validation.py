@@ -33,6 +33,10 @@ from cluster.replication.envelope import (
     HealthReport,
     PeerProtocolError,
     Rare,
+    RelayFrame,
+    RelayNote,
+    RelayRequest,
+    RelayStatus,
     RepairReply,
     RepairRequest,
     RosterProposal,
@@ -45,8 +49,8 @@ from cluster.replication.group import Group
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
-from cluster.roster import NODE_ID_MAX, Roster
-from cluster.types import Entry, EntryKind, owner_of
+from cluster.roster import NODE_ID_MAX, SHARDS_MAX, Roster
+from cluster.types import METADATA_GROUP, Entry, EntryKind, SnapshotMeta, owner_of
 
 LEAP_MAX = 1 << 40
 """No correct peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
@@ -86,6 +90,10 @@ class PeerValidator:
             HealthReport: _check_report,
             RosterProposal: _check_proposal,
             Freeze: _check_freeze,
+            RelayStatus: self._status,
+            RelayRequest: lambda request: check_shard(request.group),
+            RelayFrame: _check_frame,
+            RelayNote: lambda note: check_shard(note.group or 1),
         }
 
     def check_process(self, envelope: Envelope) -> None:
@@ -164,7 +172,10 @@ class PeerValidator:
         """Check what a leader wants next, or what the owner of a transient group has done."""
         owner, link = owner_of(expect.group), self._links.get(expect.group)
         if not owner:
-            self.check_group(expect.group, expect.term)
+            if expect.group in self._groups:
+                self.check_group(expect.group, expect.term)
+            else:
+                check_shard(expect.group)
             return
         is_relayed = expect.origin == self._transient.node
         if owner == self._transient.node or not _are_nodes([owner]) or (owner != sender and not is_relayed):
@@ -198,11 +209,18 @@ class PeerValidator:
             raise PeerProtocolError(
                 f"group {offer.group} cannot have come to entry {meta.index} of term {meta.term}"
             )
+        self._meta(offer.group, meta)
+
+    def _status(self, status: RelayStatus) -> None:
+        check_shard(status.group)
+        self._meta(status.group, status.meta)
+
+    def _meta(self, group: int, meta: SnapshotMeta) -> None:
         if not meta.configuration.voters or not _are_nodes(members(meta.configuration)):
-            raise PeerProtocolError(f"group {offer.group} cannot have members {members(meta.configuration)}")
+            raise PeerProtocolError(f"group {group} cannot have members {members(meta.configuration)}")
         if meta.machine_version > self._newest:
             raise PeerProtocolError(
-                f"the state of group {offer.group} is of the newer version {meta.machine_version}"
+                f"the state of group {group} is of the newer version {meta.machine_version}"
             )
 
     def _part(self, part: SnapshotPart) -> None:
@@ -213,6 +231,18 @@ class PeerValidator:
                 raise PeerProtocolError(f"entries of group {part.group} that its snapshot cannot hold")
             index = entry.index
             self._entry(group, entry)
+
+
+def check_shard(number: int) -> None:
+    """Check a shard of which this node has no replica. The sender's roster may have more shards than this node's."""
+    if not METADATA_GROUP < number <= SHARDS_MAX:
+        raise PeerProtocolError(f"there is no shard {number}")
+
+
+def _check_frame(frame: RelayFrame) -> None:
+    check_shard(frame.group)
+    if frame.upto <= frame.after:
+        raise PeerProtocolError(f"effects of group {frame.group} from no entry")
 
 
 def _are_nodes(ids: Iterable[int]) -> bool:

@@ -1,7 +1,7 @@
 """The placement of a new cluster. It is frozen: logs begin with these configurations, and older releases compute them.
 
-Every node is a member of every group and applies its log, because a node answers its clients from its own replica. Some
-members of a group vote. The others are learners. planner.py takes over from here.
+Every founder is a member of every group. Some members of a group vote, and the others are learners. planner.py takes
+over from here, and reconfiguration.py removes the learners of the shards.
 """
 
 from collections.abc import Sequence
@@ -24,8 +24,16 @@ def first_configuration(group: int, nodes: tuple[int, ...], replicas: int) -> Co
     return Configuration(tuple(sorted(voters)), tuple(sorted(rotated[len(voters) :])))
 
 
+def first_configuration_of(roster: Roster, group: int) -> Configuration:
+    """Every empty replica starts from this, also that of a node which joins later, and replays the log."""
+    formation = roster.formation
+    if group > formation.shards:
+        return Configuration(roster.added_shards[group - formation.shards - 1])
+    return first_configuration(group, tuple(range(1, len(formation.founders) + 1)), formation.replicas)
+
+
 def first_configurations(formation: Formation) -> list[Configuration]:
-    """By group. Every empty replica starts from these, also that of a node which joins later, and replays the log."""
+    """Of the groups that the founders form."""
     nodes = tuple(range(1, len(formation.founders) + 1))
     return [first_configuration(group, nodes, formation.replicas) for group in range(formation.shards + 1)]
 

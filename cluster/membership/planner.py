@@ -8,10 +8,16 @@ is decided in lifecycle.py. Its result is a fixed point, so a cluster at rest st
 
 from collections import Counter, deque
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 
 from cluster.membership.placement import METADATA_VOTERS_MAX
 from cluster.roster import Placement, Roster, State
 from cluster.types import METADATA_GROUP
+
+SHARDS_PER_MEMBER = 3
+"""So many shards each member should lead: enough to even out their load, and few enough to keep batches full."""
+FORMED_SHARE = 6
+"""A cluster that was formed with few shards keeps few: one for each member, for every so many of them."""
 
 
 def plan(
@@ -29,6 +35,20 @@ def plan(
     return tuple(
         [Placement(tuple(sorted(each)), leader) for each, leader in zip(voters, leaders, strict=True)]
     )
+
+
+def add_shards(roster: Roster, voting: Mapping[int, Collection[int]]) -> Roster:
+    """The roster with as many shards as its members can keep busy. All of them must be available."""
+    active = roster.ids(State.ACTIVE)
+    per_member = min(SHARDS_PER_MEMBER, -(-roster.formation.shards // FORMED_SHARE))
+    missing = per_member * len(active) - roster.shard_count
+    if missing <= 0 or len(active) <= SHARDS_PER_MEMBER or len(active) < len(roster.members):
+        return roster
+    known = len(roster.placements)
+    unplaced = replace(roster, placements=roster.placements + (Placement((), 0),) * missing)
+    placements = plan(unplaced, active, {**voting, **dict.fromkeys(range(known, known + missing), ())})
+    added = tuple([placement.voters for placement in placements[known:]])
+    return replace(roster, placements=placements, added_shards=roster.added_shards + added)
 
 
 def crowding(roster: Roster, voters: Collection[int]) -> tuple[int, int]:

@@ -1,9 +1,10 @@
 """Reconfiguration: each leader brings the members of its group to what the roster wants, one step at a time.
 
-1. New members become learners, and removed ones are dropped.
+1. Incoming voters become learners, and removed members are dropped. In the metadata group, all members are learners.
 2. A leader that is to lose its vote transfers its leadership.
 3. Once all incoming voters have caught up, they and the outgoing ones are swapped in one joint change. So a group
    never has fewer voters, or a worse spread over zones, than before or after the move.
+4. Once all voters of a shard are in place and keep up, its learners are removed. They then delete their replicas.
 """
 
 from collections.abc import Mapping
@@ -40,7 +41,11 @@ class Reconfiguration:
         if group.register.revision < roster.revision and group.id != METADATA_GROUP:
             group.propose_roster(roster)
         elif group.follows(roster) and not group.raft.is_reconfiguring and not group.raft.transferee:
-            operations = _learner_changes(roster, group) or self._voter_changes(roster, group, now_ms)
+            operations = (
+                _learner_changes(roster, group)
+                or self._voter_changes(roster, group, now_ms)
+                or self._surplus_changes(roster, group)
+            )
             if operations:
                 group.raft.propose_membership(MembershipChange(tuple(operations)))
                 group.touch()
@@ -70,6 +75,20 @@ class Reconfiguration:
             (Operation.ADD_LEARNER, node) for node in outgoing
         ]
 
+    def _surplus_changes(self, roster: Roster, group: Group) -> list[tuple[Operation, int]]:
+        """A surplus copy goes only while the shard has all the others."""
+        voters = group.configuration.voters
+        if not all(self._is_ready(group, node) for node in voters):
+            return []
+        return [(Operation.REMOVE, node) for node in _surplus(roster, group) if self._can_relay(group, node)]
+
+    def _can_relay(self, group: Group, node: int) -> bool:
+        """Whether the relay can go on where a learner's replica stops, or whether waiting would not help."""
+        progress, outbox = group.raft.progress[node], group.outboxes.get(node)
+        if outbox is None or node not in self._detector.contacts or not group.raft.keeps_up(node):
+            return True
+        return min(progress.match_index, progress.commit_sent) >= outbox.floor
+
     def _is_ready(self, group: Group, node: int) -> bool:
         if node == self._node:
             return True
@@ -96,10 +115,17 @@ def is_placed(roster: Roster, group: Group) -> bool:
         configuration.voters == roster.placements[group.id].voters
         and not configuration.outgoing
         and not _learner_changes(roster, group)
+        and not _surplus(roster, group)
     )
 
 
 def _learner_changes(roster: Roster, group: Group) -> list[tuple[Operation, int]]:
     voters, learners = group.raft.configuration.voters, group.raft.configuration.learners
-    added = [(Operation.ADD_LEARNER, node) for node in roster.members if node not in voters + learners]
+    wanted = roster.placements[group.id].voters if group.is_relayed else roster.members
+    added = [(Operation.ADD_LEARNER, node) for node in wanted if node not in voters + learners]
     return added + [(Operation.REMOVE, node) for node in learners if roster.has_removed(node)]
+
+
+def _surplus(roster: Roster, group: Group) -> list[int]:
+    wanted = roster.placements[group.id].voters
+    return [node for node in group.configuration.learners if node not in wanted] if group.is_relayed else []

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from cluster.membership.peer import Peer
 from cluster.replication.group import Group
 from cluster.replication.version import is_dropped
+from cluster.types import METADATA_GROUP
 
 
 class Upgrade:
@@ -29,6 +30,9 @@ class Upgrade:
         common = self._newest
         for peer in self._peers.values():
             common = min(common, peer.version if peer.up else 0)
+        common = max(
+            common, self._groups[METADATA_GROUP].version
+        )  # a new shard need not wait for a node that is down
         if is_dropped(common, self._newest):
             return  # a peer runs an unreleased build, and this node could not follow its version
         for group in self._groups.values():

@@ -86,6 +86,10 @@ class ConsistencyCheck:
         self._propose_check()
         self.resync_lock.request()
 
+    def drop_group(self, gid: int) -> None:
+        """The local replica is deleted."""
+        self._states.pop(gid, None)
+
     def _propose_check(self) -> None:
         """As a leader, have one group compared. Many at once would slow down what clients wait for."""
         now_ms = self._clock.now_ms

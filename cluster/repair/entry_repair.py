@@ -133,6 +133,12 @@ class EntryRepair:
                 self._open[gid, index] = repair
                 self._request(self._groups[gid], index, repair)
 
+    def drop_group(self, gid: int) -> None:
+        """The local replica is deleted."""
+        self._open = {key: repair for key, repair in self._open.items() if key[0] != gid}
+        self._received = [key for key in self._received if key[0] != gid]
+        self.lost = {key: lost_ms for key, lost_ms in self.lost.items() if key[0] != gid}
+
     def _note_missing(self, gid: int, index: int) -> None:
         repair = self._open.get((gid, index))
         if repair is None:

@@ -80,6 +80,10 @@ class SnapshotReceivers:
     def handlers(self) -> Mapping[type, Handler]:
         return {SnapshotOffer: self._receive_offer, SnapshotPart: self._receive_part}
 
+    def drop_group(self, gid: int) -> None:
+        """The local replica is deleted."""
+        self._receivers.pop(gid, None)
+
     def _receive_offer(self, node: int, offer: SnapshotOffer) -> None:
         group = self._groups[offer.group]
         if offer.term < group.raft.term or group.installing:

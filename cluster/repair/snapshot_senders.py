@@ -141,6 +141,11 @@ class SnapshotSenders:
         for key in [key for key in self._senders if key[1] == node]:
             self._end(key, ok=False)
 
+    def drop_group(self, gid: int) -> None:
+        """The local replica is deleted."""
+        self._senders = {key: sender for key, sender in self._senders.items() if key[0] != gid}
+        self._pins = {key: pin for key, pin in self._pins.items() if key[0] != gid}
+
     def drop_stalled(self, *, is_low_on_disk: bool) -> None:
         """Give up transfers that stand still or began in another term, and pins that are useless or cost too much."""
         for key, sender in list(self._senders.items()):

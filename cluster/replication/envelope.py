@@ -124,6 +124,54 @@ class RosterProposal(NamedTuple):
     roster: bytes
 
 
+class RelayStatus(NamedTuple):
+    """A leader tells a node without a vote what its shard has applied (relay.py).
+
+    Args:
+        revision: of the roster that the shard has reached.
+        epoch, sent: the stream that the leader relays to the receiver, and how far it has sent it; 0: none.
+    """
+
+    group: int
+    meta: SnapshotMeta
+    revision: int
+    epoch: int
+    sent: int
+
+
+class RelayRequest(NamedTuple):
+    """The sender wants the effects of its epoch from the entries above `cursor`. Epoch 0: it wants no more."""
+
+    group: int
+    epoch: int
+    cursor: int
+
+
+class RelayFrame(NamedTuple):
+    """All effects for the receiver's epoch from the entries above `after`, up to `upto`.
+
+    Args:
+        seq: the receiver's last batch that is applied.
+        is_over: there are no effects, because the epoch has ended, or the leader no longer has all of them.
+        payload: see `RelayPort`; empty if there are no effects.
+    """
+
+    group: int
+    epoch: int
+    after: int
+    upto: int
+    seq: int
+    is_over: bool
+    payload: bytes
+
+
+class RelayNote(NamedTuple):
+    """For the receiver's `RelayPort`."""
+
+    group: int
+    payload: bytes
+
+
 FREEZE_MS_MAX = 1_600
 
 
@@ -169,6 +217,10 @@ Rare = (
     | RosterProposal
     | Freeze
     | HealthReport
+    | RelayStatus
+    | RelayRequest
+    | RelayFrame
+    | RelayNote
 )
 """What few envelopes have. A `ChecksumReport` has the checksums of the sender's replica, for a comparison of states."""
 Handler = Callable[[int, Any], None]

@@ -3,6 +3,8 @@
 `collect` does the group's share of a turn. It forms batches, and proposes them or sends them to the leader. It takes
 Raft's Ready, and applies what was committed. Nothing here waits or does IO: the log is read through the synchronous
 view of the store.
+
+A new replica is mute: a gateway goes on serving the node's sessions until the replica has caught up with it.
 """
 
 from typing import Any
@@ -18,18 +20,20 @@ from cluster.replication.checkpoint import GroupState
 from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
-from cluster.replication.latencies import Latencies
-from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, Intake, OriginStream
+from cluster.replication.gateway import Gateway
+from cluster.replication.latencies import AnswerTimes, Latencies
+from cluster.replication.origin import GONE, HEADER, REQUEST_AGAIN_MS, RESTORED_EPOCH, Intake, OriginStream
+from cluster.replication.outbox import Outbox, Outboxes
 from cluster.replication.read_barriers import Barrier, ReadBarriers
-from cluster.replication.state_machine import Meta, StateMachine
+from cluster.replication.state_machine import Meta, Relayed, StateMachine
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import Entry, EntryKind
+from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
 
 IDLE_TICKS = 10
 """Ticks between two checks whether a group is idle."""
-REQUEST_AGAIN_MS = 100
-"""Least time between two requests for a refused batch: each makes the node send all its waiting batches."""
+OUTBOX_TICKS = 120
+"""By default, effects for gateways are kept for so many ticks in which the group has a leader."""
 
 
 class Group:
@@ -42,6 +46,7 @@ class Group:
         touched: dict[int, "Group"],
         *,
         newest: int,
+        outbox_ticks: int = OUTBOX_TICKS,
     ) -> None:
         """Restore the machine from the checkpoint in the store. Raises UnsupportedVersion (version.py).
 
@@ -68,14 +73,17 @@ class Group:
         self.installing = False  # the rows in `staged` are on their way to the disk
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, stream)
-        self.resend_mark = 0  # seq of the oldest batch when the host last checked for overdue ones
+        self.gateway: Gateway | None = None  # it has the stream while this replica is mute
+        machine.relayed = self.outboxes = Outboxes(outbox_ticks // IDLE_TICKS)
+        self.is_relayed = False  # the shard has reached `version.RELAY`
+        self.has_new_status = False  # the relay has to tell the gateways, and clears this
+        self._first_batch = (stream.epoch, stream.next_seq)  # that is formed during the life of this replica
         self._ready_term = 0  # the term in which this node leads and has applied an entry of its own
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._postponed: list[Entry] = []  # committed entries that the next turn applies
         self._refused: dict[int, int] = {}  # node -> bytes of its batch that the log did not take
         self._frozen: list[tuple[int, int, int, bytes]] | None = None  # batches that wait for `thaw`
         self._requested_ms = 0
-        self._expected: tuple[int, int, int, int] = (0, 0, 0, 0)  # the last Expect acted upon
         self._load()
 
     @property
@@ -83,11 +91,48 @@ class Group:
         """Whether this node leads the group and has applied an entry of its own term."""
         return self.raft.is_leader and self._ready_term == self.raft.term
 
+    # With `applied` and `installing`, what a `Gateway` knows of its shard too.
+
+    @property
+    def leader(self) -> int:
+        return self.raft.leader
+
+    @property
+    def term(self) -> int:
+        return self.raft.term
+
+    @property
+    def configuration(self) -> Configuration:
+        return self.raft.configuration
+
+    @property
+    def version(self) -> int:
+        return self.machine.version
+
+    @property
+    def revision(self) -> int:
+        return self.register.revision
+
+    @property
+    def answers(self) -> AnswerTimes:
+        return self.latencies.answers
+
     def _load(self) -> None:
         meta = self._store.view(self.id).snapshot_meta()
         self.machine.version = version.to_follow(self.id, meta.machine_version, self._newest)
         self.compactor.restore(meta)
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
+        self.outboxes.clear()
+        self._update_outboxes()
+
+    def _update_outboxes(self) -> None:
+        self.is_relayed = self.has_new_status = self.id != METADATA_GROUP and self.version >= version.RELAY
+        self.outboxes.keep_for(
+            [node for node, _ in self.origins.alive() if self._relays_to(node)], self.applied
+        )
+
+    def _relays_to(self, node: int) -> bool:
+        return self.is_relayed and node != self.node and not membership.is_voter(self.configuration, node)
 
     # -- inputs ----------------------------------------------------------------------------------------
 
@@ -108,6 +153,9 @@ class Group:
         """Put the request id into `GroupOutput.passed` once this replica is current (Raft dissertation 6.4)."""
         self._barriers.add(request_id, self.applied)
         self.touch()
+
+    def barrier_ids(self) -> list[int]:
+        return [barrier.request_id for barrier in self._barriers.waiting if barrier.request_id]
 
     def read_index(self) -> Barrier:
         """Request a ReadIndex, and catch up to it. Unlike `barrier`, this does not wait for this node's commands."""
@@ -172,15 +220,8 @@ class Group:
 
     def receive_expect(self, leader: int, expect: Expect, now_ms: int, output: GroupOutput) -> None:
         """The leader is ready for this node's stream from a seq on: send all batches that are not applied."""
-        stream = self.stream
-        request = (leader, expect.term, expect.epoch, expect.seq)
-        if expect.term < self.raft.term:
-            return
-        repeated = request == self._expected and now_ms - stream.resent_at_ms < REQUEST_AGAIN_MS // 2
-        stream.leader = leader
-        if not repeated:
-            self._expected = request
-            self.resend(expect.seq if expect.epoch == stream.epoch else 1, now_ms, output)
+        if expect.term >= self.raft.term and (seq := self.stream.take_expect(leader, expect, now_ms)):
+            self.resend(seq, now_ms, output)
 
     def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:
         """Send the stream's batches from seq on again, to the leader that requested the stream last."""
@@ -244,7 +285,11 @@ class Group:
         if raft.ticks % IDLE_TICKS == self.id % IDLE_TICKS:
             raft.time.now()
             self.compactor.check_idle(self.applied)
-        if self.stream.has_gathered:
+            if self.outboxes and raft.leader:
+                self.outboxes.age(self.applied)
+        if self.gateway is not None:
+            self.touch()
+        elif self.stream.has_gathered:
             self.stream.hurry()
             self.touch()
         elif self._barriers.waiting or self._refused or raft.has_ready():
@@ -259,13 +304,16 @@ class Group:
             self._apply(self._postponed, output)
             self._postponed = []
         stream = self.stream
-        if stream.leader != self.raft.leader:
-            # A leader's Expect may overtake its first Raft message, and no second one follows.
-            leader, term, _, _ = self._expected
-            stream.leader = leader if term >= self.raft.term else 0
-        for batch in stream.form(turn):
-            if stream.leader:
-                self._send_batch(batch.seq, batch.data, output)
+        if self.gateway is not None:
+            self._take_over_if_due(self.gateway, None, output)
+        else:
+            if stream.leader != self.raft.leader:
+                # A leader's Expect may overtake its first Raft message, and no second one follows.
+                leader, term, _, _ = stream.expected
+                stream.leader = leader if term >= self.raft.term else 0
+            for batch in stream.form(turn):
+                if stream.leader:
+                    self._send_batch(batch.seq, batch.data, output)
         barriers = self._barriers
         if barriers.waiting:
             barriers.request_index(now_ms)
@@ -281,6 +329,29 @@ class Group:
         self.raft.is_lazy = not (stream.pending or barriers.waiting or self.machine.serves())
         if self.raft.has_ready():
             self.touch()
+
+    def _take_over_if_due(self, gateway: Gateway, following: Entry | None, output: GroupOutput) -> None:
+        """Take the stream from the gateway, if no effect is skipped or repeated. `following` is applied next."""
+        stream = self.stream
+        if gateway.cursor > self.applied:
+            return
+        has_begun = self.origins.get(self.node)[0] == stream.epoch
+        is_batch = following is not None and following.kind == EntryKind.BATCH
+        begins = is_batch and HEADER.unpack_from(following.data)[:2] == (self.node, stream.epoch)  # type: ignore[union-attr]
+        is_seamless = 0 < gateway.cursor == self.applied or (begins and not has_begun)
+        # After a snapshot, the replica may be ahead. Then it waits for the relay, if there is one.
+        if not (is_seamless or (has_begun and not gateway.leader)):
+            return
+        self.gateway, output.has_taken_over = None, True
+        if not is_seamless:
+            self._reset(output)
+            return
+        if gateway.leader:
+            stream.expected = (gateway.leader, gateway.term, 0, 0)
+        if self.raft.recovering:
+            self.submit(())
+        for request_id, _ in gateway.barriers:
+            self.barrier(request_id)
 
     def _handle_ready(self, ready: Ready, output: GroupOutput) -> None:
         output.ready_number = ready.number
@@ -315,6 +386,8 @@ class Group:
     def _apply(self, entries: list[Entry], output: GroupOutput) -> None:
         for entry in entries:
             assert entry.index == self.applied + 1
+            if self.gateway is not None:
+                self._take_over_if_due(self.gateway, entry, output)
             self.applied, self.applied_term = entry.index, entry.term
             self.last_ts = max(self.last_ts, entry.ts)  # time never falls, whatever a leader wrote
             self.compactor.applied_bytes += len(entry.data)
@@ -325,12 +398,14 @@ class Group:
                 self._apply_membership(entry, output)
             elif entry.kind == EntryKind.ROSTER:
                 self.register.apply(entry.data)
+                self.has_new_status = self.is_relayed
             elif entry.kind == EntryKind.ORIGIN_GONE:
                 self._apply_gone(entry, output)
             elif entry.kind == EntryKind.COMPARE:
                 output.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
             elif entry.kind == EntryKind.VERSION:
                 self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
+                self._update_outboxes()
             if self._ready_term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
                 self._begin_leading(output)
         self.raft.time.last_ts = max(self.raft.time.last_ts, self.last_ts)
@@ -342,13 +417,18 @@ class Group:
             return
         meta = Meta(entry.index, self.last_ts, node)
         current_epoch, expected = self.origins.get(node)
-        if current_epoch != epoch and expected:
-            self.publish_effects(self.machine.origin_gone(meta), output)
+        if current_epoch != epoch:
+            if expected:
+                self.publish_effects(self.machine.origin_gone(meta), output)
+            if self._relays_to(node):
+                self.outboxes[node] = Outbox(floor=0)
         self.origins.advance(node, epoch, seq)
         effects = self.machine.apply(meta, entry.data, HEADER.size)
-        if node == self.node and epoch == self.stream.epoch:
+        if node in self.outboxes:
+            self.outboxes.fresh[node] = None
+        elif node == self.node and epoch == self.stream.epoch and self.gateway is None:
             self.stream.accept_applied(seq)
-            if self.raft.recovering:
+            if self.raft.recovering and (epoch, seq) >= self._first_batch:
                 recovering.finish(self.raft)
             if self.stream.can_form or self._barriers.waiting:
                 self.touch()
@@ -357,6 +437,7 @@ class Group:
     def _apply_membership(self, entry: Entry, output: GroupOutput) -> None:
         before = membership.members(self.raft.configuration)
         after = membership.members(self.raft.apply_membership(entry))
+        self._update_outboxes()
         if self.leads:
             output.expects += [(node, self.expect_of(node)) for node in after if node not in before]
 
@@ -365,16 +446,29 @@ class Group:
         if not self.origins.end(node, epoch):
             return
         self._refused.pop(node, None)
+        if self.outboxes.pop(node, None) is not None:
+            self.outboxes.fresh[node] = None
         effects = self.machine.origin_gone(Meta(entry.index, self.last_ts, node))
         if node != self.node:
             self.publish_effects(effects, output)
-        elif epoch == self.stream.epoch:
+            return
+        self._keep_relayed(effects)
+        if epoch == self.stream.epoch and self.gateway is None:
             self._reset(output)
 
     def publish_effects(self, effects: list[Any], output: GroupOutput) -> None:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
-        if effects and self.origins.get(self.node)[0] == self.stream.epoch:
+        if self.outboxes:
+            self._keep_relayed(effects)
+        if effects and self.gateway is None and self.origins.get(self.node)[0] == self.stream.epoch:
             output.effects.extend(effects)
+
+    def _keep_relayed(self, effects: list[Any]) -> None:
+        """Move the effects for other nodes into their outboxes."""
+        if effects and type(effects[-1]) is Relayed:
+            for node, relayed in effects.pop().by_origin.items():
+                self.outboxes[node].add(self.applied, relayed)
+                self.outboxes.fresh[node] = None
 
     def _reset(self, output: GroupOutput) -> None:
         self.stream.restart()
@@ -384,7 +478,7 @@ class Group:
         output.reset = True
 
     def _begin_leading(self, output: GroupOutput) -> None:
-        self._ready_term = self.raft.term
+        self._ready_term, self.has_new_status = self.raft.term, self.is_relayed
         self.intake.begin(self.origins)
         for node, epoch in self.origins.alive():
             if epoch == RESTORED_EPOCH:  # before any batch, so unacked messages return ahead of all consumers
@@ -407,5 +501,10 @@ class Group:
         self.installs += 1
         self._load()
         self.raft.on_applied(self.applied)
-        self._reset(output)
+        if self.gateway is None:
+            self._reset(output)
         self.touch()
+
+
+Handle = Group | Gateway
+"""What this node's sessions use a replicated group through."""

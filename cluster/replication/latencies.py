@@ -26,32 +26,43 @@ class Stopwatch:
         self.histogram.add(self.last_ms)
 
 
+class AnswerTimes(Stopwatch):
+    """From a command of this node until this node knows that the group has carried it out."""
+
+    __slots__ = ("_epoch", "_stream")
+
+    def __init__(self, stream: OriginStream) -> None:
+        super().__init__()
+        self._stream = stream
+        self._epoch = stream.epoch
+
+    def observe(self, now_ms: int) -> None:
+        stream = self._stream
+        if stream.epoch != self._epoch:  # its commands were lost, and it counts from 0 again
+            self._epoch, self.until = stream.epoch, 0
+        if self.until:
+            if stream.applied >= self.until:
+                self.end(now_ms)
+        elif stream.pending:
+            self.begin(stream.submitted if stream.is_awaited else stream.pending[-1].upto, now_ms)
+
+
 class Latencies:
     """Samples a group at the end of its share of each turn.
 
     Attributes:
-        answers: from a command of this node until the group has carried it out, here too.
         commits: from an entry until a majority has it, while this node leads.
     """
 
-    __slots__ = ("_epoch", "_raft", "_stream", "answers", "commits")
+    __slots__ = ("_raft", "answers", "commits")
 
     def __init__(self, raft: Raft, stream: OriginStream) -> None:
         self._raft = raft
-        self._stream = stream
-        self._epoch = stream.epoch
-        self.answers = Stopwatch()
+        self.answers = AnswerTimes(stream)
         self.commits = Stopwatch()
 
     def observe(self, now_ms: int) -> None:
-        stream, answers = self._stream, self.answers
-        if stream.epoch != self._epoch:  # its commands were lost, and it counts from 0 again
-            self._epoch, answers.until = stream.epoch, 0
-        if answers.until:
-            if stream.applied >= answers.until:
-                answers.end(now_ms)
-        elif stream.pending:
-            answers.begin(stream.submitted if stream.is_awaited else stream.pending[-1].upto, now_ms)
+        self.answers.observe(now_ms)
         raft, commits = self._raft, self.commits
         if not raft.is_leader:
             commits.until = 0

@@ -1,7 +1,7 @@
 """Origin streams: a node's commands for a group count exactly once, and in order.
 
 A node has one stream for each group. In each turn it joins its commands for the group to a batch. The batches of an
-epoch have the numbers 1, 2, 3 ... The node keeps each batch until its own replica has applied it.
+epoch have the numbers 1, 2, 3 ... The node keeps each batch until it knows that it is applied.
 
 The leader of the group accepts only the next number, so the log holds the batches in order. A change of leader can
 write a batch twice. `apply` accepts only the next number too, so the batch counts once (Raft dissertation 6.3, with a
@@ -14,6 +14,8 @@ snapshot. A batch that was not applied by then will never be applied.
 import struct
 from collections import deque
 from dataclasses import dataclass, field
+
+from cluster.replication.envelope import Expect
 
 HEADER = struct.Struct(">HQQ")
 """The head of a batch: node, epoch, seq."""
@@ -31,6 +33,8 @@ BATCH_BESIDE_BYTES_MIN = 16 * 1024
 consensus costs as much for one message as for a hundred, and two small rounds at once slow each other down."""
 UNAPPLIED_BYTES_MAX = 8 * 1024 * 1024
 """Formed batches of one stream that are not applied yet. A leader may have to hold them for each node and group."""
+REQUEST_AGAIN_MS = 100
+"""Least time between two requests for the same part of a stream: each makes the other end send all that follows."""
 
 EPOCH_SHIFT = 16
 """The first epoch of a stream is the boot epoch of its process, shifted by this. The low bits count the later epochs.
@@ -67,6 +71,13 @@ class OriginStream:
     # The leader that requested the stream with an Expect; 0: none yet, so keep all batches here.
     leader: int = 0
     resent_at_ms: int = 0
+    resend_mark: int = 0  # seq of the oldest batch when the host last checked for overdue ones
+    expected: tuple[int, int, int, int] = (
+        0,
+        0,
+        0,
+        0,
+    )  # leader, term, epoch and seq of the last Expect acted upon
     pending: deque[PendingBatch] = field(default_factory=deque)
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
@@ -155,6 +166,15 @@ class OriginStream:
             self.applied = batch.upto
             if not self.pending or self.pending[0].turn != batch.turn:
                 self._turns_in_flight -= 1
+
+    def take_expect(self, leader: int, expect: Expect, now_ms: int) -> int:
+        """A leader is ready for this stream. Returns the seq from which to send it again; 0: that was just done."""
+        request = (leader, expect.term, expect.epoch, expect.seq)
+        self.leader = leader
+        if request == self.expected and now_ms - self.resent_at_ms < REQUEST_AGAIN_MS // 2:
+            return 0
+        self.expected = request
+        return max(1, expect.seq if expect.epoch == self.epoch else 1)
 
     def from_seq(self, seq: int) -> list[PendingBatch]:
         """The formed batches from seq on, in order. A new leader needs them."""

@@ -5,7 +5,7 @@ of the log. So a machine must be deterministic: it uses no clock, no randomness,
 something done outside of itself, it returns an effect.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple, Protocol
 
 
@@ -32,6 +32,12 @@ class RemoteReply(NamedTuple):
     data: bytes
 
 
+class Relayed(NamedTuple):
+    """The effects for other nodes, by node. It comes after the local effects of an entry (outbox.py)."""
+
+    by_origin: dict[int, list[Any]]
+
+
 Row = tuple[bytes, bytes | None]
 """A row of a checkpoint: key and value. The value is None if the row was deleted."""
 
@@ -55,6 +61,8 @@ class StateMachine(Protocol):
     """The version by which the machine behaves. Its group sets it (version.py); without a log it is the newest one."""
     is_save_due: bool
     """Much has changed with hardly any log, as when many timers run out. The group should make a checkpoint soon."""
+    relayed: Container[int]
+    """The other nodes whose effects the machine must return, as one `Relayed`. Its group sets this and changes it."""
 
     def blank(self) -> "StateMachine":
         """A new machine of the same kind for the same node, without a state."""

@@ -18,7 +18,7 @@ from typing import Any
 from cluster.ports import GroupWrite
 from cluster.raft.rpc import RaftMessage
 from cluster.replication.checksums import ChecksumReport, Divergence
-from cluster.replication.envelope import Batch, Envelope, Expect
+from cluster.replication.envelope import Batch, Envelope, Expect, RelayRequest
 from cluster.roster import Roster
 
 
@@ -34,7 +34,9 @@ class GroupOutput:
     passed: list[int] = field(default_factory=list)  # request ids of barriers
     snapshots_wanted: list[int] = field(default_factory=list)
     checksums: list[ChecksumReport] = field(default_factory=list)
+    requests: list[tuple[int, RelayRequest]] = field(default_factory=list)  # of a gateway, by leader
     reset: bool = False
+    has_taken_over: bool = False  # the replica serves this node's sessions from now on, in place of a gateway
     goes_on: bool = False  # the group has more to do, once all this is carried out
 
     def open_write(self, group: int) -> GroupWrite:

@@ -15,6 +15,8 @@ UNRELEASED = range(3, 13)
 """Only development builds wrote these. Version 13 has replaced them, so a program that knows 13 cannot follow them."""
 ROSTER = 16
 """From this version on the members can change: logs have ROSTER entries, and peers send roster proposals."""
+RELAY = 17
+"""From this version on only the voters of a shard keep a replica, and its leader relays effects to the other nodes."""
 
 _VERSION = struct.Struct(">I")
 

@@ -16,6 +16,10 @@ from cluster.replication.envelope import (
     Health,
     HealthReport,
     Rare,
+    RelayFrame,
+    RelayNote,
+    RelayRequest,
+    RelayStatus,
     RepairReply,
     RepairRequest,
     ResyncVote,
@@ -119,7 +123,18 @@ def _health(bits: int) -> Health:
 
 
 def _write_rare(out: pb.Rare, item: Rare, data: list[bytes]) -> None:
-    if isinstance(item, SnapshotOffer):
+    if isinstance(item, RelayFrame):
+        frame = out.relay_frame
+        frame.group, frame.epoch, frame.after, frame.upto, frame.seq, frame.is_over, payload = item
+        data.append(payload)
+    elif isinstance(item, RelayNote):
+        out.relay_note.group = item.group
+        data.append(item.payload)
+    elif isinstance(item, RelayStatus):
+        status = out.relay_status
+        status.group, meta, status.revision, status.epoch, status.sent = item
+        _write_meta(status.meta, meta)
+    elif isinstance(item, SnapshotOffer):
         out.offer.group, out.offer.term, out.offer.transfer = item.group, item.term, item.transfer
         _write_meta(out.offer.meta, item.meta)
     elif isinstance(item, SnapshotPart):
@@ -143,6 +158,7 @@ _PLAIN: dict[type, str] = {
     ResyncVote: "resync_vote",
     RosterProposal: "roster_proposal",
     Freeze: "freeze",
+    RelayRequest: "relay_request",
 }
 _PLAIN_BY_FIELD: dict[str, Any] = {name: kind for kind, name in _PLAIN.items()}
 
@@ -152,12 +168,8 @@ def _read_rare(proto: pb.Rare, next_payload: NextPayload) -> Rare:
     if kind is None:
         raise ValueError("something of a kind that this version does not know")
     m = getattr(proto, kind)
-    if kind == "offer":
-        return SnapshotOffer(m.group, m.term, _read_meta(m.meta), m.transfer)
-    if kind == "part":
-        return _read_part(m, next_payload)
-    if kind == "repair_reply":
-        return RepairReply(m.group, m.index, _read_entries(m.entries, next_payload), m.is_applied)
+    if kind in _RARE_READERS:
+        return _RARE_READERS[kind](m, next_payload)
     plain = _PLAIN_BY_FIELD[kind]
     item: Rare = plain._make(getattr(m, name) for name in plain._fields)
     return item
@@ -175,6 +187,20 @@ def _read_part(m: pb.SnapshotPart, next_payload: NextPayload) -> SnapshotPart:
     rows = tuple((row.key, row.value) for row in m.rows)
     entries = _read_entries(m.entries, next_payload)
     return SnapshotPart(m.group, m.term, m.index, m.number, entries, rows, m.last, m.transfer)
+
+
+_RARE_READERS: dict[str, Callable[[Any, NextPayload], Rare]] = {
+    "offer": lambda m, _: SnapshotOffer(m.group, m.term, _read_meta(m.meta), m.transfer),
+    "part": _read_part,
+    "repair_reply": lambda m, payload: RepairReply(
+        m.group, m.index, _read_entries(m.entries, payload), m.is_applied
+    ),
+    "relay_status": lambda m, _: RelayStatus(m.group, _read_meta(m.meta), m.revision, m.epoch, m.sent),
+    "relay_frame": lambda m, payload: RelayFrame(
+        m.group, m.epoch, m.after, m.upto, m.seq, m.is_over, payload()
+    ),
+    "relay_note": lambda m, payload: RelayNote(m.group, payload()),
+}
 
 
 def _write_entries(out: Any, entries: Iterable[Entry], data: list[bytes]) -> None:

@@ -1,9 +1,9 @@
 """The send queue of a lane: the envelopes that wait for one stream to a peer, bounded in bytes.
 
 Each peer has two lanes, on connections of their own. So a vote or a heartbeat never waits behind megabytes of entries.
-All appends, batches and snapshot parts use the bulk lane. Even an append without entries does, because two appends that
-overtake each other cost a round of probing (Raft 5.3). The rest uses it too while nothing there can hold it up, because
-its writes are cheaper (bulk_lane.py).
+All appends, batches, relay frames and snapshot parts use the bulk lane. Even an empty one does, because two appends
+that overtake each other cost a round of probing (Raft 5.3). The rest uses it too while nothing there can hold it up,
+because its writes are cheaper (bulk_lane.py).
 """
 
 import asyncio
@@ -11,7 +11,7 @@ from collections import deque
 from typing import NamedTuple
 
 from cluster.raft.rpc import AppendEntries
-from cluster.replication.envelope import Envelope, RepairReply, SnapshotPart
+from cluster.replication.envelope import Envelope, RelayFrame, RelayNote, RepairReply, SnapshotPart
 
 LANE_BYTES_MAX = 64 << 20
 """Bytes that may wait for one peer. Further envelopes are dropped: Raft and the origin streams send them again."""
@@ -21,6 +21,8 @@ PIGGYBACK_BYTES_MAX = 256 << 10
 """If the bulk lane is idle, control messages ride on a bulk part up to this size: one gRPC message, not two."""
 ITEM_BYTES = 64
 """How much each item of an envelope counts, in addition to its payload."""
+
+Bulky = RelayFrame | RelayNote | SnapshotPart | RepairReply
 
 
 class LaneSplit(NamedTuple):
@@ -54,14 +56,14 @@ def split_by_lane(envelope: Envelope) -> LaneSplit:
     if not size:
         return LaneSplit(envelope, _control_bytes(envelope), None, 0)
     bulky = [item for item in envelope.messages if isinstance(item[1], AppendEntries)]
-    large = [rare for rare in envelope.rare if isinstance(rare, SnapshotPart | RepairReply)]
+    large = [rare for rare in envelope.rare if isinstance(rare, Bulky)]
     bulk = Envelope(envelope.sender, envelope.boot, envelope.to_boot)
     bulk.mark, bulk.clock_ms = envelope.mark, envelope.clock_ms
     bulk.messages.extend(bulky)
     bulk.batches, envelope.batches = envelope.batches, []
     if large:
         bulk.rare.extend(large)
-        envelope.rare = [rare for rare in envelope.rare if rare not in large]
+        envelope.rare = [rare for rare in envelope.rare if not isinstance(rare, Bulky)]
     if bulky:
         envelope.messages = [item for item in envelope.messages if not isinstance(item[1], AppendEntries)]
     rest = _control_bytes(envelope)
@@ -78,7 +80,9 @@ def merge(target: Envelope, more: Envelope) -> None:
     target.clock_ms = max(target.clock_ms, more.clock_ms)
 
 
-def _size_bytes(rare: SnapshotPart | RepairReply) -> int:
+def _size_bytes(rare: Bulky) -> int:
+    if isinstance(rare, RelayFrame | RelayNote):
+        return ITEM_BYTES + len(rare.payload)
     size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in rare.entries])
     if isinstance(rare, SnapshotPart):
         size += sum([len(key) + len(value) + ITEM_BYTES for key, value in rare.rows])

@@ -1,6 +1,6 @@
 """Effects: what `apply` has for clients. They are data, never functions.
 
-Every node applies every group. Each machine returns only the effects for clients of its own node. Their order
+A machine returns the effects for clients of its own node, and for those of the nodes without a replica. Their order
 matters: the reply to `attach` comes before the first delivery, and `Cancelled` after the last one.
 """
 

@@ -22,6 +22,8 @@ class Behaviour(IntEnum):
     """Arguments, headers and permission patterns are accepted as in RabbitMQ 4.2."""
     ROSTER = version.ROSTER
     """Nodes join and leave."""
+    RELAY = version.RELAY
+    """Nodes without a replica use a shard through its leader. Shards answer probes, and save unreported overflows."""
 
 
 NEWEST = max(Behaviour)

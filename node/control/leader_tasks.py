@@ -22,7 +22,6 @@ class LeaderTaskRunner:
     ) -> None:
         self._host = host
         self._queues = queues
-        self._shards = {group: machine for group, machine in queues.items() if group in host.groups}
         self._reconciler = reconciler
         self._dead_lettering = dead_lettering
         self._backfiller = Backfiller(host.repair.entry, host.submit)
@@ -34,7 +33,7 @@ class LeaderTaskRunner:
             if group in self._queues and self._queues[group].has_leader_tasks:
                 self._pending[group] = self._queues[group]
         for group, machine in list(self._pending.items()):
-            if not machine.has_leader_tasks:
+            if not machine.has_leader_tasks or self._queues.get(group) is not machine:
                 del self._pending[group]
             elif self._host.all[group].leads:
                 self._run_group(group, machine)
@@ -46,8 +45,8 @@ class LeaderTaskRunner:
         if self._dead_lettering.groups:
             self.run()
         self._fire_queue_timers()
-        for group, machine in self._shards.items():
-            if machine.backfill_pending and self._host.groups[group].leads:
+        for group, machine in self._queues.items():
+            if machine.backfill_pending and group in self._host.groups and self._host.groups[group].leads:
                 self._backfiller.step(group, machine)
             else:
                 self._backfiller.leave(group)

@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, Callable
 from cluster.backup.export import Base, Pause
 from cluster.backup.manager import Backup, BackupManager
 from cluster.backup.stream import Aborted, BackupFailed, End, Header, Lost, Record, encode
-from node.core import TICK_MS
+from cluster.cluster_time import TICK_MS
 from node.system.cooperative import yield_if_due
 
 logger = logging.getLogger(__name__)

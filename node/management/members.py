@@ -24,7 +24,7 @@ class Members:
         votes_wanted = Counter([node for placement in placements for node in placement.voters])
         leads = Counter([raft.leader for raft in rafts])
         leads_wanted = Counter([placement.leader for placement in placements])
-        moves = Moves(host.membership, host.groups)
+        moves = Moves(host.membership, host.handles)
         return fold_members(
             MemberStatus(
                 node,
@@ -47,7 +47,7 @@ class Members:
         return self._host.membership.profile_refusal if member.id == self._host.node else ""
 
     def moves(self) -> list[MoveStatus]:
-        moves = Moves(self._host.membership, self._host.groups).in_flight()
+        moves = Moves(self._host.membership, self._host.handles).in_flight()
         return fold_moves([self._move(move) for move in moves])
 
     def _move(self, move: Move) -> MoveStatus:

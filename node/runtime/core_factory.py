@@ -6,12 +6,13 @@ import sys
 from collections.abc import Callable, Mapping
 from functools import partial
 
+from cluster.cluster_time import TICK_MS
 from cluster.host import HostOptions
 from cluster.ports import LogStore
 from node import __version__
 from node.broker.version import NEWEST
 from node.config.settings import Config
-from node.core import TICK_MS, NodeCore
+from node.core import NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
@@ -40,7 +41,6 @@ def make_core(
     return NodeCore(
         host,
         _session_options(config),
-        local.roster.formation.shards,
         store,
         draw=rng.randint,
         draw_bytes=secrets.token_bytes,

@@ -3,12 +3,12 @@
 import asyncio
 from collections.abc import Callable
 
+from cluster.cluster_time import TICK_MS
 from cluster.host import Host
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
 from node.auth.client_address import is_loopback
 from node.config.settings import Config
-from node.core import TICK_MS
 from node.runtime.discovery import pause
 from node.session.ports import NOT_LOOPBACK, CheckLogin
 from node.session.token_scopes import Identity

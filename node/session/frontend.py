@@ -158,9 +158,7 @@ class Frontend:
         self._unlimited_windows.tick()
         self._context.consumers.tick()
         self._context.locator.tick()
-        retries, self._context.repair_waits = self._context.repair_waits, []
-        for request_id in retries:
-            self._context.requests.answer(request_id, None)
+        self._resume_gets()
         self._context.timers.tick()
         self._context.events.tick()
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
@@ -311,6 +309,16 @@ class Frontend:
                     consumer.writer.cancelled(consumer)
             elif group == METADATA_GROUP:
                 self._on_metadata_effect(effect)
+
+    def on_records(self) -> None:
+        """Resume the deliveries that wait for `NodePort.fetch_records`."""
+        self._context.consumers.resume_awaiting()
+        self._resume_gets()
+
+    def _resume_gets(self) -> None:
+        retries, self._context.repair_waits = self._context.repair_waits, []
+        for request_id in retries:
+            self._context.requests.answer(request_id, None)
 
     def on_barrier(self, request_id: int) -> None:
         """Resume what waited for `NodePort.barrier`: the metadata is current."""

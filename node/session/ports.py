@@ -5,7 +5,7 @@ one node does so. No call waits, and no call calls the frontend back. The replie
 `Frontend.on_effects`, `on_barrier`, `on_group_reset` and `on_group_lost`.
 
 Every node has a replica of the metadata, and sessions read it. A node may have no replica of a group with queues. So
-sessions query such a group for its queues (`query_queue`), and wait for the data of its entries (`entry_data`).
+sessions query such a group for its queues (`query_queue`), and wait for its messages (`relayed_records`).
 """
 
 from typing import TYPE_CHECKING, NamedTuple, Protocol
@@ -13,6 +13,9 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from node.config.addresses import Address
 
 if TYPE_CHECKING:
+    from collections.abc import Container, Iterable
+
+    from node.broker.effects import Slice
     from node.broker.metadata.machine import MetadataMachine
     from node.errors import InternalError
 
@@ -30,6 +33,10 @@ class NodePort(Protocol):
     @property
     def metadata(self) -> "MetadataMachine":
         """The local replica of group 0, for reading only. Do not keep it: it may be replaced."""
+
+    @property
+    def relayed(self) -> "Container[int]":
+        """The shards that no local replica serves now."""
 
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit commands to `group`. They are applied exactly once, in the order of the calls.
@@ -100,6 +107,20 @@ class NodePort(Protocol):
             RepairPending: the data must come from another node. Call again after each tick.
             LostEntry: no node has the data, or the queue of the messages is gone. Drop the messages.
             KeyError: the entry is gone although it has live messages. This is a bug in this node.
+        """
+
+    def relayed_records(self, group: int, piece: "Slice") -> tuple[bytes, int]:
+        """For a shard in `relayed`: bytes that hold the records of a slice, and the offset of the first.
+
+        Raises:
+            RepairPending: they are not here. Call `fetch_records`.
+            LostEntry: as in `entry_data`.
+        """
+
+    def fetch_records(self, group: int, slices: "Iterable[Slice]") -> None:
+        """The first slice could not be read, and the others are needed next. Call this again after each tick.
+
+        `Frontend.on_records` is called when messages have arrived.
         """
 
     def place(self, vhost: str, name: str) -> int:

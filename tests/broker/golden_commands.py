@@ -177,6 +177,8 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     ),
     (2, lambda rng: commands.dead_letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),
     (1, lambda rng: commands.drop_source(rng.choice((2, 4)))),
+    (1, lambda _: commands.drop_all_sources()),
+    (1, lambda rng: commands.probe(1, rng.choice((2, 4)))),
     (2, _single_active_handover),
     (6, _change_queue),
     (9, _backfill),
@@ -283,6 +285,8 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, lambda rng: changes.clear_policy(1, "/", _name(rng), is_operator=rng.random() < 0.3)),
     (1, lambda rng: changes.set_parameter(1, "/", "shovel", _name(rng), [1])),
     (1, lambda rng: changes.clear_parameter(1, "/", "shovel", _name(rng))),
+    (1, lambda _: changes.skip_uids()),
+    (1, lambda rng: changes.adopt_queue(rng.randint(1, 200) << 16, 1, b"")),
 )
 """As `COMMANDS`."""
 

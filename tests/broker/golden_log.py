@@ -44,8 +44,8 @@ UPGRADE_INDEX = 20
 """Index of the entry by which the group comes to the newest version."""
 START_MS = 1_700_000_000_000
 NODES = (1, 2, 3)
-LOCAL_KINDS = {CommandKind.PROBE, CommandKind.ANSWER}
-"""They go to transient groups, which have no logs."""
+LOCAL_KINDS = {CommandKind.ANSWER}
+"""These go to transient groups, which have no logs."""
 
 Checksums = dict[int, int]
 """A checksum of the whole state by the index of the entry that led to it."""

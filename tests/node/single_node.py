@@ -30,7 +30,6 @@ class SingleNode:
         self.core = NodeCore(
             options,
             SessionOptions(),
-            1,
             self.disk,
             draw=random.Random(1).randint,
             draw_bytes=bytes,

@@ -46,6 +46,7 @@ class Loopback:
         self.node_id = NODE
         self.node_name = "n1"
         self.is_leader = True
+        self.relayed: Any = ()
         self.dropped_events: list[int] = []  # for the log
         self.metadata = MetadataMachine(NODE)
         self.machines: dict[int, QueueMachine] = {group: QueueMachine(NODE) for group in range(1, SHARDS + 1)}
@@ -120,6 +121,9 @@ class Loopback:
     def subscribe_metadata(self, *, is_needed: bool) -> None:
         """The last value of `subscribe_metadata`."""
         self.metadata.is_needed = is_needed
+
+    def fetch_records(self, group: int, slices: Any) -> None:
+        """Nothing is relayed."""
 
     def entry_data(self, group: int, index: int) -> bytes:
         """Data of a live entry. While the disk is damaged, no entry can be read."""

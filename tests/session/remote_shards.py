@@ -1,9 +1,12 @@
 """A broker whose node has no replica of any shard: the groups of its queues are on other nodes."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from cluster.ports import LostEntry, RepairPending
+from node.broker.effects import Slice
+from node.broker.queues import commands
+from node.message import codec
 from tests.session.loopback import SHARDS, Loopback
 
 TICK_MS = 50
@@ -17,21 +20,24 @@ class RemoteShards(Loopback):
         self._awaited: dict[tuple[int, int], None] = {}  # entries that the sessions wait for
         self._fetched: dict[tuple[int, int], None] = {}
         super().__init__(**bounds)
+        self.relayed = range(1, SHARDS + 1)
 
     def knows_queue(self, group: int, uid: int) -> bool:
         """Of a shard nobody here can know it."""
         return group > SHARDS and super().knows_queue(group, uid)
 
-    def entry_data(self, group: int, index: int) -> bytes:
-        """Data of a live entry, as soon as it has come."""
-        if group > SHARDS:
-            return super().entry_data(group, index)
-        if (group, index) not in self.entries:
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int]:
+        if (group, piece.index) not in self.entries:
             raise LostEntry
-        if (group, index) not in self._fetched:
-            self._awaited[group, index] = None
+        if (group, piece.index) not in self._fetched:
             raise RepairPending
-        return self.entries[group, index]
+        data = self.entries[group, piece.index]
+        return data, codec.skip(
+            data, commands.enqueue_layout(data, piece.command_offset)[0], piece.first_record
+        )
+
+    def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:
+        self._awaited.update(dict.fromkeys([(group, piece.index) for piece in slices]))
 
     def tick(self, time_ms: int) -> None:
         """Let time pass."""

@@ -255,7 +255,6 @@ class SimCluster:
         core = NodeCore(
             options,
             sessions,
-            self.shards,
             sim.disk,
             draw=rng.randint,
             draw_bytes=rng.randbytes,

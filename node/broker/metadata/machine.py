@@ -6,7 +6,7 @@ it. A handler raises a client's mistake as an AMQP error, which becomes the valu
 A new cluster starts with the vhost `/` and the user guest (password guest, all permissions).
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any
 
 from cluster.replication.state_machine import LiveEntries, Meta, Row
@@ -57,6 +57,7 @@ class MetadataMachine:
 
     version: int = NEWEST
     is_save_due = False  # only commands change the state
+    relayed: Container[int] = ()  # every node has a replica
 
     def __init__(self, local_node: int) -> None:
         self._local_node = local_node

@@ -143,8 +143,7 @@ class Engine:
                 break
             else:
                 value = None
-            if key[0] == self.effects.local_node:
-                self.effects.items.append(Reply(holder.request_id, value))
+            self.effects.add(key[0], Reply(holder.request_id, value))
             holder.request_id = 0
             del consumers.pending_gets[key]
             consumers.dirty[key] = None

@@ -9,10 +9,10 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 `apply` never raises on what a client can cause: it replies with a `Rejection`, or ignores the command.
 """
 
-from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, KeysView, Mapping
 from typing import NamedTuple
 
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import Meta, Relayed, Row
 from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues import checksums
 from node.broker.queues.browse import (
@@ -24,7 +24,7 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.checkpoint import machine_rows
+from node.broker.queues.checkpoint import machine_rows, overflows
 from node.broker.queues.commands import CommandKind, MalformedCommand, framing
 from node.broker.queues.commands.publishing import are_valid
 from node.broker.queues.effect_buffer import EffectBuffer
@@ -67,9 +67,8 @@ HANDLERS: Mapping[int, Handler] = {
     CommandKind.DEAD_LETTERS_DONE: internal.dead_letters_done,
     CommandKind.DROP_SOURCE: internal.drop_source,
     CommandKind.DROP_ALL_SOURCES: internal.drop_all_sources,
-    # Only transient groups act on these two.
-    CommandKind.PROBE: internal.tick,
-    CommandKind.ANSWER: internal.tick,
+    CommandKind.PROBE: admin.probe,
+    CommandKind.ANSWER: internal.tick,  # only transient groups act on it
 }
 
 
@@ -103,6 +102,7 @@ class QueueMachine:
     def __init__(self, local_node: int) -> None:
         self._handlers = HANDLERS
         self.has_throttled_publishers = False
+        self._saved_overflows: set[int] = set()
         self._use(Engine(EffectBuffer(local_node), {}, ()))
 
     def _use(self, engine: Engine) -> None:
@@ -111,6 +111,14 @@ class QueueMachine:
         self.backfill_pending = engine.backfill_pending
         self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
         self.is_save_due = False
+
+    @property
+    def relayed(self) -> Container[int]:
+        return self._engine.effects.relayed
+
+    @relayed.setter
+    def relayed(self, nodes: Container[int]) -> None:
+        self._engine.effects.relayed = nodes
 
     def blank(self) -> "QueueMachine":
         return type(self)(self._engine.effects.local_node)
@@ -142,6 +150,7 @@ class QueueMachine:
         engine.begin(meta.ts, self.version)
         sessions = sorted(key for key in engine.consumers.by_session if key[0] == meta.origin)
         consuming.end_sessions(engine, sessions, meta.ts, failed=False)
+        engine.effects.unreported_overflows.discard(meta.origin)
         return self._end()
 
     def _end(self) -> list[QueueEffect]:
@@ -154,6 +163,9 @@ class QueueMachine:
             self.is_save_due = True
         self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
         effects, engine.effects.items = engine.effects.items, []
+        if engine.effects.others:
+            effects.append(Relayed(engine.effects.others))  # type: ignore[arg-type]  # the group takes it out
+            engine.effects.others = {}
         return effects
 
     def serves(self) -> bool:
@@ -168,9 +180,18 @@ class QueueMachine:
         engine.unsaved_runs, self.is_save_due = 0, False
         engine.refcounts.pack()
         in_blocks = self.version >= Behaviour.BLOCKS
+        rows: list[Row]
         if full:
-            return list(engine.dirty.all_rows(engine.queues, engine.expired, in_blocks=in_blocks))
-        return engine.dirty.changed_rows(engine.queues, engine.expired, in_blocks=in_blocks)
+            rows, self._saved_overflows = (
+                [*engine.dirty.all_rows(engine.queues, engine.expired, in_blocks=in_blocks)],
+                set(),
+            )
+        else:
+            rows = engine.dirty.changed_rows(engine.queues, engine.expired, in_blocks=in_blocks)
+        if self.version >= Behaviour.RELAY:
+            rows += overflows.changed_rows(self._saved_overflows, engine.effects.unreported_overflows)
+            self._saved_overflows = set(engine.effects.unreported_overflows)
+        return rows
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Replace the state by that of `rows`, which may come in any order. The store must have exactly these rows.
@@ -178,13 +199,13 @@ class QueueMachine:
         Raises:
             ValueError: a row is of another version, or not of a queue machine.
         """
-        stored, old = list(rows), self._engine
+        (stored, saved_overflows), old = overflows.split(rows), self._engine
         engine = Engine(
             old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.BLOCKS)
         )
         engine.dirty = machine_rows.DirtyQueues(is_started=bool(stored))
         engine.settled = old.settled
-        engine.effects.has_unreported_overflow = False
+        self._saved_overflows, engine.effects.unreported_overflows = saved_overflows, set(saved_overflows)
         self._use(engine)
 
     def state_bytes(self) -> bytes:
@@ -229,8 +250,7 @@ class QueueMachine:
 
     def state(self, uid: int) -> QueueState | Rejection:
         """Return the counts for declare-ok, or `Rejection.NO_QUEUE`."""
-        ready, _, consumers = self.counts(uid)
-        return QueueState(ready, consumers) if uid in self._queues else Rejection.NO_QUEUE
+        return admin.queue_state(self._engine, uid)
 
     def waiting(self, uid: int) -> tuple[int, int]:
         """Return the numbers of (delayed messages, dead letters that are not forwarded yet) of a queue."""

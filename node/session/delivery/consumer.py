@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 
 UNLIMITED = 1 << 62
 """The credit of a client without any limit."""
+FETCH_COUNT_MIN = 64
+"""A consumer that lacks a message of a relayed shard fetches at least so many, if it has been assigned them."""
 RETURN_BUFFER_MAX = 4_000
 """The largest read-ahead that goes back to the queue when the client returns a message.
 
@@ -144,6 +146,9 @@ class Consumers:
             getter.tick(now_ms)
         for group in self.ack_batcher.groups():
             self.submit_settlements(group, is_deferred=False)
+        self.resume_awaiting()
+
+    def resume_awaiting(self) -> None:
         awaiting, self.awaiting = self.awaiting, {}
         for consumer in awaiting.values():
             consumer.flush()
@@ -270,6 +275,7 @@ class ClientConsumer:
             except RepairPending:
                 buffer.put_back(piece)
                 self._consumers.awaiting[self.id] = self
+                self._consumers.node.fetch_records(self.group, buffer.peek(max(credit, FETCH_COUNT_MIN)))
                 credit = 0
                 break
             count = piece.count

@@ -67,6 +67,10 @@ class Getter:
             self._consumers.getters[self.id] = self
         return self._next()
 
+    def fetch(self, got: GetResult) -> None:
+        """The message for the client could not be read."""
+        self._consumers.node.fetch_records(self.group, (got.slice, *self._buffer.peek(self._buffer.count)))
+
     def sent(self, got: GetResult, *, no_ack: bool) -> None:
         self._sent_id = got.slice.first_id
         if no_ack:

@@ -54,6 +54,9 @@ class Locator:
         if group in self.fenced:
             raise RepairPending
         index, command_offset, record, count, _, _, attempts = piece
+        if group in self._node.relayed:
+            data, offset = self._node.relayed_records(group, piece)
+            return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
         read_group, read_index, data = self._entry
         if index != read_index or group != read_group:
             data = self._node.entry_data(group, index)
@@ -74,6 +77,8 @@ class Locator:
         if record > at:
             offset = codec.skip(data, offset, record - at)
         self._runs[key] = (start, record + count, codec.skip(data, offset, count))
-        if attempts:
-            return with_header(data, offset, count, "x-delivery-count", Long(attempts)), 0
-        return data, offset
+        return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
+
+
+def _with_attempts(data: bytes, offset: int, count: int, attempts: int) -> tuple[bytes, int]:
+    return with_header(data, offset, count, "x-delivery-count", Long(attempts)), 0

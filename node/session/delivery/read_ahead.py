@@ -7,6 +7,7 @@ A client that usually works long on a message gets no read-ahead: a round hardly
 """
 
 from collections import deque
+from collections.abc import Iterator
 from typing import Final
 
 from node.broker.effects import Slice
@@ -90,6 +91,14 @@ class ReadAheadBuffer:
         for piece in slices:
             self.count += piece.count
         self._end_id = slices[-1].first_id + slices[-1].count
+
+    def peek(self, count: int) -> Iterator[Slice]:
+        """The slices that hold the next `count` messages."""
+        for piece in self._slices:
+            if count <= 0:
+                return
+            yield piece
+            count -= piece.count
 
     def take(self, count_max: int) -> Slice:
         """Remove and return the next slice, or its first `count_max` messages. The buffer must not be empty."""

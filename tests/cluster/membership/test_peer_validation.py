@@ -121,8 +121,8 @@ def test_message_that_no_sound_member_sends_is_invalid(
 def test_message_to_an_unknown_group_is_invalid(peers: Peers) -> None:
     """One such frame ended each node."""
     envelope = peers.message(peers.leader, peers.member)
-    envelope.messages = [(9, rpc.TimeoutNow(peers.leader, peers.member, peers.term))]
-    with pytest.raises(PeerProtocolError, match="there is no group 9"):
+    envelope.messages = [(2000, rpc.TimeoutNow(peers.leader, peers.member, peers.term))]
+    with pytest.raises(PeerProtocolError, match="there is no shard 2000"):
         peers.host(peers.member).receive(envelope)
 
 
@@ -146,9 +146,9 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
     host, boot = peers.host(peers.leader), peers.cluster.world.nodes[peers.member].boot
     for group, data, text in (
         (1, b"", "without a head"),
-        (9, peers.batch(peers.member, boot), "there is no group 9"),
+        (2000, peers.batch(peers.member, boot), "there is no shard 2000"),
         (TRANSIENT_GROUP + peers.member, peers.batch(peers.member, boot), "for its own transient group"),
-        (TRANSIENT_GROUP + NO_NODE, peers.batch(peers.member, boot), "there is no group"),
+        (TRANSIENT_GROUP + NO_NODE, peers.batch(peers.member, boot), "there is no (group|shard)"),
         (TRANSIENT_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
         (TRANSIENT_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
         (1, peers.batch(peers.other, boot), "from another process"),
@@ -192,7 +192,7 @@ def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
     host = peers.host(peers.member)
     epoch = host.links[TRANSIENT_GROUP + peers.leader].stream.epoch
     for expect, text in (
-        (Expect(9, 1, 1, 1), "there is no group 9"),
+        (Expect(2000, 1, 1, 1), "there is no shard 2000"),
         (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the transient group of node"),
         (Expect(TRANSIENT_GROUP + 9, 0, epoch, 1), "is not the transient group of node"),
         (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
@@ -222,14 +222,14 @@ def test_snapshot_that_no_group_can_have_is_invalid(peers: Peers) -> None:
         with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
     for message in (
-        SnapshotAccept(9, term, 1, 1),
-        SnapshotPartReply(9, term, 1, 0, ok=True, transfer=1),
-        SnapshotPart(9, term, 1, 0, (), (), last=True, transfer=1),
+        SnapshotAccept(2000, term, 1, 1),
+        SnapshotPartReply(2000, term, 1, 0, ok=True, transfer=1),
+        SnapshotPart(2000, term, 1, 0, (), (), last=True, transfer=1),
         SnapshotPart(1, term, 5, 0, (peers.entry(b"", index=6),), (), last=True, transfer=1),
     ):
         envelope = peers.message(peers.leader, peers.member)
         envelope.rare = [message]
-        with pytest.raises(PeerProtocolError, match=r"no group 9|cannot hold"):
+        with pytest.raises(PeerProtocolError, match=r"no shard 2000|cannot hold"):
             host.receive(envelope)
 
 
@@ -249,24 +249,24 @@ def test_state_that_nobody_can_become_is_not_installed() -> None:
 
 def test_checksums_that_are_none_are_invalid(peers: Peers) -> None:
     """Of an unknown group, or of no whole number of things."""
-    for reports in (ChecksumReport(9, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
+    for reports in (ChecksumReport(2000, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
         envelope = peers.message(peers.leader, peers.member)
         envelope.rare = [reports]
-        with pytest.raises(PeerProtocolError, match=r"no group 9|malformed checksums"):
+        with pytest.raises(PeerProtocolError, match=r"no shard 2000|malformed checksums"):
             peers.host(peers.member).receive(envelope)
 
 
 def test_copy_of_another_entry_than_was_asked_for_is_invalid(peers: Peers) -> None:
     """It would be stored under the number that it says."""
     for message in (
-        RepairRequest(9, 1),
-        RepairReply(9, 1, ()),
+        RepairRequest(2000, 1),
+        RepairReply(2000, 1, ()),
         RepairReply(1, 1, (peers.entry(b"", index=2),)),
         RepairReply(1, 1, (peers.entry(b"odd", index=1),)),
     ):
         envelope = peers.message(peers.leader, peers.member)
         envelope.rare = [message]
-        with pytest.raises(PeerProtocolError, match=r"no group 9|another entry|nobody can apply"):
+        with pytest.raises(PeerProtocolError, match=r"no shard 2000|another entry|nobody can apply"):
             peers.host(peers.member).receive(envelope)
 
 

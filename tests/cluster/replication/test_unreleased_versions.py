@@ -27,7 +27,7 @@ def test_every_other_version_is_followed():
 
 @pytest.mark.parametrize(("version", "is_proposed"), [(12, False), (13, True)])
 def test_a_leader_does_not_propose_the_version_of_an_unreleased_peer(version, is_proposed):
-    group, peer = Mock(leads=True, machine=Mock(version=FIRST)), Peer()
+    group, peer = Mock(leads=True, version=FIRST, machine=Mock(version=FIRST)), Peer()
     peer.up, peer.version = True, version
     Upgrade(NEWEST, {0: group}, {2: peer}).tick()
     assert group.propose_version.called == is_proposed

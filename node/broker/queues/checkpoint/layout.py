@@ -18,6 +18,7 @@ Keys, all big-endian:
     Q uid 11 0 number u64                    a block of delayed runs
     Q uid 12 0 number u64                    how many runs of that block were released; no row: none
     Q uid 13 0 number u64                    a block of dead letters, by the number of its first message
+    Z origin u16                             the next reply to this node must report rejected messages
 
 Version 14 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
 
@@ -38,6 +39,7 @@ VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 EXPIRED_KEY = struct.Struct(">cQ")
+OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")
 LANE_KEY = struct.Struct(">cQBBQ")  # also the key of a block
 NUMBER_KEY = struct.Struct(">cQBQ")  # key of a dead letter, a chunk of deduplication ids, or a source

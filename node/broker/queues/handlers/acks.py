@@ -3,7 +3,6 @@
 from itertools import chain
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import Rewound
 from node.broker.queues.commands import ALL_IDS
 from node.broker.queues.commands.consuming import UNSENT, decode_requeue, decode_settle, pairs
 from node.broker.queues.engine import Engine
@@ -60,9 +59,8 @@ def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         as_redelivered = engine.version < Behaviour.RELEASE_0_3
         queue.undo(_release(engine, consumer, queue, ranges), meta.ts, as_redelivered=as_redelivered)
         queue.consumers.activate_next()
-        if meta.origin == engine.effects.local_node and ranges[-1:] == (ALL_IDS,):
-            engine.effects.deliveries.pop(number, None)
-            engine.effects.items.append(Rewound(number))
+        if ranges[-1:] == (ALL_IDS,):
+            engine.effects.rewound(consumer.key)
     else:
         runs = _release(engine, consumer, queue, ranges)
         queue.requeue(runs, failed=bool(failed), now=meta.ts)

@@ -1,7 +1,7 @@
 """Applies the commands that create, change, pause, purge and delete a queue, or act on single messages in it."""
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import Rejection
+from node.broker.effects import QueueState, Rejection
 from node.broker.queues.commands.admin import (
     decode_backfill,
     decode_change_queue,
@@ -121,3 +121,19 @@ def message_op(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> 
     engine.dirty.touch(uid)
     engine.follow_up(queue)
     engine.effects.reply(meta, request_id, count)
+
+
+def probe(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    """How a node without a replica learns the counts of a queue."""
+    request_id, uid = decode_pair(data, body, end)
+    if engine.version >= Behaviour.RELAY:
+        engine.effects.reply(meta, request_id, queue_state(engine, uid))
+
+
+def queue_state(engine: Engine, uid: int) -> QueueState | Rejection:
+    queue = engine.queues.get(uid)
+    return (
+        Rejection.NO_QUEUE
+        if queue is None
+        else QueueState(queue.waiting_count, queue.consumers.attached_count)
+    )

@@ -33,7 +33,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
                     engine.follow_up(queue)
             else:
                 rejected += admit(queue, run, None, sizes, meta.ts, engine.follow_up)
-    if rejected or engine.effects.has_unreported_overflow:
+    if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
         engine.effects.reply(meta, request_id, len(uids) - len(queues))
@@ -58,7 +58,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
                 rejected += overflow
                 if options.source_uid:
                     unmark_dead_letters(queue, options, overflow)
-    if rejected or engine.effects.has_unreported_overflow:
+    if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
         engine.effects.reply(meta, request_id, len(uids) - len(queues))

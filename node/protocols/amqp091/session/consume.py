@@ -182,6 +182,7 @@ def _write_get_ok(channel: "ChannelSession", getter: Getter, result: GetResult, 
         try:
             channel.write_get_ok(getter.group, getter.id, result, no_ack=no_ack)
         except RepairPending:
+            getter.fetch(result)
             channel.session.context.repair_waits.append(channel.request(getter.group, has_deadline=False))
             yield
         else:

@@ -1,0 +1,161 @@
+"""The replicas of one node: which groups it stores, and through what its sessions use each shard.
+
+A shard's handle is the local replica, or a gateway while there is none or while it is still being copied. Both use the
+same origin stream, and one takes over at the very index where the other stops, so clients notice no move.
+
+A replica is created when the roster wants it here, or when a leader replicates to this node. It starts as recovering,
+because an earlier one may have acknowledged entries. It is deleted only when a leader has shown a committed
+configuration without this node that is newer than the whole local log. So any number of nodes may delete at once.
+"""
+
+from collections.abc import Callable, Mapping
+
+from cluster.membership.placement import first_configuration_of
+from cluster.ports import MARK_MAX, GroupWrite, LogStore
+from cluster.raft.core import Raft
+from cluster.raft.membership import is_voter, members
+from cluster.replication.envelope import RelayStatus
+from cluster.replication.gateway import Gateway
+from cluster.replication.group import Group, Handle
+from cluster.replication.origin import OriginStream
+from cluster.replication.state_machine import StateMachine
+from cluster.roster import Roster
+from cluster.types import METADATA_GROUP, Configuration, HardState, SnapshotMeta
+
+
+class ReplicaSet:
+    """The dictionaries are changed in place, so others may keep them.
+
+    Args:
+        new_group: builds a replica from what the store has of it.
+
+    Attributes:
+        groups: the replicas, also those that are still being copied.
+        gateways: for the shards whose sessions no local replica serves.
+        handles: for every replicated group, ascending.
+        touched_gateways: those that have work in the next turn.
+        on_change: called with the id of a group that has got another handle.
+    """
+
+    def __init__(
+        self,
+        node: int,
+        epoch: int,
+        store: LogStore,
+        machines: Mapping[int, StateMachine],
+        new_group: Callable[[StateMachine, OriginStream], Group],
+    ) -> None:
+        self.groups: dict[int, Group] = {}
+        self.gateways: dict[int, Gateway] = {}
+        self.handles: dict[int, Handle] = {}
+        self.touched_gateways: dict[int, Gateway] = {}
+        self.on_change: Callable[[int], None] = lambda _: None
+        self._node = node
+        self._epoch = epoch
+        self._store = store
+        self._machines = dict(machines)  # those that no replica has taken yet
+        self._template = machines[max(machines)].blank
+        self._new_group = new_group
+        self._deleting: dict[int, int] = {}  # group -> the turn that deletes it
+
+    @property
+    def is_recovering(self) -> bool:
+        """Whether a majority lacks this node, because it lacks data. A copy for a planned move does not count."""
+        return any(self._is_missed(group) for group in self.groups.values() if group.raft.recovering)
+
+    def _is_missed(self, group: Group) -> bool:
+        if group.gateway is not None:
+            return not group.gateway.leader
+        return not group.is_relayed or is_voter(group.configuration, self._node)
+
+    def follow(self, roster: Roster, *, is_intact: bool) -> None:
+        """Have a handle for each group of the roster, and a replica of each that it wants here.
+
+        `is_intact`: the store has every group in which this node ever took part, so it may found a new one.
+        """
+        self._roster = roster
+        for gid, placement in enumerate(roster.placements):
+            if gid not in self.handles:
+                self._add(gid, is_intact=is_intact)
+            if self._node in placement.voters:
+                self.create(gid)
+
+    def _add(self, gid: int, *, is_intact: bool) -> None:
+        first = first_configuration_of(self._roster, gid)
+        if self._node in first.voters and gid not in self._store.groups():
+            self._store.form(gid, first, recovering=not is_intact)
+        stream = OriginStream(self._node, gid, self._epoch)
+        group = self._open(stream) if gid == METADATA_GROUP or self._is_stored(gid) else None
+        if group is None or (group.raft.recovering and gid != METADATA_GROUP):
+            self._use_gateway(stream, Configuration(self._roster.placements[gid].voters), cursor=0)
+        else:
+            self._use(group)
+        self.handles[gid].submit(())  # begins the epoch of this process, and so ends the earlier one
+
+    def _is_stored(self, gid: int) -> bool:
+        if gid not in self._store.groups():
+            return False
+        view = self._store.view(gid)
+        is_empty = view.initial_state()[0].recovering and not view.last_index()
+        return not is_empty or any(self._store.stored_below(gid, MARK_MAX))
+
+    def _open(self, stream: OriginStream) -> Group:
+        machine = self._machines.pop(stream.group, None) or self._template()
+        group = self.groups[stream.group] = self._new_group(machine, stream)
+        return group
+
+    def _use(self, handle: Handle) -> None:
+        self.handles[handle.id] = handle
+        self.on_change(handle.id)
+
+    def _use_gateway(self, stream: OriginStream, configuration: Configuration, *, cursor: int) -> None:
+        gateway = self.gateways[stream.group] = Gateway(stream, configuration, self.touched_gateways, cursor)
+        if stream.leader == self._node:
+            stream.leader = 0
+        if stream.group in self.groups:
+            self.groups[stream.group].gateway = gateway
+        self._use(gateway)
+
+    def create(self, gid: int) -> Group | None:
+        """The replica of a group; an empty one if there was none. None: there can be none yet."""
+        if gid not in self.groups and gid in self.gateways and gid not in self._deleting:
+            self._store.form(gid, first_configuration_of(self._roster, gid), recovering=True)
+            self._open(self.gateways[gid].stream).gateway = self.gateways[gid]
+        return self.groups.get(gid)
+
+    def on_take_over(self, group: Group) -> None:
+        """A new replica has caught up with its gateway."""
+        del self.gateways[group.id]
+        self.touched_gateways.pop(group.id, None)
+        self._use(group)
+
+    def is_surplus(self, group: Group, status: RelayStatus) -> bool:
+        meta = status.meta
+        is_wanted = self._node in (*members(meta.configuration), *self._roster.placements[group.id].voters)
+        return not is_wanted and _is_behind(group.raft, meta)
+
+    def delete(self, group: Group, turn: int) -> GroupWrite:
+        """Give up a replica. Returns the write that empties it, and keeps its term and vote."""
+        gid, raft = group.id, group.raft
+        del self.groups[gid]
+        self._deleting[gid] = turn
+        if group.gateway is None:
+            self._use_gateway(group.stream, group.configuration, cursor=group.applied)
+            gateway = self.gateways[gid]
+            gateway.version = group.version
+            gateway.touch()
+            for request_id in group.barrier_ids():
+                gateway.barrier(request_id)
+        empty = SnapshotMeta(0, 0, 0, first_configuration_of(self._roster, gid), 0)
+        return GroupWrite(
+            gid, install=empty, hard_state=HardState(raft.term, raft.voted_for, 0, recovering=True)
+        )
+
+    def persisted(self, turn: int) -> None:
+        if self._deleting:
+            self._deleting = {gid: deleted for gid, deleted in self._deleting.items() if deleted > turn}
+
+
+def _is_behind(raft: Raft, applied: SnapshotMeta) -> bool:
+    """Whether a leader that has applied so much has all that this replica may have helped to commit."""
+    return (raft.log.last_term, raft.last_index) <= (applied.term, applied.index)

@@ -1,0 +1,149 @@
+"""A gateway: how a node uses a shard of which it has no replica.
+
+It submits on its origin stream like a replica. The leader relays the effects for this node (relay.py), and the gateway
+keeps a cursor: the log index up to which it has them. Indexes are equal on all replicas, so any leader resumes there.
+
+Invariant: within an epoch, the sessions get a gapless, unrepeated prefix of their effects. If the leader cannot resume
+at the cursor, the epoch ends.
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+from cluster.replication.envelope import (
+    Batch,
+    Expect,
+    PeerProtocolError,
+    RelayFrame,
+    RelayRequest,
+    RelayStatus,
+)
+from cluster.replication.latencies import AnswerTimes
+from cluster.replication.origin import REQUEST_AGAIN_MS, OriginStream
+from cluster.replication.turn import GroupOutput
+from cluster.types import Configuration
+
+Unpack = Callable[[int, bytes, int], list[Any]]
+"""`RelayPort.unpack`."""
+
+
+class Gateway:
+    """Implements `AnyGroup`. What it knows of the shard is from the leader's last `RelayStatus`.
+
+    Args:
+        touched: the host's gateways that have work in the next turn.
+
+    Attributes:
+        leader: 0 if no leader has reported lately.
+        last_ts: the time of the shard's log.
+    """
+
+    leads = False
+    installing = False
+
+    def __init__(
+        self,
+        stream: OriginStream,
+        configuration: Configuration,
+        touched: dict[int, "Gateway"],
+        cursor: int = 0,
+    ) -> None:
+        self.id = stream.group
+        self.stream = stream
+        self.cursor = cursor
+        self.configuration = configuration
+        self.leader = self.term = self.applied = self.version = self.revision = self.last_ts = 0
+        self.answers = AnswerTimes(stream)
+        self.barriers: list[tuple[int, int]] = []  # request id, and the commands that must be applied first
+        self._touched = touched
+        self._heard_ms = 0
+        self._requested = (0, 0)  # cursor and time of the last request
+        self._behind_at = -1  # the cursor when the last status showed frames that had not arrived
+
+    def touch(self) -> None:
+        self._touched[self.id] = self
+
+    def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
+        self.stream.submit(parts, is_deferred=is_deferred)
+        if self.stream.can_form:
+            self.touch()
+
+    def barrier(self, request_id: int) -> None:
+        """An empty command becomes an entry behind all that is committed now. The barrier passes with it."""
+        self.submit(())
+        self.barriers.append((request_id, self.stream.submitted))
+
+    def tick(self, now_ms: int, silent_ms_max: int) -> None:
+        if now_ms - self._heard_ms > silent_ms_max:
+            self.leader = 0
+        if self.stream.has_gathered:
+            self.stream.hurry()
+            self.touch()
+
+    def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:
+        stream = self.stream
+        for batch in stream.form(turn):
+            if stream.leader:
+                output.batches.append((stream.leader, Batch(self.id, batch.data)))
+        self.answers.observe(now_ms)
+
+    def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:
+        stream = self.stream
+        stream.resent_at_ms = now_ms
+        output.batches += [(stream.leader, Batch(self.id, batch.data)) for batch in stream.from_seq(seq)]
+
+    def receive_expect(self, leader: int, expect: Expect, now_ms: int, output: GroupOutput) -> None:
+        if expect.term >= self.term and (seq := self.stream.take_expect(leader, expect, now_ms)):
+            self.resend(seq, now_ms, output)
+
+    def receive_status(self, leader: int, status: RelayStatus, now_ms: int, output: GroupOutput) -> None:
+        meta = status.meta
+        if (meta.term, meta.index) < (self.term, self.applied):
+            return
+        is_new = (leader, meta.term) != (self.leader, self.term)
+        self.leader, self.revision, self._heard_ms = leader, status.revision, now_ms
+        self.applied, self.term, self.last_ts, self.configuration, self.version = meta
+        is_stuck = self._behind_at == self.cursor < status.sent
+        self._behind_at = self.cursor if self.cursor < status.sent else -1
+        if is_new or is_stuck or status.epoch != self.stream.epoch:
+            self._request(now_ms, output)
+        if is_new:
+            self.stream.leader = leader
+            self.resend(1, now_ms, output)
+
+    def receive_frame(self, frame: RelayFrame, unpack: Unpack, now_ms: int, output: GroupOutput) -> None:
+        """A deposed leader's frame is as good as any: it has only effects of committed entries."""
+        stream = self.stream
+        if frame.epoch != stream.epoch:
+            return
+        if frame.is_over and frame.after >= self.cursor:
+            self.reset(now_ms, output)
+        elif frame.is_over or frame.after > self.cursor:
+            if self._requested[0] != self.cursor or now_ms - self._requested[1] >= REQUEST_AGAIN_MS:
+                self._request(now_ms, output)
+        elif frame.upto > self.cursor:
+            if frame.seq >= stream.next_seq:
+                raise PeerProtocolError(f"group {self.id} had no batch {frame.seq}")
+            if frame.payload:
+                output.effects += unpack(self.id, frame.payload, self.cursor)
+            self.cursor = frame.upto
+            stream.accept_applied(frame.seq)
+            self.answers.observe(now_ms)
+            while self.barriers and self.barriers[0][1] <= stream.applied:
+                output.passed.append(self.barriers.pop(0)[0])
+            if stream.can_form:
+                self.touch()
+
+    def reset(self, now_ms: int, output: GroupOutput) -> None:
+        """End this node's epoch, and with it all that its sessions have in the shard."""
+        self.stream.restart()
+        self.cursor = 0
+        self.barriers.clear()
+        self.submit(())
+        self._request(now_ms, output)
+        output.reset = True
+
+    def _request(self, now_ms: int, output: GroupOutput) -> None:
+        if self.leader:
+            self._requested, self._behind_at = (self.cursor, now_ms), -1
+            output.requests.append((self.leader, RelayRequest(self.id, self.stream.epoch, self.cursor)))

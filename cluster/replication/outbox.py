@@ -1,0 +1,68 @@
+"""Outboxes: the recent effects that a replica keeps for the nodes which have no vote in its group.
+
+Every replica computes the same effects, so whichever leads next can go on relaying where the last leader stopped. An
+effect refers to messages by their place in the log, and holds no body. Nothing here is stored: a replica that restarts
+fills its outboxes again as it replays its log.
+"""
+
+from collections import deque
+from dataclasses import dataclass, field
+from typing import Any
+
+ENTRIES_MAX = 50_000
+"""Entries with effects that one outbox keeps, however young they are."""
+
+Item = tuple[int, list[Any]]
+"""The index of an entry, and its effects for one origin."""
+
+
+@dataclass(slots=True)
+class Outbox:
+    """Invariant: `items` has all effects of the origin's present epoch from entries above `floor`."""
+
+    floor: int
+    items: deque[Item] = field(default_factory=deque)
+
+    def add(self, index: int, effects: list[Any]) -> None:
+        self.items.append((index, effects))
+        if len(self.items) > ENTRIES_MAX:
+            self.floor = self.items.popleft()[0]
+
+    def after(self, index: int) -> list[Item]:
+        found = []
+        for item in reversed(self.items):
+            if item[0] <= index:
+                break
+            found.append(item)
+        found.reverse()
+        return found
+
+
+class Outboxes(dict[int, Outbox]):
+    """By origin. They are trimmed by age, so a gateway acknowledges nothing.
+
+    Args:
+        ages_kept: an item outlives so many calls of `age`.
+
+    Attributes:
+        fresh: origins that have news since the relay last cleared this.
+    """
+
+    def __init__(self, ages_kept: int) -> None:
+        self.fresh: dict[int, None] = {}
+        self._marks: deque[int] = deque(maxlen=ages_kept + 1)
+
+    def keep_for(self, origins: list[int], applied: int) -> None:
+        """From the next entry on, have outboxes for just these origins."""
+        for origin in [origin for origin in self if origin not in origins]:
+            del self[origin]
+        for origin in origins:
+            self.setdefault(origin, Outbox(applied))
+
+    def age(self, applied: int) -> None:
+        """Some time has passed in which the gateways could have got their effects."""
+        self._marks.append(applied)
+        if len(self._marks) == self._marks.maxlen:
+            for outbox in self.values():
+                while outbox.items and outbox.items[0][0] <= self._marks[0]:
+                    outbox.floor = outbox.items.popleft()[0]

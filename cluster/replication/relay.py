@@ -1,0 +1,134 @@
+"""The relay: each leader tells the nodes without a vote how its shard is, and streams their effects to them.
+
+Frames leave in the turn in which their entries are applied, so a gateway learns of a commit as early as a follower. A
+lost frame shows in the next one, or in the next status. The gateway then requests the stream from its cursor again.
+"""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+from cluster.raft.membership import is_voter
+from cluster.replication.envelope import Envelope, RelayFrame, RelayNote, RelayRequest, RelayStatus
+from cluster.replication.group import Group
+from cluster.replication.outbox import Item
+from cluster.types import SnapshotMeta
+
+
+class RelayPort(Protocol):
+    """To the cluster, effects are opaque. The owner of the state machines converts them."""
+
+    def pack(self, group: int, items: list[Item], *, with_data: bool) -> bytes:
+        """Encode effects for a gateway. `with_data`: add what they refer to in the log, as far as that is cheap."""
+
+    def unpack(self, group: int, payload: bytes, after: int) -> list[Any]:
+        """The effects of the entries above `after` in what `pack` made. Raises PeerProtocolError."""
+
+    def receive_note(self, node: int, note: RelayNote) -> None:
+        """Raises PeerProtocolError."""
+
+
+@dataclass(slots=True)
+class _Subscription:
+    """Args: sent: frames up to this index have left."""
+
+    epoch: int
+    sent: int
+
+
+class Relay:
+    """The relaying of all groups that one node leads. The owner of the state machines sets `port`."""
+
+    port: RelayPort
+
+    def __init__(
+        self,
+        groups: Mapping[int, Group],
+        peers: Iterable[int],
+        envelope: Callable[[int], Envelope],
+    ) -> None:
+        self._groups = groups
+        self._peers = peers
+        self._envelope = envelope
+        self._subscriptions: dict[int, tuple[int, dict[int, _Subscription]]] = {}  # group -> term, by node
+
+    def subscribers(self, group: Group) -> dict[int, _Subscription]:
+        term, subscribers = self._subscriptions.get(group.id, (0, {}))
+        if term != group.raft.term:
+            subscribers = {}
+            self._subscriptions[group.id] = (group.raft.term, subscribers)
+        return subscribers
+
+    def send_note(self, node: int, group: int, content: bytes) -> None:
+        """Send something to the `RelayPort` of a peer. It may get lost."""
+        self._envelope(node).rare.append(RelayNote(group, content))
+
+    def receive_note(self, node: int, note: RelayNote) -> None:
+        self.port.receive_note(node, note)
+
+    def publish(self, group: Group) -> None:
+        """A group that this node leads has applied entries."""
+        subscribers, fresh = self.subscribers(group), group.outboxes.fresh
+        for node in fresh:
+            if node in subscribers:
+                self._send_frame(group, node, subscribers[node], with_data=True)
+        fresh.clear()
+        if group.has_new_status:
+            group.has_new_status = False
+            for node in self._peers:
+                self._send_status(group, node)
+
+    def report_to(self, node: int) -> None:
+        """Send a peer the status of each group that this node relays. Call this with each health report."""
+        for group in self._groups.values():
+            if group.is_relayed and group.leads:
+                self._send_status(group, node)
+
+    def drop_peer(self, node: int) -> None:
+        """Frames to a peer may be lost. The next status makes it request its streams again."""
+        for _, subscribers in self._subscriptions.values():
+            subscribers.pop(node, None)
+
+    def receive_request(self, node: int, request: RelayRequest) -> None:
+        group = self._groups.get(request.group)
+        if group is None or not (group.is_relayed and group.leads):
+            return
+        subscribers = self.subscribers(group)
+        if not request.epoch:
+            subscribers.pop(node, None)
+        elif node not in subscribers or subscribers[node].epoch <= request.epoch:
+            subscribers[node] = _Subscription(request.epoch, request.cursor)
+            # The first frames may still be on a slow link, so their data is not sent twice.
+            self._send_frame(group, node, subscribers[node], with_data=False)
+
+    def _send_status(self, group: Group, node: int) -> None:
+        if is_voter(group.configuration, node):
+            return
+        subscribers = self.subscribers(group)
+        if (
+            node in subscribers
+        ):  # it keeps the cursor of an idle gateway within reach of a replica that restarts
+            self._send_frame(group, node, subscribers[node], with_data=True)
+        subscription = subscribers.get(node) or _Subscription(0, 0)
+        meta = SnapshotMeta(group.applied, group.term, group.last_ts, group.configuration, group.version)
+        self._envelope(node).rare.append(
+            RelayStatus(group.id, meta, group.revision, subscription.epoch, subscription.sent)
+        )
+
+    def _send_frame(self, group: Group, node: int, subscription: _Subscription, *, with_data: bool) -> None:
+        after, outbox = subscription.sent, group.outboxes.get(node)
+        if after >= group.applied:
+            return
+        epoch, next_seq = group.origins.get(node)
+        seq, payload, is_over = 0, b"", False
+        if epoch == subscription.epoch and outbox is not None and outbox.floor <= after:
+            seq = next_seq - 1
+            if items := outbox.after(after):
+                payload = self.port.pack(group.id, items, with_data=with_data)
+        elif epoch >= subscription.epoch:
+            is_over = True
+            del self.subscribers(group)[node]
+        subscription.sent = group.applied
+        self._envelope(node).rare.append(
+            RelayFrame(group.id, subscription.epoch, after, group.applied, seq, is_over, payload)
+        )

@@ -1,0 +1,105 @@
+"""Converts the effects of a queue machine to numbers, and back. The numbers go between nodes, so tags never change."""
+
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
+from typing import Any, Final
+
+from node.broker.effects import (
+    Cancelled,
+    Deliver,
+    GetResult,
+    Overflowed,
+    QueueEffect,
+    QueueState,
+    Recall,
+    Rejection,
+    Reply,
+    Rewound,
+    Slice,
+)
+
+DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
+REJECTIONS: Final = tuple(Rejection)
+
+Next = Callable[[], int]
+
+
+def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slice]]:
+    """The numbers of (log index, its effects), and the slices that the effects deliver."""
+    numbers: list[int] = []
+    slices: list[Slice] = []
+    for index, effects in items:
+        numbers += (index, len(effects))
+        for effect in effects:
+            kind = type(effect)
+            if kind is Reply:
+                _encode_reply(effect.request_id, effect.value, numbers, slices)
+            elif kind is Deliver:
+                numbers += (DELIVER, effect.consumer, effect.is_late, len(effect.slices))
+                numbers += chain.from_iterable(effect.slices)
+                slices += effect.slices
+            else:
+                numbers += (_PLAIN_TAGS[kind], *effect)
+    return numbers, slices
+
+
+def _encode_reply(request_id: int, value: object, numbers: list[int], slices: list[Slice]) -> None:
+    if isinstance(value, int):
+        numbers += (COUNT, request_id, value)
+    elif value is None:
+        numbers += (DONE, request_id)
+    elif isinstance(value, GetResult):
+        got = (value.slice, *value.ahead)
+        numbers += (GOT, request_id, value.remaining, len(got), *chain.from_iterable(got))
+        slices += got
+    elif isinstance(value, Overflowed):
+        numbers += (OVERFLOWED, request_id, len(value.ranges), *chain.from_iterable(value.ranges))
+    elif isinstance(value, QueueState):
+        numbers += (STATE, request_id, *value)
+    else:
+        numbers += (REJECTED, request_id, REJECTIONS.index(value))
+
+
+def decode(numbers: Iterator[int], after: int) -> list[QueueEffect]:
+    """The effects of the entries above `after`. Raises LookupError, StopIteration or ValueError."""
+    effects: list[QueueEffect] = []
+    take = numbers.__next__
+    for index in numbers:
+        for _ in range(take()):
+            effect = _DECODERS[take()](take)
+            if index > after:
+                effects.append(effect)
+    return effects
+
+
+def _slices(take: Next) -> list[Slice]:
+    slices = [Slice(take(), take(), take(), take(), take(), bool(take()), take()) for _ in range(take())]
+    if not slices or not all(piece.count for piece in slices):
+        raise ValueError("a delivery without messages")
+    return slices
+
+
+def _deliver(take: Next) -> Deliver:
+    consumer, is_late = take(), bool(take())
+    return Deliver(consumer, _slices(take), is_late)
+
+
+def _got(take: Next) -> Reply:
+    request_id, remaining = take(), take()
+    first, *ahead = _slices(take)
+    return Reply(request_id, GetResult(first, remaining, tuple(ahead)))
+
+
+_PLAIN_TAGS: Final[dict[type, int]] = {Cancelled: CANCELLED, Recall: RECALL, Rewound: REWOUND}
+_DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
+    DONE: lambda take: Reply(take(), None),
+    COUNT: lambda take: Reply(take(), take()),
+    REJECTED: lambda take: Reply(take(), REJECTIONS[take()]),
+    OVERFLOWED: lambda take: Reply(take(), Overflowed(tuple([(take(), take()) for _ in range(take())]))),
+    GOT: _got,
+    STATE: lambda take: Reply(take(), QueueState(take(), take())),
+    DELIVER: _deliver,
+    CANCELLED: lambda take: Cancelled(take()),
+    RECALL: lambda take: Recall(take(), bool(take()), bool(take())),
+    REWOUND: lambda take: Rewound(take()),
+}
