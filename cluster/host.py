@@ -160,7 +160,14 @@ class Host:
         callbacks: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
         self.repair = EntryRepair(self.node, self.groups, self.peers, store, self.clock, **callbacks)
         self.backups = BackupManager(
-            self.node, self.groups, self.peers, store, self.clock, repair=self.repair, **callbacks
+            self.node,
+            self.groups,
+            self.peers,
+            store,
+            self.clock,
+            handles=self.handles,
+            repair=self.repair,
+            **callbacks,
         )
         shared: Any = {"bytes_per_s_max": options.copy_bytes_per_s_max, "envelope": self._envelope}
         self.senders = SnapshotSenders(self.groups, store, self.clock, entry=self.repair.entry, **shared)

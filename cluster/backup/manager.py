@@ -13,7 +13,7 @@ from cluster.ports import LogStore
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication import version
 from cluster.replication.envelope import Envelope, Freeze
-from cluster.replication.group import Group
+from cluster.replication.group import Group, Handle
 from cluster.replication.turn import GroupOutput
 from cluster.types import METADATA_GROUP
 
@@ -24,6 +24,7 @@ PINNED_BYTES_MAX = 1 << 30
 LOW_ON_DISK = (
     "this node is low on disk, and a backup keeps it from freeing space: use another node, or add space"
 )
+NOT_ALL_SHARDS = "this node has no replica of some shards, so it cannot serve a backup"
 
 
 class BackupBusy(BackupFailed):
@@ -38,6 +39,7 @@ class Backup:
     cluster_name: str
     base: Base | None
     read_ms: int
+    groups: Mapping[int, Group]
     search: CutSearch | None
     export: Export | None = None
     records: Iterator[Record | Pause] | None = None
@@ -53,6 +55,7 @@ class BackupManager:
         store: LogStore,
         clock: Clock,
         *,
+        handles: Mapping[int, Handle],
         repair: EntryRepair,
         envelope: Callable[[int], Envelope],
         dispatch: Callable[[Group, GroupOutput], None],
@@ -60,6 +63,7 @@ class BackupManager:
         """`envelope` and `dispatch` are as in `EntryRepair`."""
         self._node = node
         self._groups = groups
+        self._handles = handles
         self._peers = peers
         self._store = store
         self._clock = clock
@@ -77,8 +81,10 @@ class BackupManager:
             raise BackupFailed("a backup needs all nodes to have run the newest release: finish the upgrade")
         if self._is_low_on_disk:
             raise BackupFailed(LOW_ON_DISK)
+        if self._handles != self._groups:
+            raise BackupFailed(NOT_ALL_SHARDS)
         search = CutSearch(self._groups, self._clock, self._broadcast)
-        self.running = Backup(cluster_id, cluster_name, base, self._clock.now_ms, search)
+        self.running = Backup(cluster_id, cluster_name, base, self._clock.now_ms, dict(self._groups), search)
         return self.running
 
     def read(self, backup: Backup) -> Record | Pause | None:
@@ -111,6 +117,8 @@ class BackupManager:
     def collect(self) -> None:
         """Do the share of a turn, after the groups have done theirs."""
         backup = self.running
+        if backup is not None:
+            self._check(backup)
         if backup is None or backup.search is None:
             return
         try:
@@ -133,6 +141,8 @@ class BackupManager:
         cuts = backup.export.cuts if backup.export is not None else []
         if self._is_low_on_disk:
             self.end(backup, LOW_ON_DISK)
+        elif backup.groups != self._handles:
+            self.end(backup, "a shard was added, or has left this node: try again")
         elif self._clock.now_ms - backup.read_ms > STALLED_MS_MAX:
             self.end(backup, f"the client has read nothing for {STALLED_MS_MAX // 1000} s")
         elif any(cut.is_replaced for cut in cuts):
