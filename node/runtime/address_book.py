@@ -58,6 +58,11 @@ class AddressBook:
         return current if configured is None or configured in left or has_predecessor else configured
 
 
+def telling_hosts(roster: Roster, hosts: Iterable[str]) -> list[str]:
+    """Of the hosts in a roster. That a single node has used loopback does not say where others would reach it."""
+    return [host for host in hosts if not (roster.is_one_node and is_loopback(host))]
+
+
 async def advertised_address(config: Config, others: Iterable[str]) -> Address:
     """The address at which the other nodes reach this one. `others` are hosts of theirs, the most telling first."""
     in_peers = next((peer.address for peer in config.peers if peer.name == config.name), None)

@@ -12,7 +12,7 @@ from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Answers
 from node.config.addresses import Address
 from node.config.settings import Config
-from node.runtime.address_book import AddressBook
+from node.runtime.address_book import AddressBook, telling_hosts
 from node.storage.data_directory import IDENTITY, DataDirectory, StartupError, describe
 from node.storage.quarantine import protect
 from node.storage.roster_file import ROSTER_FILE, StoredRoster, read_roster, write_roster
@@ -75,7 +75,8 @@ class LocalRoster:
         """Of this node in the roster, then of the others, then of the seeds."""
         own = self.roster.members.get(self.node)
         listed = [own.profile.address.rpartition(":")[0].strip("[]")] if own and own.profile.store else []
-        return listed + [address.host for address in (*self.peers.values(), *self._config.seeds)]
+        listed += [address.host for address in self.peers.values()]
+        return telling_hosts(self.roster, listed) + [seed.host for seed in self._config.seeds]
 
     def name_of(self, node: int) -> str:
         member = self.roster.members.get(node)

@@ -8,7 +8,7 @@ import pytest
 from cluster.membership import roster_changes
 from cluster.roster import Departure, Profile, Roster
 from node.config.settings import Config, ConfigError, load
-from node.runtime.address_book import AddressBook, advertised_address
+from node.runtime.address_book import AddressBook, advertised_address, telling_hosts
 from tests.rosters import roster_of
 
 
@@ -77,3 +77,9 @@ def test_node_with_seeds_bootstraps_only_if_peers_name_it() -> None:
     assert config(seeds="s:1", peers="n1=h:1").may_bootstrap
     assert not config(seeds="s:1", peers="n2=h:1").may_bootstrap
     assert not config(seeds="s:1").may_bootstrap
+
+
+def test_a_single_node_that_has_used_loopback_is_not_bound_to_it() -> None:
+    hosts = ["127.0.0.1", "10.0.0.1"]
+    assert telling_hosts(roster_of(1, 1), hosts) == ["10.0.0.1"]
+    assert telling_hosts(roster_of(2, 1), hosts) == hosts

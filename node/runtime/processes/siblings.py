@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from cluster.roster import member_name
 from node.config.settings import Config
-from node.runtime.address_book import advertised_address
+from node.runtime.address_book import advertised_address, telling_hosts
 from node.runtime.processes.channel import REASON_CHARACTERS_MAX, Orders, Report, Reports, receive, send
 from node.runtime.processes.directories import directory_of
 from node.runtime.processes.shares import further_process, share_of
@@ -22,12 +22,19 @@ def process_config(orders: Orders) -> Config:
     config = share_of(orders.config, orders.process)
     if orders.process == 1:
         return config
-    stored = read_roster(config.data)
-    members = sorted(stored.roster.members.items(), key=lambda each: each[0] != stored.node) if stored else []
-    hosts = [each.profile.address.rpartition(":")[0].strip("[]") for _, each in members if each.profile.store]
-    first = asyncio.run(advertised_address(config, hosts + [seed.host for seed in config.seeds]))
+    first = asyncio.run(advertised_address(config, _known_hosts(config)))
     has_cluster = bool(stored_cluster_id(directory_of(config.data, orders.process)))
     return further_process(config, orders.process, first, has_cluster=has_cluster)
+
+
+def _known_hosts(config: Config) -> list[str]:
+    """As `LocalRoster.hosts` of the first process, so that all processes advertise one host."""
+    seeds = [seed.host for seed in config.seeds]
+    if (stored := read_roster(config.data)) is None:
+        return seeds
+    members = sorted(stored.roster.members.values(), key=lambda member: member.id != stored.node)
+    hosts = [each.profile.address.rpartition(":")[0].strip("[]") for each in members if each.profile.store]
+    return telling_hosts(stored.roster, hosts) + seeds
 
 
 class Siblings:
