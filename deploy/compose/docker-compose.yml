@@ -19,6 +19,8 @@ x-environment: &environment
   # Connections through a published port do not come from loopback. The ports below are published on
   # loopback only; before publishing them further, give guest another password.
   WARREN_LOOPBACK_USERS: ""
+  # To let each node use two cores (docs/operations/processes.md):
+  # WARREN_PROCESSES: "2"
   # For TLS, make one certificate for all nodes beside this file:
   #   warren certs nodes --hosts localhost; sudo chown 5672 certs/nodes.key
   # Then uncomment these lines. Give each node the volume "./certs:/tls:ro", and n1 the port "127.0.0.1:5671:5671":

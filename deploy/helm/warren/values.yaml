@@ -8,6 +8,11 @@
 # are ready. An upgrade restarts one node after the other, from the last to the first.
 replicaCount: 3
 
+# Processes in each pod, 1 to 16. Each can use one core, and gets an equal share of the pod's memory. auto: one for each
+# whole processor in `resources` (the limit, else the request), as far as each gets 512Mi of the memory limit, and at most 8.
+# A change restarts the pods one after the other. docs/operations/processes.md says when more than one pays.
+processes: 1
+
 image:
   repository: warren
   # Empty: the chart's appVersion.

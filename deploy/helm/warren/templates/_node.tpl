@@ -87,6 +87,11 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 - name: WARREN_DEFINITIONS
   value: /definitions/{{ include "warren.definitionsKey" . }}
 {{- end }}
+{{- /* Only if needed: images of earlier releases refuse it. */}}
+{{- if and (gt (include "warren.processes" . | int) 1) (not (hasKey $settings "processes")) }}
+- name: WARREN_PROCESSES
+  value: {{ include "warren.processes" . | quote }}
+{{- end }}
 {{- /* The image's entrypoint makes settings of these. Images of earlier releases would refuse them as WARREN_ variables. */}}
 {{ include "warren.fieldVariable" (list "POD_HOST" "spec.nodeName") }}
 {{ include "warren.fieldVariable" (list "POD_ZONE" "metadata.labels['topology.kubernetes.io/zone']") }}
@@ -108,6 +113,30 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
 {{- end }}
+{{- end }}
+
+{{- define "warren.processes" -}}
+{{- $wanted := (.Values.settings).processes | default .Values.processes | default 1 | toString -}}
+{{- if eq $wanted "auto" -}}
+{{- $cpu := ((.Values.resources).limits).cpu | default ((.Values.resources).requests).cpu | default 1 | toString -}}
+{{- $count := divf (trimSuffix "m" $cpu) (ternary 1000 1 (hasSuffix "m" $cpu)) | floor | int -}}
+{{- with ((.Values.resources).limits).memory -}}
+{{- $count = min $count (div (include "warren.bytes" (ternary (int64 . | toString) (toString .) (kindIs "float64" .)) | int64) 536870912) -}}
+{{- end -}}
+{{- max 1 (min $count 8) -}}
+{{- else -}}
+{{- $wanted -}}
+{{- end -}}
+{{- end }}
+
+{{/* The cluster ports of the processes after the first, by name, as JSON. */}}
+{{- define "warren.processPorts" -}}
+{{- $step := (.Values.settings).cluster_port_step | default 100 | int -}}
+{{- $ports := dict -}}
+{{- range untilStep 1 (include "warren.processes" . | int) 1 -}}
+{{- $_ := set $ports (printf "cluster-%d" (add1 .)) (add 7672 (mul . $step)) -}}
+{{- end -}}
+{{- toJson $ports -}}
 {{- end }}
 
 {{- define "warren.nodeMounts" -}}

@@ -19,6 +19,11 @@
 {{- end }}
 {{- end }}
 
+{{- $processes := include "warren.processes" . | int }}
+{{- if and (gt $processes 1) (gt (mul $processes .Values.replicaCount) 64) }}
+{{- printf "a cluster can have 64 processes, and %v pods of %d would have more: lower processes or replicaCount." .Values.replicaCount $processes | fail }}
+{{- end }}
+
 {{- $full := include "warren.fullname" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $full }}
 {{- $claims := .spec.volumeClaimTemplates | default list }}

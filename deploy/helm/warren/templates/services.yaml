@@ -13,6 +13,10 @@ spec:
     - name: cluster
       port: 7672
       targetPort: cluster
+    {{- range $name, $port := include "warren.processPorts" . | fromJson }}
+    - name: {{ $name }}
+      port: {{ int $port }}
+    {{- end }}
     - name: amqp
       port: 5672
       targetPort: amqp

@@ -115,6 +115,10 @@ spec:
               containerPort: 15692
             - name: cluster
               containerPort: 7672
+            {{- range $name, $port := include "warren.processPorts" . | fromJson }}
+            - name: {{ $name }}
+              containerPort: {{ int $port }}
+            {{- end }}
             {{- if include "warren.tlsSecret" . }}
             - name: amqps
               containerPort: 5671
