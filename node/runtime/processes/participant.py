@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from cluster.host import Host
 from cluster.roster import State
 from cluster.types import METADATA_GROUP
-from node.broker.version import NEWEST
+from node.broker.version import Behaviour
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.status import CoreStatus
@@ -20,7 +20,7 @@ from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import StartupError
 
 POLL_S = 0.1
-VERSION = NEWEST
+VERSION = Behaviour.RELAY
 """Further processes join from this version on: an earlier planner would take them for nodes."""
 
 
@@ -76,7 +76,7 @@ class Participant:
 
     @property
     def _is_idle(self) -> bool:
-        return all(group.stream.applied == group.stream.submitted for group in self.host.groups.values())
+        return all(group.stream.applied == group.stream.submitted for group in self.host.handles.values())
 
     def unready_reason(self) -> str | None:
         """Why the node is not ready although this process is.
