@@ -45,7 +45,7 @@ def bulk_bytes(envelope: Envelope) -> int:
     for batch in envelope.batches:
         size += len(batch.data) + ITEM_BYTES
     for rare in envelope.rare:
-        if isinstance(rare, SnapshotPart | RepairReply):
+        if isinstance(rare, Bulky):
             size += _size_bytes(rare)
     return size
 
