@@ -24,7 +24,7 @@ logger = logging.getLogger(__name__)
 
 TICK_S = 0.05
 LATE_S = (COMMIT_MS_MAX + 1) / 1000
-"""After a turn that wrote something, the driver waits this long before it checks whether a commit is late."""
+"""A commit that has not come after this time is late."""
 
 
 class Core(Protocol):
@@ -230,8 +230,11 @@ class Driver:
             self._send(turn.envelopes)
         if turn.writes:
             self._write(turn.number, turn.writes)
-            if self._stall_timer is None:
-                self._stall_timer = self._loop.call_later(LATE_S, self._check_pending)
+        if turn.awaits_commit:
+            self._stall_timer = self._stall_timer or self._loop.call_later(LATE_S, self._check_pending)
+        elif self._stall_timer is not None:
+            self._stall_timer.cancel()
+            self._stall_timer = None
         if turn.outputs:
             self._execute(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
         for group, node, reason in turn.expired_sessions:

@@ -139,6 +139,7 @@ class Host:
         self.on_handle_changed: Callable[[int], None] = lambda _: None  # set from outside
         self._touched: dict[int, Group] = {}
         self.active: dict[int, AnyGroup] = {}  # groups that had something to do in the open turn
+        self._uncommitted: dict[int, None] = {}  # groups that this node leads, and that wait for a majority
         self._touched_next: dict[int, Group] = {}  # these take part in the next turn, not in this one
         self.peers: dict[int, Peer] = {}  # the other members of the roster, ascending
         self.links: dict[int, TransientLink] = {}
@@ -326,7 +327,8 @@ class Host:
         self.set_clock(now_ms)
         self._ticks += 1
         for group in self.groups.values():
-            self._send(group, group.tick())
+            if messages := group.tick():
+                self._send(group, messages)
             if group.stream.pending and group.raft.leader:
                 self._resend_overdue(self.handles[group.id], group.raft.leader)
         for gateway in self.replicas.gateways.values():
@@ -356,13 +358,13 @@ class Host:
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow member. Returns whether to call this again in some milliseconds."""
         self.set_clock(now_ms)
-        is_waiting = False
-        for group in self.groups.values():
-            if group.raft.broadcast_if_stalled():
-                is_waiting = True
-                if group.raft.has_ready():
-                    group.touch()
-        return is_waiting
+        for gid in list(self._uncommitted):
+            group = self.groups.get(gid)
+            if group is None or not group.raft.broadcast_if_stalled():
+                del self._uncommitted[gid]
+            elif group.raft.has_ready():
+                group.touch()
+        return bool(self._uncommitted)
 
     def set_clock(self, now_ms: int) -> None:
         """Take the present time. A tick or a turn does so, too."""
@@ -641,6 +643,10 @@ class Host:
                 output = GroupOutput()
                 group.collect(turn.number, self.now_ms, output)
                 self._dispatch(group, output)
+                if group.raft.awaits_commit:
+                    self._uncommitted[group.id] = None
+                else:
+                    self._uncommitted.pop(group.id, None)
         if self.replicas.touched_gateways:
             self._collect_gateways()
         if METADATA_GROUP in self.active:
@@ -696,7 +702,7 @@ class Host:
         self.active.clear()
         self._touched.update(self._touched_next)
         self._touched_next.clear()
-        turn.more = self.has_work()
+        turn.awaits_commit, turn.more = bool(self._uncommitted), self.has_work()
         return turn
 
     def has_work(self) -> bool:

@@ -176,6 +176,11 @@ class Raft:
         return self.role is Role.LEADER
 
     @property
+    def awaits_commit(self) -> bool:
+        """Whether this member leads, and has entries that lack a majority."""
+        return self.leadership is not None and self.log.commit < self.log.last_index
+
+    @property
     def is_idle(self) -> bool:
         """Whether this member knows no leader and does not campaign."""
         return self.role is Role.FOLLOWER and self.leader == 0

@@ -448,8 +448,8 @@ def _answer_reads(raft: "Raft", lead: Leadership) -> None:
 
 def broadcast_if_stalled(raft: "Raft") -> bool:
     """Whether entries wait for a majority. If they wait for too long, even lazy followers get them."""
-    lead, log = raft.leadership, raft.log
-    if lead is None or log.commit == log.last_index:
+    lead = raft.leadership
+    if lead is None or not raft.awaits_commit:
         return False
     if is_stuck(raft):
         lead.wants_broadcast = True

@@ -63,6 +63,7 @@ class Turn:
         divergences: replicas that turned out to differ.
         resync: why this node must give up its store and resync now. Empty: it need not.
         roster: this node has adopted a newer roster: store it, and link to its members and to no others.
+        awaits_commit: a group that this node leads has entries without a majority. See `Host.broadcast_if_stalled`.
         more: there is more to do, and nothing to wait for.
     """
 
@@ -79,4 +80,5 @@ class Turn:
     resync: str = ""
     roster: Roster | None = None
     outputs: list[Any] = field(default_factory=list)
+    awaits_commit: bool = False
     more: bool = False

@@ -169,11 +169,11 @@ def test_outputs_that_a_pause_has_made_stale_are_not_carried_out() -> None:
     assert asyncio.run(run()) == ["carry out ['x']", "carry out ['y']"]
 
 
-def test_commits_of_what_was_written_are_looked_after_until_they_came() -> None:
+def test_commits_are_looked_after_until_they_came() -> None:
     async def run() -> list[str]:
         core = RecordingCore()
         core.news = False
-        core.turns = [Turn(1), Turn(2, [GroupWrite(1)]), Turn(3, [GroupWrite(1)])]
+        core.turns = [Turn(1), Turn(2, awaits_commit=True), Turn(3, awaits_commit=True)]
         core.late = [True, True, False]
         loop, now_s = asyncio.get_running_loop(), 0.0
         loop.time = lambda: now_s  # however busy the machine is
@@ -191,15 +191,19 @@ def test_commits_of_what_was_written_are_looked_after_until_they_came() -> None:
     assert asyncio.run(run()) == ["flush"] * 3 + ["late?"] * 3
 
 
-def test_nothing_is_looked_after_where_nothing_was_written() -> None:
+def test_a_commit_that_came_in_time_wakes_nobody() -> None:
     async def run() -> list[str]:
         core = RecordingCore()
-        core.turns = [Turn(1, [], {2: Envelope(1, 1, 1)})]
+        core.turns = [Turn(1, [GroupWrite(1)], awaits_commit=True, more=True), Turn(2)]
+        loop, now_s = asyncio.get_running_loop(), 0.0
+        loop.time = lambda: now_s
         Shells(core).driver.wake()
-        await asyncio.sleep(LATE_S * 3)
+        for step in range(8):
+            now_s += LATE_S * (step > 3)
+            await asyncio.sleep(0)
         return core.calls
 
-    assert asyncio.run(run()) == ["flush"]
+    assert asyncio.run(run()) == ["flush"] * 2
 
 
 def test_missed_ticks_are_not_made_up_for() -> None:

@@ -331,7 +331,9 @@ def test_late_commit_is_asked_of_the_member_that_was_lazyd() -> None:
         world.run(until_ms=world.now_ms + 1000)
     host.submit(group, (bytes(8),))
     now_ms = host.now_ms
-    (asked,) = host.flush(now_ms).envelopes
+    turn = host.flush(now_ms)
+    (asked,) = turn.envelopes
+    assert turn.awaits_commit
     assert host.broadcast_if_stalled(now_ms + COMMIT_MS_MAX)
     assert host.flush(now_ms + COMMIT_MS_MAX).envelopes == {}
     assert host.broadcast_if_stalled(now_ms + COMMIT_MS_MAX + 1)
