@@ -41,7 +41,13 @@ class GroupLife:
         last = view.last_index()
         write = GroupWrite(GROUP)
         kind = self.random.choice(["append", "append", "append", "cut", "apply", "save", "trim", "install"])
-        if kind == "append":
+        if kind == "install" and self.random.random() < 0.3:
+            self.applied, self.commit, self.live = 0, 0, set()
+            write.install, write.hard_state = (
+                SnapshotMeta(0, 0, 0, FIRST, 0),
+                HardState(self.term, 0, 0, True),
+            )
+        elif kind == "append":
             write.entries = self._entries(last + 1, self.random.randint(1, 5))
         elif kind == "cut" and last > self.commit:
             self.term += 1
@@ -110,6 +116,8 @@ def assert_alike(store: LmdbStore, disk: Disk) -> None:
     rows = list(disk.stored_below(GROUP, last))
     assert set(rows) <= set(store.stored_below(GROUP, last))
     image = disk.images[GROUP]
+    if not (last or image.live):  # of a deleted replica, no row is left
+        assert list(store.stored_below(GROUP, 1 << 62)) == []
     # A live row that came for an entry which is not applied here: until the install, nobody asks for either.
     for index in set(rows) - (image.log.keys() & image.live.keys()):
         # The time first: with the data, the entry comes into memory.

@@ -48,7 +48,7 @@ class Twins:
             self.compare()
 
     def sync(self) -> None:
-        while not self.harness.durable or self.harness.durable[-1] < self.harness._number:
+        while max(self.harness.durable, default=0) < self.harness._number:
             self.harness.wait()
             assert not self.harness.failures
         self.disk.sync()
