@@ -6,7 +6,7 @@ from anywhere: from its log, its data directory, or a peer.
 """
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from enum import StrEnum
 from typing import Any, NamedTuple, Self, TypeVar
@@ -164,6 +164,14 @@ class Roster:
 
     def processes_of(self, node_name: str) -> list[Member]:
         return [member for member in self.members.values() if member.profile.node_name == node_name]
+
+    def nodes_of(self, members: Iterable[int]) -> set[str]:
+        return {self.members[node].profile.node_name for node in members}
+
+    @property
+    def voter_count(self) -> int:
+        """How many voters each shard can have now: a node has at most one."""
+        return min(self.replicas, len(self.nodes_of(self.ids(State.ACTIVE))))
 
     def ids(self, state: State) -> list[int]:
         return [node for node, member in self.members.items() if member.state is state]

@@ -55,14 +55,12 @@ class Lifecycle:
             }
         if self._planned == (roster, available, voting):
             return roster
-        placements = planner.plan(roster, available, voting)
-        if placements == roster.placements:
-            if not unfit and self._groups[METADATA_GROUP].version >= version.RELAY:
-                grown = planner.add_shards(roster, voting)
-                if grown != roster:
-                    return grown
+        planned = replace(roster, placements=planner.plan(roster, available, voting))
+        if not unfit and self._groups[METADATA_GROUP].version >= version.RELAY:
+            planned = planner.refine(planned, voting)
+        if planned == roster:
             self._planned = (roster, available, voting)
-        return replace(roster, placements=placements)
+        return planned
 
     def _advance(self, roster: Roster, member: Member, now_ms: int) -> Roster:
         node = member.id

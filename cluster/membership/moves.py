@@ -123,8 +123,7 @@ class Moves:
     def _is_misplanned(self, gid: int) -> bool:
         """Whether the planner has yet to give a shard as many voters as `replicas` asks for."""
         roster = self._roster
-        count = min(roster.replicas, len(roster.ids(State.ACTIVE)))
-        return gid != METADATA_GROUP and len(roster.placements[gid].voters) != count
+        return gid != METADATA_GROUP and len(roster.placements[gid].voters) != roster.voter_count
 
     def _obstacle(self, gids: Collection[int]) -> str:
         """What keeps these groups from getting the voters that they should have."""
@@ -138,7 +137,9 @@ class Moves:
         roster = self._roster
         wanted, voters = roster.placements[gid].voters, self._groups[gid].configuration.voters
         if self._is_misplanned(gid) or any(roster.members[node].state is State.LEAVING for node in wanted):
-            spare = [n for n, m in roster.members.items() if n not in wanted and m.state is not State.LEAVING]
+            staying = [n for n, m in roster.members.items() if m.state is not State.LEAVING]
+            taken = roster.nodes_of([node for node in wanted if node in staying])
+            spare = [node for node in staying if roster.members[node].profile.node_name not in taken]
             return spare if all(map(self._problem, spare)) else []
         unable = [node for node in wanted if self._problem(node)]
         return unable if 2 * len(unable) >= len(wanted) else [node for node in unable if node not in voters]

@@ -1,15 +1,17 @@
 """The planner: decides which members should vote in each group, and which should lead it.
 
-It is a pure function of the roster, and moves as little as it can. In the order of their weight, its aims are: enough
-voters, none on a node that leaves; different hosts; different zones; equal shares of votes; equal shares of
-leaderships. It never gives a new vote to a node that is unavailable, and takes none away because a node is down: that
-is decided in lifecycle.py. Its result is a fixed point, so a cluster at rest stays at rest.
+It is a pure function of the roster, and moves as little as it can. No two voters of a group are processes of one node.
+In the order of their weight, its other aims are: enough voters, none on a member that leaves; different hosts;
+different zones; equal shares of votes; equal shares of leaderships. The metadata counts for no share, since every
+member keeps it. The planner never gives a new vote to a member that is unavailable, and takes none away because a
+member is down: that is decided in lifecycle.py. Its result is a fixed point, so a cluster at rest stays at rest.
 """
 
-from collections import Counter, deque
-from collections.abc import Collection, Mapping, Sequence
+from collections import Counter, defaultdict, deque
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
+from cluster.membership.copysets import gather
 from cluster.membership.placement import METADATA_VOTERS_MAX
 from cluster.roster import Placement, Roster, State
 from cluster.types import METADATA_GROUP
@@ -18,6 +20,8 @@ SHARDS_PER_MEMBER = 3
 """So many shards each member should lead: enough to even out their load, and few enough to keep batches full."""
 FORMED_SHARE = 6
 """A cluster that was formed with few shards keeps few: one for each member, for every so many of them."""
+FORMED_MEMBERS = 3
+"""Up to so many members, a cluster keeps the shards that it was formed with."""
 
 
 def plan(
@@ -29,24 +33,32 @@ def plan(
         available: the members that could take a vote now.
         voting: the actual voters of each group.
     """
-    planner = _VoterPlanner(roster, available, voting)
-    voters = planner.plan()
-    leaders = _plan_leaders(roster, voters)
-    return tuple(
-        [Placement(tuple(sorted(each)), leader) for each, leader in zip(voters, leaders, strict=True)]
-    )
+    return _with_leaders(roster, _VoterPlanner(roster, available, voting).plan())
 
 
-def add_shards(roster: Roster, voting: Mapping[int, Collection[int]]) -> Roster:
-    """The roster with as many shards as its members can keep busy. All of them must be available."""
+def refine(roster: Roster, voting: Mapping[int, Collection[int]], large: Collection[int] = ()) -> Roster:
+    """A planned roster with as many shards as its members can keep busy, on few copysets. All must be available.
+
+    Args:
+        large: the shards whose replicas are not worth copying for the sake of fewer copysets.
+    """
     active = roster.ids(State.ACTIVE)
-    per_member = min(SHARDS_PER_MEMBER, -(-roster.formation.shards // FORMED_SHARE))
-    missing = per_member * len(active) - roster.shard_count
-    if missing <= 0 or len(active) <= SHARDS_PER_MEMBER or len(active) < len(roster.members):
+    if len(active) <= FORMED_MEMBERS or len(active) < len(roster.members):
         return roster
     known = len(roster.placements)
-    unplaced = replace(roster, placements=roster.placements + (Placement((), 0),) * missing)
-    placements = plan(unplaced, active, {**voting, **dict.fromkeys(range(known, known + missing), ())})
+    per_member = min(SHARDS_PER_MEMBER, -(-roster.formation.shards // FORMED_SHARE))
+    if missing := range(known, per_member * len(active) + 1):
+        roster = replace(roster, placements=roster.placements + (Placement((), 0),) * len(missing))
+        roster = replace(roster, placements=plan(roster, active, {**voting, **dict.fromkeys(missing, ())}))
+
+    def may_replace(voters: Collection[int], old: int, new: int) -> bool:
+        changed = [new if node == old else node for node in voters]
+        is_apart = len(roster.nodes_of(changed)) == len(changed)
+        return is_apart and crowding(roster, changed) <= crowding(roster, voters)
+
+    shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid != METADATA_GROUP}
+    gathered = gather(shards, {gid: voting[gid] for gid in large}, may_replace)
+    placements = _with_leaders(roster, [roster.placements[METADATA_GROUP].voters, *gathered.values()])
     added = tuple([placement.voters for placement in placements[known:]])
     return replace(roster, placements=placements, added_shards=roster.added_shards + added)
 
@@ -69,17 +81,20 @@ class _VoterPlanner:
     ) -> None:
         self._roster = roster
         self._active = roster.ids(State.ACTIVE)
-        self._candidates = [node for node in self._active if node in available]
+        self._nodes = roster.nodes_of(self._active)
+        self._node_of = {node: member.profile.node_name for node, member in roster.members.items()}
+        self._candidates = dict.fromkeys([node for node in self._active if node in available])
         # Two voters survive no failure. If a third is on its way, a group goes from one to three in one change.
-        is_growing = any(node in available for node in roster.ids(State.JOINING))
-        self._awaits_third = is_growing and len(self._active) == 2 and roster.replicas > 2
+        arriving = roster.nodes_of([node for node in roster.ids(State.JOINING) if node in available])
+        self._awaits_third = bool(arriving - self._nodes) and len(self._nodes) == 2 and roster.replicas > 2
         self._voting = voting
-        self._crowdings: dict[frozenset[int], tuple[int, int]] = {}
-        self._voters = [
-            [node for node in placement.voters if self._keeps(gid, node)]
-            for gid, placement in enumerate(roster.placements)
-        ]
-        self._load = Counter([node for voters in self._voters for node in voters])
+        self._fits: dict[frozenset[int], list[int]] = {}
+        self._voters: list[list[int]] = [[] for _ in roster.placements]
+        self._load = dict.fromkeys(roster.members, 0)
+        for gid, placement in enumerate(roster.placements):
+            for node in placement.voters:
+                if self._keeps(gid, node) and self._is_apart(node, self._voters[gid]):
+                    self._add(gid, node)
 
     def plan(self) -> list[list[int]]:
         groups = [gid for gid, voters in enumerate(self._voters) if not self._waits(gid, voters)]
@@ -98,85 +113,97 @@ class _VoterPlanner:
 
     def _count(self, gid: int) -> int:
         wanted = self._metadata_voters() if gid == METADATA_GROUP else self._roster.replicas
-        return max(1, min(wanted, len(self._active)))
+        return max(1, min(wanted, len(self._nodes)))
 
     def _metadata_voters(self) -> int:
         """Five, but three if there are fewer nodes, or if only that survives a lost zone. Never below a shard's."""
-        zones = Counter([self._roster.members[node].profile.zone for node in self._active])
+        zone_of = {self._node_of[node]: self._roster.members[node].profile.zone for node in self._active}
+        zones = Counter(zone_of.values())
         spread = sum([min(count, METADATA_VOTERS_MAX // 2) for count in zones.values()])
         is_lopsided = len(zones) >= 3 and spread < METADATA_VOTERS_MAX
-        count = 3 if is_lopsided or len(self._active) < METADATA_VOTERS_MAX else METADATA_VOTERS_MAX
+        count = 3 if is_lopsided or len(self._nodes) < METADATA_VOTERS_MAX else METADATA_VOTERS_MAX
         return max(count, self._roster.replicas)
 
     def _resize(self, gid: int) -> None:
         voters, count, roster = self._voters[gid], self._count(gid), self._roster
+        voting = self._voting[gid]
         while len(voters) < count:
-            # Without a candidate, the vote stays where it is, even on a node that leaves.
-            spare = [node for node in self._candidates if node not in voters] or [
-                node for node in self._voting[gid] if node in roster.members and node not in voters
-            ]
+            # Without a candidate, the vote stays where it is, even on a member that leaves.
+            spare = self._best_fits(voters) or self._least_crowding(
+                voters, [node for node in voting if node in roster.members]
+            )
             if not spare:
                 break
-            self._add(
-                voters,
-                min(
-                    spare,
-                    key=lambda n: (
-                        self._crowding([*voters, n]),
-                        self._load[n],
-                        n not in self._voting[gid],
-                        n,
-                    ),
-                ),
-            )
+            self._add(gid, min(spare, key=lambda node: (self._load[node], node not in voting, node)))
         if not voters:  # this replica of the group is behind, and knows only voters that are gone
             for node in roster.placements[gid].voters:
-                self._add(voters, node)
+                self._add(gid, node)
         while len(voters) > count:
-            self._remove(voters, min(voters, key=lambda node: self._worth(gid, node)))
+            self._remove(gid, min(voters, key=lambda node: self._worth(gid, node)))
 
     def _worth(self, gid: int, node: int) -> tuple[object, ...]:
         """Orders the voters of a group by how much it would miss them."""
         rest = [each for each in self._voters[gid] if each != node]
         is_leader = node == self._roster.placements[gid].leader
-        return node in self._candidates, self._crowding(rest), -self._load[node], is_leader, -node
+        return node in self._candidates, crowding(self._roster, rest), -self._load[node], is_leader, -node
 
     def _improve(self, gid: int) -> bool:
         """Make the best swap that spreads the group better, or as well and with more equal shares."""
         voters, roster, load = self._voters[gid], self._roster, self._load
-        leader = roster.placements[gid].leader
-        swaps = [
-            (
-                self._crowding([new, *(v for v in voters if v != old)]),
-                load[new] - load[old],
-                old == leader,
-                old,
-                new,
-            )
-            for old in voters
-            if old in self._candidates
-            for new in self._candidates
-            if new not in voters
-        ]
-        if not swaps or (best := min(swaps))[:2] >= (self._crowding(voters), -1):
-            return False
-        self._remove(voters, best[3])
-        self._add(voters, best[4])
-        return True
+        swaps = []
+        for old in voters:
+            if old in self._candidates:
+                rest = [node for node in voters if node != old]
+                fits = self._best_fits(rest)
+                new = min(fits, key=load.__getitem__)
+                if old not in fits or (gid != METADATA_GROUP and load[old] - load[new] > 1):
+                    is_leader = old == roster.placements[gid].leader
+                    swaps.append((crowding(roster, [*rest, new]), load[new] - load[old], is_leader, old, new))
+        if swaps:
+            *_, old, new = min(swaps)
+            self._remove(gid, old)
+            self._add(gid, new)
+        return bool(swaps)
 
-    def _crowding(self, voters: list[int]) -> tuple[int, int]:
+    def _best_fits(self, voters: list[int]) -> list[int]:
         key = frozenset(voters)
-        if key not in self._crowdings:
-            self._crowdings[key] = crowding(self._roster, voters)
-        return self._crowdings[key]
+        if key not in self._fits:
+            self._fits[key] = self._least_crowding(voters, self._candidates)
+        return self._fits[key]
 
-    def _add(self, voters: list[int], node: int) -> None:
-        voters.append(node)
-        self._load[node] += 1
+    def _least_crowding(self, voters: list[int], members: Iterable[int]) -> list[int]:
+        """Those of `members` that may vote beside `voters`, and share the fewest hosts and zones with them."""
+        roster, node_of = self._roster, self._node_of
+        taken = {node_of[node] for node in voters}
+        hosts = {roster.members[node].profile.host for node in voters}
+        alike: dict[tuple[str, str], list[int]] = {}  # members that crowd equally
+        for node in members:
+            if node_of[node] not in taken:
+                profile = roster.members[node].profile
+                alike.setdefault((profile.host if profile.host in hosts else "", profile.zone), []).append(
+                    node
+                )
+        ranked = [(crowding(roster, [*voters, nodes[0]]), nodes) for nodes in alike.values()]
+        least = min([rank for rank, _ in ranked], default=None)
+        return sorted([node for rank, nodes in ranked if rank == least for node in nodes])
 
-    def _remove(self, voters: list[int], node: int) -> None:
-        voters.remove(node)
-        self._load[node] -= 1
+    def _is_apart(self, node: int, voters: list[int]) -> bool:
+        return all(self._node_of[node] != self._node_of[each] for each in voters)
+
+    def _add(self, gid: int, node: int) -> None:
+        self._voters[gid].append(node)
+        self._load[node] += gid != METADATA_GROUP
+
+    def _remove(self, gid: int, node: int) -> None:
+        self._voters[gid].remove(node)
+        self._load[node] -= gid != METADATA_GROUP
+
+
+def _with_leaders(roster: Roster, voters: Sequence[Sequence[int]]) -> tuple[Placement, ...]:
+    leaders = _plan_leaders(roster, voters)
+    return tuple(
+        [Placement(tuple(sorted(each)), leader) for each, leader in zip(voters, leaders, strict=True)]
+    )
 
 
 def _plan_leaders(roster: Roster, voters: Sequence[Sequence[int]]) -> list[int]:
@@ -192,30 +219,33 @@ def _plan_leaders(roster: Roster, voters: Sequence[Sequence[int]]) -> list[int]:
         if leaders[gid] not in choices[gid]:
             leaders[gid] = min(choices[gid], key=lambda node: load[node])
             load[leaders[gid]] += 1
-    while any(
-        _shift_lead(node, leaders, choices, load) for node in sorted(load, key=lambda n: (-load[n], n))
-    ):
+    while _shift_lead(leaders, choices, load):
         pass
     if leaders[METADATA_GROUP] not in choices[METADATA_GROUP]:
         leaders[METADATA_GROUP] = min(choices[METADATA_GROUP], key=lambda node: load[node])
     return leaders
 
 
-def _shift_lead(start: int, leaders: list[int], choices: Sequence[Sequence[int]], load: Counter[int]) -> bool:
-    """Pass one leadership from `start` to a node with two fewer, along the shortest chain of shards that allows it."""
-    reached_by: dict[int, int] = {start: METADATA_GROUP}  # node -> the shard that it would take over
-    queue = deque([start])
-    while queue:
-        node = queue.popleft()
-        if load[node] <= load[start] - 2:
-            load[start] -= 1
-            load[node] += 1
-            while node != start:
-                gid = reached_by[node]
-                leaders[gid], node = node, leaders[gid]
-            return True
-        for gid in range(METADATA_GROUP + 1, len(leaders)):
-            if leaders[gid] == node:
+def _shift_lead(leaders: list[int], choices: Sequence[Sequence[int]], load: Counter[int]) -> bool:
+    """Pass one leadership to a member with two fewer, along the shortest chain of shards that allows it."""
+    led = defaultdict(list)
+    for gid in range(METADATA_GROUP + 1, len(leaders)):
+        led[leaders[gid]].append(gid)
+    # By member: the shard that it would take over. What a busier member has reached in vain is of no use to the next.
+    reached_by: dict[int, int] = {}
+    for start in sorted(load, key=lambda node: (-load[node], node)):
+        queue = deque([] if start in reached_by else [start])
+        reached_by.setdefault(start, METADATA_GROUP)
+        while queue:
+            node = queue.popleft()
+            if load[node] <= load[start] - 2:
+                load[start] -= 1
+                load[node] += 1
+                while node != start:
+                    gid = reached_by[node]
+                    leaders[gid], node = node, leaders[gid]
+                return True
+            for gid in led[node]:
                 others = [each for each in choices[gid] if each not in reached_by]
                 reached_by.update(dict.fromkeys(others, gid))
                 queue.extend(others)

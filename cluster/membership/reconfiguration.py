@@ -53,7 +53,7 @@ class Reconfiguration:
     def _voter_changes(self, roster: Roster, group: Group, now_ms: int) -> list[tuple[Operation, int]]:
         placement, voters = roster.placements[group.id], group.raft.configuration.voters
         wanted = list(placement.voters)
-        if len(wanted) < min(len(voters), roster.replicas, len(roster.ids(State.ACTIVE))):
+        if len(wanted) < min(len(voters), roster.voter_count):
             return []  # the plan withdrew a vote that was being granted; the next plan keeps it
         ready = [node for node in wanted if self._is_ready(group, node)]
         if self._node not in wanted:

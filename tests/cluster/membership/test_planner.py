@@ -2,15 +2,16 @@
 
 import random
 from collections import Counter
+from collections.abc import Collection
 from dataclasses import replace
 from itertools import combinations
 
 import pytest
 
-from cluster.membership.planner import crowding, plan
+from cluster.membership.planner import crowding, plan, refine
 from cluster.membership.roster_changes import admit, set_profile, set_replicas, set_state
 from cluster.roster import Departure, Profile, Roster, State
-from tests.rosters import roster_of
+from tests.rosters import roster_of, with_active
 
 SHARDS = 16
 
@@ -19,6 +20,11 @@ def planned(roster: Roster, down: tuple[int, ...] = ()) -> Roster:
     """The next roster of a cluster that has carried out this one."""
     voting = {gid: placement.voters for gid, placement in enumerate(roster.placements)}
     return replace(roster, placements=plan(roster, [n for n in roster.members if n not in down], voting))
+
+
+def refined(roster: Roster, large: Collection[int] = ()) -> Roster:
+    voting = {gid: placement.voters for gid, placement in enumerate(roster.placements)}
+    return refine(planned(roster), voting, large)
 
 
 def grown(roster: Roster, state: State = State.ACTIVE, zone: str = "", host: str = "") -> Roster:
@@ -55,14 +61,14 @@ def test_every_node_votes_and_leads_its_share(nodes: int) -> None:
     while len(one_by_one.members) < nodes:
         one_by_one = planned(grown(one_by_one))
     for roster in (one_by_one, planned(roster_of(nodes, SHARDS))):
-        assert spread(Counter(node for each in roster.placements for node in each.voters), roster) <= 1
+        assert spread(Counter(node for each in roster.placements[1:] for node in each.voters), roster) <= 1
         assert spread(Counter(each.leader for each in roster.placements[1:]), roster) <= 1
 
 
 def test_new_node_takes_only_its_share() -> None:
     before = planned(roster_of(5, SHARDS))
     after = planned(grown(before))
-    assert moved_votes(before, after) == (3 * SHARDS + 5) // 6
+    assert moved_votes(before, after) == 3 * SHARDS // 6
 
 
 def test_one_voter_becomes_three_in_one_change() -> None:
@@ -130,3 +136,61 @@ def test_plan_is_as_well_spread_as_can_be_and_rests(seed: int) -> None:
         for voters, _ in roster.placements[1:]:
             assert len(voters) == count and {*voters} <= {*active}
             assert crowding(roster, voters) == best
+
+
+NINE = with_active(roster_of(3, SHARDS), *[f"n{node}+{process}" for node in (1, 2, 3) for process in (2, 3)])
+
+
+def test_processes_of_one_node_share_its_votes_and_add_none() -> None:
+    roster = refined(with_active(roster_of(1, SHARDS), "n1+2", "n1+3", "n1+4"))
+    assert Counter(each.voters for each in roster.placements[1:]) == {(n,): 4 for n in (1, 2, 3, 4)}
+    assert {len(each.voters) for each in refined(NINE).placements} == {3}
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_votes_of_a_drained_process_stay_on_its_node(nodes: int) -> None:
+    before = planned(with_active(roster_of(nodes, SHARDS), "n1+2"))
+    leaving = set_state(before, nodes + 1, State.LEAVING, Departure.DRAINED)
+    assert {each.voters for each in planned(leaving).placements} == {tuple(range(1, nodes + 1))}
+    assert moved_votes(before, planned(leaving, down=(1,))) == 0
+
+
+def test_second_voter_does_not_wait_for_a_further_process() -> None:
+    roster = admit(grown(roster_of(1, SHARDS)), Profile("n2+2"), ())
+    assert {each.voters for each in planned(roster).placements} == {(1, 2)}
+
+
+@pytest.mark.parametrize("roster", [NINE, roster_of(9, SHARDS), roster_of(12, SHARDS)])
+def test_grown_cluster_gets_three_shards_a_member_on_disjoint_copysets(roster: Roster) -> None:
+    roster = refined(roster)
+    assert Counter(each.leader for each in roster.placements[1:]) == dict.fromkeys(roster.members, 3)
+    assert len({each.voters for each in roster.placements[1:]}) == len(roster.members) // 3
+    assert roster.added_shards == tuple(each.voters for each in roster.placements[SHARDS + 1 :])
+
+
+def test_large_shards_are_not_copied_for_fewer_copysets() -> None:
+    before = planned(roster_of(6, 18))
+    assert moved_votes(before, refined(before)) > 0
+    assert refined(before, large=range(1, 19)) == before
+
+
+@pytest.mark.parametrize("seed", range(40))
+def test_no_node_ever_has_two_votes_in_a_group(seed: int) -> None:
+    rng = random.Random(seed)
+    roster = roster_of(1, rng.choice((1, 4, SHARDS)))
+    for step in range(16):
+        active = roster.ids(State.ACTIVE)
+        if (draw := rng.random()) < 0.7:
+            node = rng.randint(1, 6)
+            profile = Profile(f"n{node}+{step + 2}", host=f"h{node % 4}", zone=f"z{node % 2}")
+            roster = set_state(admit(roster, profile, ()), roster.next_id, State.ACTIVE)
+        elif draw < 0.9:
+            roster = set_replicas(roster, rng.randint(1, 5))
+        elif len(active) > 1:
+            roster = set_state(roster, rng.choice(active), State.LEAVING, Departure.DRAINED)
+        hampered = planned(roster, down=tuple(node for node in roster.members if rng.random() < 0.3))
+        roster = refined(refined(hampered))  # new copysets may allow more equal shares
+        for voters, _ in hampered.placements + roster.placements:
+            assert len(roster.nodes_of(voters)) == len(voters)
+        assert {len(voters) for voters, _ in roster.placements[1:]} == {roster.voter_count}
+        assert refined(roster) == roster == Roster.decode(roster.encode())
