@@ -231,6 +231,6 @@ def test_entries_that_are_consumed_during_a_backup_go_once_it_ends() -> None:
 
 def test_node_without_all_shards_refuses() -> None:
     cluster = started(5)
-    run_until(cluster, lambda: cluster.cores[1].host.replicas.gateways)
+    assert cluster.cores[2].host.replicas.gateways
     with pytest.raises(BackupFailed, match="no replica of some shards"):
-        begin(cluster, 1)
+        begin(cluster, 2)
