@@ -31,6 +31,10 @@ BLOCK = 30
 SECRET = "the-secret-of-a-test"
 PROGRAM = ("-m", "node")
 """What a node runs, as arguments of Python."""
+IS_RELAYED = bool(os.environ.get("TEST_RELAYED"))
+"""Whether every cluster keeps its shards on three further nodes, so that all clients use them through the relay."""
+RELAYED_PROGRAM = (str(Path(__file__).parent / "helpers" / "relayed_node.py"),)
+STORAGE_OFFSETS = range(BLOCK - 4, BLOCK - 1)
 READY_S_MAX = 60.0
 END_S_MAX = 30.0
 ANSWER_S_MAX = 30.0
@@ -172,11 +176,15 @@ class Cluster:
         nodes: int = 3,
         settings: Mapping[str, object] | None = None,
         name: str = "test",
+        *,
+        is_relayed: bool = IS_RELAYED,
     ) -> None:
         """Args: directory: for data, files and logs; settings: more lines for every node's file, None for none."""
         self.directory = directory
         self._lock, self._base = claim_ports(nodes)
         self._settings = {"cluster_name": name, **(settings or {})}
+        self._is_relayed = is_relayed
+        self.storage_nodes: list[Node] = []
         self.nodes = [self._node(i) for i in range(nodes)]
         self.former_nodes: list[Node] = []
         peers = ",".join(f"{each.name}={HOST}:{each.cluster}" for each in self.nodes)
@@ -185,8 +193,10 @@ class Cluster:
 
     def _node(self, offset: int) -> Node:
         assert offset < BLOCK
-        port, name = self._base + offset, f"n{offset + 1}"
-        return Node(name, port, port + 1000, port + 2000, self.directory / name)
+        port = self._base + offset
+        name = f"s{STORAGE_OFFSETS.index(offset) + 1}" if offset in STORAGE_OFFSETS else f"n{offset + 1}"
+        program = RELAYED_PROGRAM if self._is_relayed else PROGRAM
+        return Node(name, port, port + 1000, port + 2000, self.directory / name, program)
 
     def _write(self, node: Node, settings: Mapping[str, object]) -> None:
         lines = {
@@ -209,17 +219,39 @@ class Cluster:
             for node in self.nodes:
                 node.start()
             self.wait_ready()
+            if self._is_relayed:
+                self._move_shards_away()
         except BaseException:
             self.close()
             raise
         return self
+
+    def _move_shards_away(self) -> None:
+        self.storage_nodes = [self._node(offset) for offset in STORAGE_OFFSETS]
+        for node in self.storage_nodes:
+            self._write(node, {"seeds": f"{HOST}:{self.nodes[0].cluster}", **self._settings})
+            node.start()
+        self.wait_ready(self.storage_nodes)
+        names = {node.name for node in self.storage_nodes}
+
+        def has_no_shard(node: Node) -> bool:
+            status = node.status(POLL_S)
+            shards = [shard for shard in status["shards"] if shard["group"]]
+            return not status["moves"] and all(
+                {each["node"] for each in shard["replicas"]} == names for shard in shards
+            )
+
+        for node in self.nodes:
+            if not wait_for(partial(has_no_shard, node), READY_S_MAX, every_s=0.2):
+                raise NotReady(f"{node.name} still has shards:\n{node.command('nodes').stdout}")
+        self.wait_ready()
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
         """End every process: kindly first, surely in the end."""
-        running = [node for node in self.nodes + self.former_nodes if node.is_running]
+        running = [node for node in self.nodes + self.storage_nodes + self.former_nodes if node.is_running]
         for node in running:
             assert node.process is not None
             node.resume()
@@ -273,7 +305,7 @@ class Cluster:
 
     def wait_settled(self, timeout_s: float = READY_S_MAX) -> None:
         """Wait until each running node has exactly `nodes` as members, and knows of no move."""
-        names = sorted(node.name for node in self.nodes)
+        names = sorted(node.name for node in self.nodes + self.storage_nodes)
 
         def is_settled(node: Node) -> bool:
             status = node.status(POLL_S)
@@ -320,9 +352,8 @@ class Cluster:
                     for shard in node.status(POLL_S)["shards"]:
                         if shard["group"] == group and (name := shard["leader"]):
                             votes[name] = votes.get(name, 0) + 1
-        return max(
-            (node for node in self.nodes if node.name in votes), key=lambda n: votes[n.name], default=None
-        )
+        named = [node for node in self.nodes + self.storage_nodes if node.name in votes]
+        return max(named, key=lambda node: votes[node.name], default=None)
 
     def wait_leader(self, group: int, timeout_s: float = 20.0) -> Node:
         """The leader of a group, once there is one."""

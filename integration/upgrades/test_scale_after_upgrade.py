@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from collections import Counter
 from functools import partial
 from pathlib import Path
 
@@ -68,6 +69,41 @@ def test_an_upgraded_cluster_grows_and_shrinks(tmp_path: Path) -> None:
     with cluster:
         store(cluster.nodes[0])
         asyncio.run(run(cluster))
+        check_upgraded(cluster)
+
+
+def replica_counts(cluster: Cluster) -> set[int]:
+    """How many nodes store each shard."""
+    stored = Counter(
+        shard["group"] for node in cluster.nodes for shard in node.status()["shards"] if shard["is_local"]
+    )
+    return {count for group, count in stored.items() if group}
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path) -> None:
+    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    cluster = Cluster(tmp_path, 5)
+    for node in cluster.nodes:
+        node.program = old
+
+    def upgrade_and_shed(node: Node) -> list[Node]:
+        upgrade(cluster, node)
+        assert wait_for(lambda: replica_counts(cluster) == {3}, READY_S_MAX, every_s=0.5)
+        cluster.wait_settled()
+        return [node]
+
+    async def run_upgrade() -> None:
+        *first, last = cluster.nodes
+        async with Load(cluster) as load:
+            for node in first:
+                await load.during(f"{node.name} is upgraded", partial(upgrade, cluster, node))
+            await load.during("the last node is upgraded, and all shed", partial(upgrade_and_shed, last))
+
+    with cluster:
+        store(cluster.nodes[0])
+        asyncio.run(run_upgrade())
         check_upgraded(cluster)
 
 
