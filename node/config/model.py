@@ -176,13 +176,13 @@ class Config(BaseSettings):
     )
 
     shards: int = Field(
-        16, ge=1, le=1024, description="number of shards; fixed at the first start of the cluster"
+        16, ge=1, le=1024, description="number of shards of a new cluster; it adds more as it grows"
     )
     replicas: int = Field(
         3,
         ge=1,
         le=7,
-        description="number of nodes that vote in each shard of a new cluster; `warren replicas` changes it later",
+        description="number of nodes that store each shard of a new cluster; `warren replicas` changes it later",
     )
     dead_node_timeout_s: int = Field(
         600,
