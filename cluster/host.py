@@ -11,6 +11,7 @@ from typing import Any
 
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS, Clock, LogTime
+from cluster.gateways import Gateways
 from cluster.membership.availability import Availability
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leader_balancer import LeaderBalancer
@@ -44,7 +45,6 @@ from cluster.replication.envelope import (
     RepairRequest,
     RosterProposal,
 )
-from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group, Handle
 from cluster.replication.origin import EPOCH_SHIFT, OriginStream
 from cluster.replication.relay import Relay
@@ -158,24 +158,8 @@ class Host:
         )
         self.upgrade = Upgrade(options.version, self.groups, self.peers)
         self._session_expiry = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)
-        callbacks: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
-        self.repair = EntryRepair(self.node, self.groups, self.peers, store, self.clock, **callbacks)
-        self.backups = BackupManager(
-            self.node,
-            self.groups,
-            self.peers,
-            store,
-            self.clock,
-            handles=self.handles,
-            repair=self.repair,
-            **callbacks,
-        )
-        shared: Any = {"bytes_per_s_max": options.copy_bytes_per_s_max, "envelope": self._envelope}
-        self.senders = SnapshotSenders(self.groups, store, self.clock, entry=self.repair.entry, **shared)
-        self.receivers = SnapshotReceivers(self.groups, store, self.clock, dispatch=self._dispatch, **shared)
         self._handlers: dict[type, Handler] = {HealthReport: self._receive_report}
-        for part in (self.consistency_check, self.repair, self.senders, self.receivers, self.backups.freezer):
-            self._handlers.update(part.handlers())
+        self._open_transfers()
         self._open_relay()
         # Heartbeat replies that can wait, by peer.
         self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}
@@ -189,13 +173,38 @@ class Host:
         self._turn = Turn(1)
         self._open_membership()
 
+    def _open_transfers(self) -> None:
+        """Whatever copies entries or states outside of Raft."""
+        store, clock = self._store, self.clock
+        callbacks: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
+        self.repair = EntryRepair(self.node, self.groups, self.peers, store, clock, **callbacks)
+        self.backups = BackupManager(
+            self.node,
+            self.groups,
+            self.peers,
+            store,
+            self.clock,
+            handles=self.handles,
+            repair=self.repair,
+            **callbacks,
+        )
+        shared: Any = {"bytes_per_s_max": self.options.copy_bytes_per_s_max, "envelope": self._envelope}
+        self.senders = SnapshotSenders(self.groups, store, clock, entry=self.repair.entry, **shared)
+        self.receivers = SnapshotReceivers(self.groups, store, clock, dispatch=self._dispatch, **shared)
+        for part in (self.consistency_check, self.repair, self.senders, self.receivers, self.backups.freezer):
+            self._handlers.update(part.handlers())
+
     def _open_relay(self) -> None:
         self.relay = Relay(self.groups, self.peers, self._envelope)
-        self._handlers[RelayStatus], self._handlers[RelayRequest] = (
-            self._receive_status,
-            self.relay.receive_request,
+        self.gateways = Gateways(
+            self.replicas,
+            self.relay,
+            self.clock,
+            envelope=self._envelope,
+            dispatch=self._dispatch_stream,
+            delete=self._delete_replica,
         )
-        self._handlers[RelayFrame], self._handlers[RelayNote] = self._receive_frame, self.relay.receive_note
+        self._handlers.update({**self.relay.handlers(), **self.gateways.handlers()})
 
     def _open_groups(self, transient: StateMachine) -> None:
         epoch, time = self.options.boot << EPOCH_SHIFT, LogTime(self.clock, self.now_ms)
@@ -249,7 +258,7 @@ class Host:
         """Go by a committed roster from now on, unless this node has a newer one. `Turn.roster` reports it."""
         if roster.revision > self.roster.revision:
             if roster.generation > self.roster.generation:
-                self._reset_gateways()
+                self.gateways.reset()
             self.membership.follow(roster)
             self._turn.roster = roster
             self._update_peers(roster)
@@ -458,9 +467,7 @@ class Host:
             for group in self.groups.values():
                 group.raft.peer_lost(node)
                 group.touch()
-            for gateway in self.replicas.gateways.values():
-                if gateway.leader == node:
-                    gateway.leader = 0
+            self.gateways.peer_down(node)
             self._check_links()
         if refused and not peer.ended:
             peer.ended = True
@@ -580,38 +587,14 @@ class Host:
         if group.raft.has_ready():
             group.touch()
 
-    # -- gateways --------------------------------------------------------------------------------------
-
-    def _receive_status(self, node: int, status: RelayStatus) -> None:
-        group = self.groups.get(status.group)
-        if group is not None and self.replicas.is_surplus(group, status):
-            self._delete_replica(group)
-        if (gateway := self.replicas.gateways.get(status.group)) is not None:
-            output = GroupOutput()
-            gateway.receive_status(node, status, self.now_ms, output)
-            self._dispatch_any(gateway, output)
-
-    def _receive_frame(self, node: int, frame: RelayFrame) -> None:
-        if (gateway := self.replicas.gateways.get(frame.group)) is None:
-            self._envelope(node).rare.append(RelayRequest(frame.group, 0, 0))
-            return
-        output = GroupOutput()
-        gateway.receive_frame(frame, self.relay.port.unpack, self.now_ms, output)
-        self._dispatch_any(gateway, output)
-
-    def _reset_gateways(self) -> None:
-        """A recovery may have taken back entries, and terms, that they have seen."""
-        for gateway in self.replicas.gateways.values():
-            output = GroupOutput()
-            gateway.leader = gateway.term = gateway.applied = 0
-            gateway.reset(self.now_ms, output)
-            self._dispatch_any(gateway, output)
+    # -- replicas that come and go --------------------------------------------------------------------
 
     def _delete_replica(self, group: Group) -> None:
         self._turn.writes.append(self.replicas.delete(group, self._turn.number))
         self._waiting = deque([waiting for waiting in self._waiting if waiting.group is not group])
         for groups in (self._touched, self._touched_next, self.active):
             groups.pop(group.id, None)
+        self._uncommitted.pop(group.id, None)
         for part in (self.senders, self.receivers, self.repair, self.consistency_check):
             part.drop_group(group.id)
 
@@ -648,7 +631,7 @@ class Host:
                 else:
                     self._uncommitted.pop(group.id, None)
         if self.replicas.touched_gateways:
-            self._collect_gateways()
+            self.gateways.collect(turn.number)
         if METADATA_GROUP in self.active:
             self._adopt_applied_roster()
             self._is_intact = not self.groups[METADATA_GROUP].raft.recovering
@@ -673,14 +656,6 @@ class Host:
             self.receivers.send(open_turn=turn.number, durable_turn=self._durable)
         self._finish_durable()
         return turn
-
-    def _collect_gateways(self) -> None:
-        touched = self.replicas.touched_gateways
-        for gateway in touched.values():
-            output = GroupOutput()
-            gateway.collect(self._turn.number, self.now_ms, output)
-            self._dispatch_any(gateway, output)
-        touched.clear()
 
     def close_turn(self) -> Turn:
         """Return the open turn, which must now be carried out, and begin the next one."""
@@ -765,12 +740,10 @@ class Host:
             self.senders.offer(group, peer)
 
     def _dispatch_any(self, handle: Handle, output: GroupOutput) -> None:
-        if not isinstance(handle, Gateway):
+        if isinstance(handle, Group):
             self._dispatch(handle, output)
-            return
-        for node, request in output.requests:
-            self._envelope(node).rare.append(request)
-        self._dispatch_stream(handle.id, output)
+        else:
+            self._dispatch_stream(handle.id, output)
 
     def _dispatch_stream(self, gid: int, output: GroupOutput) -> None:
         """The part of an output that concerns this node's own commands and sessions."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from cluster.raft.membership import is_voter
-from cluster.replication.envelope import Envelope, RelayFrame, RelayNote, RelayRequest, RelayStatus
+from cluster.replication.envelope import Envelope, Handler, RelayFrame, RelayNote, RelayRequest, RelayStatus
 from cluster.replication.group import Group
 from cluster.replication.outbox import Item
 from cluster.types import SnapshotMeta
@@ -63,7 +63,10 @@ class Relay:
         """Send something to the `RelayPort` of a peer. It may get lost."""
         self._envelope(node).rare.append(RelayNote(group, content))
 
-    def receive_note(self, node: int, note: RelayNote) -> None:
+    def handlers(self) -> Mapping[type, Handler]:
+        return {RelayRequest: self.receive_request, RelayNote: self._receive_note}
+
+    def _receive_note(self, node: int, note: RelayNote) -> None:
         self.port.receive_note(node, note)
 
     def publish(self, group: Group) -> None:

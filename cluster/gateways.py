@@ -1,0 +1,82 @@
+"""The gateways of one node: it gives them their ticks, turns and messages, and sends what they ask for."""
+
+from collections.abc import Callable, Mapping
+
+from cluster.cluster_time import Clock
+from cluster.replica_set import ReplicaSet
+from cluster.replication.envelope import Envelope, Handler, RelayFrame, RelayRequest, RelayStatus
+from cluster.replication.gateway import Gateway
+from cluster.replication.group import Group
+from cluster.replication.relay import Relay
+from cluster.replication.turn import GroupOutput
+
+
+class Gateways:
+    """Args:
+    dispatch: puts the batches, effects, passed barriers and the reset of a group's output into the turn.
+    delete: gives up a replica.
+    """
+
+    def __init__(
+        self,
+        replicas: ReplicaSet,
+        relay: Relay,
+        clock: Clock,
+        *,
+        envelope: Callable[[int], Envelope],
+        dispatch: Callable[[int, GroupOutput], None],
+        delete: Callable[[Group], None],
+    ) -> None:
+        self._replicas = replicas
+        self._gateways = replicas.gateways
+        self._relay = relay
+        self._clock = clock
+        self._envelope = envelope
+        self._dispatch = dispatch
+        self._delete = delete
+
+    def handlers(self) -> Mapping[type, Handler]:
+        return {RelayStatus: self._receive_status, RelayFrame: self._receive_frame}
+
+    def collect(self, turn: int) -> None:
+        touched = self._replicas.touched_gateways
+        for gateway in touched.values():
+            output = GroupOutput()
+            gateway.collect(turn, self._clock.now_ms, output)
+            self._carry_out(gateway, output)
+        touched.clear()
+
+    def peer_down(self, node: int) -> None:
+        for gateway in self._gateways.values():
+            if gateway.leader == node:
+                gateway.leader = 0
+
+    def reset(self) -> None:
+        """A recovery may have taken back entries, and terms, that the gateways have seen."""
+        for gateway in self._gateways.values():
+            output = GroupOutput()
+            gateway.leader = gateway.term = gateway.applied = 0
+            gateway.reset(self._clock.now_ms, output)
+            self._carry_out(gateway, output)
+
+    def _receive_status(self, node: int, status: RelayStatus) -> None:
+        group = self._replicas.groups.get(status.group)
+        if group is not None and self._replicas.is_surplus(group, status):
+            self._delete(group)
+        if (gateway := self._gateways.get(status.group)) is not None:
+            output = GroupOutput()
+            gateway.receive_status(node, status, self._clock.now_ms, output)
+            self._carry_out(gateway, output)
+
+    def _receive_frame(self, node: int, frame: RelayFrame) -> None:
+        if (gateway := self._gateways.get(frame.group)) is None:
+            self._envelope(node).rare.append(RelayRequest(frame.group, 0, 0))
+            return
+        output = GroupOutput()
+        gateway.receive_frame(frame, self._relay.port.unpack, self._clock.now_ms, output)
+        self._carry_out(gateway, output)
+
+    def _carry_out(self, gateway: Gateway, output: GroupOutput) -> None:
+        for node, request in output.requests:
+            self._envelope(node).rare.append(request)
+        self._dispatch(gateway.id, output)
