@@ -8,6 +8,7 @@ from typing import Any
 from cluster.host import HostOptions
 from cluster.membership.placement import first_configurations
 from cluster.membership.roster_requests import Change, Outcome
+from cluster.replication.group import Group
 from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Profile, Roster
@@ -208,7 +209,7 @@ class SimCluster:
         """The node's store cannot be trusted: the node begins with an empty one, as recovering."""
         self.world.note(f"n{sim.id}", "resyncs")
         disk = Disk(max(sim.disk.mark, self.remembered(sim)) + 1_000)
-        disk.forgotten = [*sim.disk.forgotten, sim.disk.durable]
+        disk.forgotten, disk.deleted = [*sim.disk.forgotten, sim.disk.durable], sim.disk.deleted
         sim.disk = disk
         self._form(sim, recovering=True)
         for hook in self.on_resync:
@@ -274,6 +275,26 @@ class SimCluster:
     def roster(self) -> Roster:
         """The newest one that a node in service has."""
         return max([core.host.roster for core in self.cores.values()], key=lambda roster: roster.revision)
+
+    def replicas(self, group: int) -> dict[int, Group]:
+        """By node: the replicas of a group that serve their node's sessions."""
+        handles = {node: core.host.handles.get(group) for node, core in self.cores.items()}
+        return {node: handle for node, handle in handles.items() if isinstance(handle, Group)}
+
+    def gateways(self, group: int) -> list[int]:
+        """The nodes that use a shard through the relay."""
+        return [node for node, core in self.cores.items() if group in core.relayed]
+
+    def is_placed(self) -> bool:
+        """Whether each shard has a leader, and replicas on just the nodes where the roster wants them."""
+        roster = self.roster
+        return all(
+            core.host.roster == roster
+            and core.host.handles[gid].leader
+            and (gid in core.host.groups) == (gid in core.shards) == (node in roster.placements[gid].voters)
+            for node, core in self.cores.items()
+            for gid in range(1, roster.shard_count + 1)
+        )
 
     def running(self) -> list[int]:
         """The nodes that would answer a request now."""

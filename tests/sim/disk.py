@@ -120,6 +120,16 @@ class GroupImage:
         return self.log[index].term
 
 
+class Images(dict[int, GroupImage]):
+    """By group. To the checks, a group that was never here looks like one that is empty."""
+
+    def __missing__(self, group: int) -> GroupImage:
+        return GroupImage(SnapshotMeta(0, 0, 0, Configuration(()), FIRST))
+
+    def copy(self) -> "Images":
+        return Images({group: image.copy() for group, image in self.items()})
+
+
 class DiskView:
     """One group's log; implements cluster.ports.LogView."""
 
@@ -162,14 +172,19 @@ class DiskView:
         return found
 
     def snapshot_meta(self) -> SnapshotMeta:
-        return self._image.snapshot
+        meta, first = self._image.snapshot, self._disk.first_versions.get(self._group)
+        return meta if meta.index or first is None else meta._replace(machine_version=first)
+
+
+def is_deletion(write: GroupWrite) -> bool:
+    return write.install is not None and not write.install.index
 
 
 class Copy(NamedTuple):
     """What a disk held at some time."""
 
     mark: int
-    images: dict[int, GroupImage]
+    images: Images
 
 
 class Disk:
@@ -182,8 +197,12 @@ class Disk:
     def __init__(self, mark: int = 0) -> None:
         self.mark = mark
         self.is_full = False
-        self.forgotten: list[dict[int, GroupImage]] = []  # lost contents, until the node is whole again
-        self.durable: dict[int, GroupImage] = {}
+        self.first_versions: dict[
+            int, int
+        ] = {}  # of groups that skip the versions before, also after a deletion
+        self.forgotten: list[Images] = []  # lost contents, of each group until it is whole again or deleted
+        self.deleted: list[Images] = []  # what the node has given up by itself
+        self.durable = Images()
         self.images: dict[int, GroupImage] = {}
         self.in_flight: list[tuple[int, list[GroupWrite]]] = []  # (turn, writes), handed over, not durable
 
@@ -194,6 +213,8 @@ class Disk:
         if group in self.images:
             return
         image = GroupImage(SnapshotMeta(0, 0, 0, configuration, version), HardState(0, 0, 0, recovering))
+        if version != FIRST:
+            self.first_versions[group] = version
         self.durable[group] = image
         self.images[group] = image.copy()
 
@@ -217,13 +238,21 @@ class Disk:
         count = len(self.in_flight) if turns is None else turns
         for turn, writes in self.in_flight[:count]:
             for write in writes:
-                self.durable[write.group].write(write)
+                self._make_durable(write)
             newest = turn
             self.mark += 1
         del self.in_flight[:count]
-        if self.forgotten and not self.recovering:
-            self.forgotten.clear()
         return newest
+
+    def _make_durable(self, write: GroupWrite) -> None:
+        image = self.durable[write.group]
+        if is_deletion(write):
+            self.deleted.append(Images({write.group: image.copy()}))
+        image.write(write)
+        if self.forgotten and not image.hard_state.recovering:
+            for lost in self.forgotten:
+                lost.pop(write.group, None)
+            self.forgotten = [lost for lost in self.forgotten if lost]
 
     def crash(self, kept: int) -> None:
         """The power goes: of the turns in flight the oldest `kept` had made it."""
@@ -233,8 +262,14 @@ class Disk:
 
     @property
     def recovering(self) -> bool:
-        """Whether a group here may have forgotten what it acknowledged."""
-        return any(image.hard_state.recovering for image in self.durable.values())
+        """Whether the metadata, or a shard that has entries here, may have forgotten what it acknowledged."""
+        return any(
+            image.hard_state.recovering and (image.last or not group) for group, image in self.durable.items()
+        )
+
+    def lacks(self, group: int) -> bool:
+        """Whether this store is of no use for a vote in a group."""
+        return self.durable[group].hard_state.recovering or any(group in lost for lost in self.forgotten)
 
     @property
     def has_damage(self) -> bool:
@@ -248,7 +283,7 @@ class Disk:
 
     def copy(self) -> Copy:
         """What is durable now."""
-        return Copy(self.mark, {group: image.copy() for group, image in self.durable.items()})
+        return Copy(self.mark, self.durable.copy())
 
     def restore(self, copy: Copy) -> None:
         """An older copy stands in the place of what was durable."""

@@ -24,12 +24,15 @@ import cluster.repair.snapshot_senders
 import cluster.replication.compactor
 import cluster.replication.group
 import cluster.replication.origin
+import cluster.replication.outbox
 import cluster.replication.read_barriers
 import cluster.replication.transient_group
 import node.broker.queues.checkpoint.layout
 import node.broker.queues.commands
 import node.broker.queues.engine
 import node.broker.queues.state.consumer
+import node.relay.endpoint
+import node.relay.record_cache
 import node.session.delivery.consumer
 import node.session.delivery.locator
 import node.session.delivery.read_ahead
@@ -86,6 +89,16 @@ PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.broker.queues.read_ahead, "FAST_READ_AHEAD", (1, 1, 32)),
 )
 """What counts as fast. Simulated clients are so slow that the product's values would leave most rules unused."""
+
+RELAY: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (cluster.replication.outbox, "ENTRIES_MAX", (3, 30, 50_000, 50_000)),
+    (node.relay.endpoint, "DATA_BYTES_MAX", (1, 300, 1 << 20)),
+    (node.relay.endpoint, "FETCH_SPANS_MAX", (1, 3, 1_024)),
+    (node.relay.endpoint, "FETCH_RETRY_MS", (50, 500)),
+    (node.relay.record_cache, "BYTES_MAX", (1, 3_000, 32 << 20)),
+    (node.relay.record_cache, "AGE_MS_MAX", (20, 2_000)),
+)
+"""Small ones make gateways fetch, and lose their place."""
 
 MEMBERSHIP: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.membership.manager, "IDLE_TICKS", (1, 1, 3, 10)),
@@ -171,6 +184,7 @@ class Limits:
         limits.faults |= {
             name: weight * apart.choice((0, 0, 1, 3)) for name, weight in PARTIAL_FAULTS.items()
         }
+        limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in RELAY]
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))
         limits.election_ticks = rng.choice((3, 5, 10))
@@ -187,7 +201,8 @@ class Limits:
         """A change of members takes seconds, so clients and faults come at a slower pace."""
         self.constants += [(module, name, rng.choice(values)) for module, name, values in MEMBERSHIP]
         if is_calm:  # a tiny log sends snapshots to healthy followers, which ends their sessions
-            self.constants = [each for each in self.constants if each[0] is not cluster.replication.compactor]
+            spared = (cluster.replication.compactor, cluster.replication.outbox)
+            self.constants = [each for each in self.constants if each[0] not in spared]
         dead_node_ms = rng.choice(
             (0, 100, 100, None)
         )  # None: longer than the grace period, as in the product

@@ -33,6 +33,7 @@ from tests.sim.clients.actors import (
 )
 from tests.sim.clients.declarer import Declarer
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.disk import is_deletion
 from tests.sim.faults import disks as disk_faults
 from tests.sim.faults.clocks import Clocks
 from tests.sim.faults.injector import BadTopology, Faults
@@ -48,6 +49,8 @@ UPGRADE_EVERY = 10
 """Every so many seeds begin with an old program on each node, and with the new one where a node starts again."""
 NEWER_EVERY = 4
 """Every so many seeds end with a command from a newer version, at which nodes must halt."""
+UNPLACED_EVERY = 3
+"""Every so many seeds begin their faults while the founders still have replicas of all shards."""
 CALM_EVERY = 7
 """Every so many seeds change their members, and have no faults."""
 CHANGE_MS_PER_EVENT = 1.5
@@ -96,6 +99,7 @@ class Run:
         """Args: mode: safety, or liveness: from half of the events on a quorum is well and must serve."""
         self.has_fixed_members = has_fixed_members
         self.is_calm = not has_fixed_members and mode == "safety" and seed % CALM_EVERY == 0
+        self.is_upgraded = seed % UPGRADE_EVERY == UPGRADE_EVERY - 1 and not self.is_calm
         self.changes: Counter[str] = Counter()  # what has happened to the members
         self.calm_checks: calm.CalmChecks | None = None
         self.seed, self.events, self.mode = seed, events, mode
@@ -105,7 +109,9 @@ class Run:
         if mode == "liveness":
             # A refused batch is offered again a second later: with a small bound nothing would tell slow from stuck.
             self.limits.raft["uncommitted_bytes_max"] = 64 << 20
-        self.node_count = 3 if mode == "liveness" else rng.choice((3, 3, 3, 3, 3, 4, 5, 1))
+        self.node_count = (
+            (3, 4, 3, 3, 5)[seed % 5] if mode == "liveness" else rng.choice((3, 3, 3, 3, 4, 4, 5, 1))
+        )
         self.shards = rng.choice((1, 2, 3))
         if not has_fixed_members:
             self._draw_membership()
@@ -137,7 +143,7 @@ class Run:
                 self.shards,
                 self.limits,
                 self.clocks.walls_ms,
-                is_upgraded=self.seed % UPGRADE_EVERY == UPGRADE_EVERY - 1 and not self.is_calm,
+                is_upgraded=self.is_upgraded,
             )
             self.world = self.cluster.world
             if self._keep_trace:
@@ -201,8 +207,8 @@ class Run:
         world.on_step.append(self._check_touched)
         world.on_send.append(self.raft_checks.sent)
         world.on_crash.append(self.raft_checks.crashed)
-        # Runs before the clients see a turn: whatever they receive must be known to be committed.
-        world.on_turn.insert(0, lambda sim, turn: self._check_node(sim))
+        # Runs before clients and gateways see a turn: whatever they receive must be known to be committed.
+        world.on_flush.append(lambda sim, turn: self._check_node(sim))
         world.on_turn.insert(0, self._count_installs)
         world.on_turn.insert(0, self.queue_checks.check_trims)
         world.on_turn.insert(0, self._observe_replicas)
@@ -214,7 +220,9 @@ class Run:
         )
 
     def _count_installs(self, _: SimNode, turn: object) -> None:
-        self.installs += sum(1 for write in turn.writes if write.install is not None)  # type: ignore[attr-defined]
+        for write in turn.writes:  # type: ignore[attr-defined]
+            self.installs += write.install is not None and not is_deletion(write)
+            self.changes["deleted replicas"] += is_deletion(write)
 
     def _observe_replicas(self, sim: SimNode, turn: object) -> None:
         """The replicas compare themselves; on disks that work they never differ."""
@@ -243,7 +251,7 @@ class Run:
         """Whether the group has not declared the client's node gone."""
         if group == 0:
             return True
-        epoch = self.cluster.cores[client.node].host.groups[group].stream.epoch
+        epoch = self.cluster.cores[client.node].host.handles[group].stream.epoch
         return self.model.is_current(group, client.node, epoch)
 
     def new_number(self) -> int:
@@ -270,11 +278,13 @@ class Run:
 
         def has_leaders() -> bool:
             return all(
-                any(core.host.groups[group].leads for core in self.cluster.cores.values())
+                any(core.host.handles[group].leads for core in self.cluster.cores.values())
                 for group in range(self.shards + 1)
             )
 
         self._until(has_leaders, "leaders are elected")
+        if self.node_count > 3 and self.seed % UNPLACED_EVERY and not self.is_upgraded:
+            self._until(self.cluster.is_placed, "the founders shed their surplus copies")
         creators = [QueueCreator(self, name, arguments) for name, arguments in queues.items()]
         self._until(lambda: all(creator.is_done for creator in creators), "the queues are declared")
         cores = self.cluster.cores
@@ -479,7 +489,7 @@ class Run:
 
         def is_empty() -> bool:
             for group, model in self.model.groups.items():
-                cores = [core.host.groups[group] for core in self.cluster.cores.values()]
+                cores = self.cluster.replicas(group).values()
                 # After a restart of all a replica shows what is committed only when somebody leads again.
                 if any(core.applied < model.commit for core in cores) or not any(
                     core.leads for core in cores
@@ -490,8 +500,8 @@ class Run:
                     record = core.metadata.topology.queue("/", queue)
                     if record is None:
                         return False
-                    machine = core.shards[group]
-                    if sum(machine.counts(record.uid)[:2]) or sum(machine.waiting(record.uid)):
+                    machine = core.shards.get(group)
+                    if machine and (sum(machine.counts(record.uid)[:2]) or sum(machine.waiting(record.uid))):
                         return False
             return not any(core.frontend.pending_bytes for core in self.cluster.cores.values())
 
@@ -509,18 +519,21 @@ class Run:
     def _is_quiescent(self) -> bool:
         """All replicas have applied the same, and hold nothing for clients that are gone."""
         cores = list(self.cluster.cores.values())
-        for group in range(self.shards + 1):
-            if len({core.host.groups[group].applied for core in cores}) > 1:
+        for group in self.model.groups:
+            handles = [core.host.handles.get(group) for core in cores]
+            if not all(handles) or len({each.applied for each in self.cluster.replicas(group).values()}) != 1:
                 return False
             known = min(sim.version for sim in self.world.nodes.values())
-            if any(core.host.groups[group].machine.version != known for core in cores):
+            if any(core.host.handles[group].version != known for core in cores):
                 return False
         for core in cores:
             if core.frontend.open_requests or core.frontend.connection_count or core.frontend.pending_bytes:
                 return False
             if any(machine._engine.consumers.by_key for machine in core.queues.values()):
                 return False
-            wanted = sorted(record.uid for record in core.metadata.topology.queues())
+            wanted = sorted(
+                record.uid for record in core.metadata.topology.queues() if record.group not in core.relayed
+            )
             if wanted != sorted(uid for machine in core.shards.values() for uid in machine.queue_uids()):
                 return False
         return True

@@ -103,6 +103,7 @@ class World:
         self.steps = 0
         self.touched: dict[int, SimNode] = {}  # nodes that this step has done something to
         self.on_step: list[Callable[[], None]] = []
+        self.on_flush: list[Callable[[SimNode, Any], None]] = []  # before anything of the turn is carried out
         self.on_turn: list[Callable[[SimNode, Any], None]] = []
         self.on_send: list[Callable[[SimNode, Envelope], None]] = []
         self.on_receive: list[Callable[[SimNode, Envelope], None]] = []  # before the process has it
@@ -309,6 +310,8 @@ class World:
             return
         if turn.writes or turn.envelopes:
             self.note(f"n{sim.id}", "turn", turn)
+        for hook in self.on_flush:
+            hook(sim, turn)
         self.carry_out(sim, turn)
         if turn.more and sim.process is not None:
             self.wake(sim)

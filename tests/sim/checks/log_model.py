@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from cluster.membership.placement import first_configuration_of
 from cluster.raft.membership import changed, decode_change
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
@@ -197,6 +198,8 @@ class LogModel:
             if self.rosters.setdefault(roster.revision, roster) != roster:
                 raise Violation("two rosters", f"of revision {roster.revision} are committed")
             self.roster = self.rosters[self.groups[group].revision]
+            for added in range(len(self.groups), len(self.roster.placements)):
+                self.groups[added] = GroupModel([(0, first_configuration_of(self.roster, added))])
         for hook in self.on_commit:
             hook(group, entry)
 

@@ -35,11 +35,11 @@ class MemberChecks:
         self._ids = set(self._roster.members)
         # Of each group: the last voters that a roster wanted and got, and that roster's revision.
         self._placed = {gid: (group.configuration.voters, 0) for gid, group in run.model.groups.items()}
-        self._placed_ms = dict.fromkeys(run.model.groups, 0)
+        self._placed_ms = Counter[int]()
         self._roster_ms = {0: 0}  # when each revision was committed
         self._down_ms: dict[int, int] = {}  # since when
         self._outside_terms: dict[tuple[int, int], int] = {}  # (group, term): the removed node that began it
-        self._member_terms = dict.fromkeys(run.model.groups, 0)
+        self._member_terms = Counter[int]()
         run.model.on_commit.append(self._committed)
         run.raft_checks.on_propose.append(self._proposed)
         run.world.on_turn.append(self._adopted)
@@ -54,6 +54,9 @@ class MemberChecks:
         elif entry.kind == EntryKind.ROSTER and gid == METADATA_GROUP:
             before, self._roster = self._roster, self._model.roster
             self._roster_ms[self._roster.revision] = self._world.now_ms
+            for added in range(len(self._placed), len(self._model.groups)):
+                self._placed[added] = (self._model.groups[added].configuration.voters, self._roster.revision)
+                self._counts["added shards"] += 1
             self._check_roster(before, self._roster)
             self._count(before, self._roster)
 
@@ -236,20 +239,31 @@ class MemberChecks:
             if any(group.raft.recovering for group in core.host.groups.values()):
                 return f"n{node} still recovers, and may get votes afterwards"
         for gid, (voters, leader) in enumerate(roster.placements):
-            wanted = Configuration(voters, tuple(node for node in roster.members if node not in voters))
-            if any(core.host.groups[gid].raft.configuration != wanted for core in cluster.cores.values()):
+            learners = () if gid else tuple(node for node in roster.members if node not in voters)
+            wanted = Configuration(voters, learners)
+            if any(core.host.handles[gid].configuration != wanted for core in cluster.cores.values()):
                 return f"g{gid} is not everywhere {wanted}"
             if len(voters) < min(roster.replicas, len(roster.members)) or (
                 gid and len(voters) > roster.replicas
             ):
                 return f"g{gid} has {len(voters)} voters for {roster.replicas} replicas"
-            if not cluster.cores[leader].host.groups[gid].leads:
+            if not cluster.cores[leader].host.handles[gid].leads:
                 return f"n{leader} does not lead g{gid}"
             for old in voters:
                 for new in roster.members.keys() - voters:
                     if _sharing(roster, {*voters, new} - {old}) < _sharing(roster, voters):
                         return f"g{gid} would be spread better with n{new} for n{old}"
-        return _unfair_lead(roster)
+        return self._misplaced_replica(roster) or _unfair_lead(roster)
+
+    def _misplaced_replica(self, roster: Roster) -> str:
+        for gid, (voters, _) in enumerate(roster.placements[1:], start=1):
+            for node, core in self._run.cluster.cores.items():
+                if node in voters and gid in core.relayed:
+                    return f"n{node} votes in g{gid}, and still uses the relay"
+                image = self._world.nodes[node].disk.durable[gid]
+                if node not in voters and (gid in core.host.groups or image.log or image.live or image.rows):
+                    return f"n{node} keeps a surplus copy of g{gid}"
+        return ""
 
 
 def _sharing(roster: Roster, voters: Iterable[int]) -> tuple[int, int]:
@@ -261,7 +275,7 @@ def _sharing(roster: Roster, voters: Iterable[int]) -> tuple[int, int]:
 def _unfair_lead(roster: Roster) -> str:
     """With a single replica, the votes leave no choice."""
     leads = Counter(placement.leader for placement in roster.placements[1:])
-    share = ceil(roster.formation.shards / len(roster.members))
+    share = ceil(roster.shard_count / len(roster.members))
     for voters, leader in roster.placements[1:]:
         if leads[leader] > share and any(leads[node] < leads[leader] - 1 for node in voters):
             return f"unfair: n{leader} leads {leads[leader]} shards, and its share is {share}"

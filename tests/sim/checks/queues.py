@@ -37,6 +37,8 @@ class QueueChecks:
             key = (sim.id, sim.boot, write.group)
             if write.install is not None:
                 self._saved.pop(key, None)
+            if write.group not in core.host.groups:
+                continue
             if write.checkpoint is not None:
                 self._saved[key] = set(core.host.groups[write.group].machine.live())
             elif early := self._saved.get(key, set()).intersection(write.trims):

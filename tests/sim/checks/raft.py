@@ -33,6 +33,7 @@ class RaftChecks:
             tuple[int, int, int], tuple[Entry, int]
         ] = {}  # (group, index, term): it, term before
         self._marks: dict[tuple[int, int], Mark] = {}  # (node, group): what was seen last
+        self._replicas: dict[tuple[int, int], Group] = {}  # (node, group): whose mark and tail those are
         self._tails: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): last (index, term) checked
         self._terms: dict[tuple[int, int], int] = {}  # (node, group): highest durable term
         self._term_votes: dict[tuple[int, int], tuple[int, int]] = {}
@@ -80,6 +81,8 @@ class RaftChecks:
     def _advertised(self, sim: SimNode, group: int, message: RequestVote) -> None:
         image, index = sim.disk.durable[group], message.last_log_index
         core: Any = sim.process
+        if group not in core.host.groups:
+            return
         raft = core.host.groups[group].raft
         is_stale = raft.role is not (Role.PRE_CANDIDATE if message.pre else Role.CANDIDATE)
         # A log does not change during a campaign: what names another one is of an earlier campaign, sent late.
@@ -98,6 +101,10 @@ class RaftChecks:
             log.first_index, raft.voted_for, group.applied,
             *[progress.match_index for progress in raft.progress.values()],
         )  # fmt: skip
+        if self._replicas.get(key) is not group:
+            self._replicas[key] = group
+            self._marks.pop(key, None)
+            self._tails.pop(key, None)
         before = self._marks.get(key)
         if mark == before:
             return False
@@ -232,7 +239,7 @@ class RaftChecks:
             image = disk.durable[gid]
             if match <= image.snapshot.index or match < log.first_index or image.hard_state.term > raft.term:
                 continue
-            if any(lost[gid].holds(match, log.term(match)) for lost in disk.forgotten):
+            if any(lost[gid].holds(match, log.term(match)) for lost in (*disk.forgotten, *disk.deleted)):
                 continue
             if image.last < match or image.log[match].term != log.term(match):
                 raise Violation("acknowledged, not durable", f"n{progress.id} g{gid} {match}")

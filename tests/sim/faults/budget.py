@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.roster import State
+from cluster.types import METADATA_GROUP
 
 if TYPE_CHECKING:
     from tests.sim.run import Run
@@ -33,11 +34,30 @@ class Budget:
             if node in machines
             if (node in self.dead and node not in self._run.world.nodes)
             or machines[node].disk.has_damage
-            or (
-                machines[node].disk.recovering
-                and (member.state is not State.JOINING or machines[node].disk.forgotten)
-            )
+            or (self.is_missed(node) and (member.state is not State.JOINING or machines[node].disk.forgotten))
         ]
+
+    def is_missed(self, node: int) -> bool:
+        """Whether a node lacks data of the metadata, or of a shard in which some replica may take it for a voter."""
+        disk = self._run.world.machines[node].disk
+        return any(
+            disk.lacks(gid) and (gid == METADATA_GROUP or node in self._voters(gid))
+            for gid in self._run.model.groups
+        )
+
+    def _voters(self, gid: int) -> set[int]:
+        """Also those of a change that is not yet known everywhere, or not yet committed."""
+        group, world = self._run.model.groups[gid], self._run.world
+        known = min(
+            world.machines[node].disk.durable[gid].hard_state.commit for node in group.configuration.voters
+        )
+        first = max(i for i, (index, _) in enumerate(group.configurations) if index <= known)
+        voters = {node for _, each in group.configurations[first:] for node in (*each.voters, *each.outgoing)}
+        return voters | {
+            node
+            for node, sim in world.machines.items()
+            if any(gid in lost for lost in sim.disk.forgotten) and node in group.configuration.learners
+        }
 
     def can_lose(self, node: int) -> bool:
         return set(self.ill()) <= {node} and self.is_redundant()

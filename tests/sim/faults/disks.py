@@ -99,7 +99,7 @@ class DiskFaults:
     def _damage_all(self) -> None:
         """All nodes, or all but one, take their stores for damaged at once. They are wrong."""
         sims = list(self._world.nodes.values())
-        if any(sim.disk.recovering for sim in sims):
+        if any(self._run.faults.budget.is_missed(sim.id) for sim in sims):
             self._plan(self._damage_all)
             return
         self._count("damage on all nodes")

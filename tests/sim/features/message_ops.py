@@ -62,7 +62,7 @@ class Operator(Actor):
         record = core.metadata.topology.queue("/", self.feature.name)
         if self.run.world.nodes[self.client.node].paused or record is None or target is None:
             return
-        if not core.has_version(group, Behaviour.RELEASE_0_3):
+        if group not in core.shards or not core.has_version(group, Behaviour.RELEASE_0_3):
             return
         action, state = (
             self.rng.choice(self.feature.actions),

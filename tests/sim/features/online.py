@@ -59,6 +59,7 @@ class ArgumentChanges(Plain):
                 and followed[0] == record.effective_arguments
                 and not core.shards[GroupId(record.group)].backfill_pending
                 for core, record in zip(cores, records, strict=True)
+                if record is None or record.group not in core.relayed
             )
 
         self.run._until(is_followed, "every replica follows the last change")
@@ -102,8 +103,10 @@ class Administrator(Actor):
     def check_queue(self, core: NodeCore) -> None:
         """Each message has the traits that its entry and the present settings give it."""
         record = core.metadata.topology.queue("/", self.feature.name)
-        queue = core.shards[GroupId(record.group)]._queues.get(record.uid) if record is not None else None
-        if queue is None or record is None or queue.backfill_pending[1]:
+        if record is None or record.group not in core.shards:
+            return
+        queue = core.shards[GroupId(record.group)]._queues.get(record.uid)
+        if queue is None or queue.backfill_pending[1]:
             return
         unpacked = [run for block in queue.blocks(with_dead_letters=False) for run in packed.unpack(block)]
         for run in unpacked[:10] + queue.loose_runs(with_dead_letters=False)[:10]:

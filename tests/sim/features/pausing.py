@@ -60,7 +60,9 @@ class Pauser(Actor):
         """A pause that was asked for earlier may still come. So check again later."""
         for core in self.run.cluster.cores.values():
             record = core.metadata.topology.queue("/", self.feature.name)
-            if record is not None and core.shards[GroupId(record.group)].pause(record.uid) is not None:
+            if record is None or record.group not in core.shards:
+                continue
+            if core.shards[GroupId(record.group)].pause(record.uid) is not None:
                 self.ask(core, is_paused=False)
                 break
         self.run.world.after(POLL_MS, self._end_pause)

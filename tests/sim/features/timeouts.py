@@ -179,7 +179,10 @@ class User(Actor):
     def channel_gone(self, event: ChannelGone) -> None:
         if event.reply_code == 404 and "timeout" not in event.reply_text and self.is_known:
             models = self.run.model.groups
-            if all(models[group].ts < ts + self.expires_ms for group, ts in self.used_ts.items() if group):
+            is_early = all(
+                models[group].ts < ts + self.expires_ms for group, ts in self.used_ts.items() if group
+            )
+            if is_early and len(models) == len(self.used_ts):
                 self.run.violate("queue expired early", f"{self.queue}: {self.expires_ms} ms")
         self.gone()
 

@@ -183,7 +183,7 @@ def test_node_that_dies_in_silence_is_no_partition():
 
 def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
     cluster = started(nodes=7, shards=1)
-    metadata, shard = (group.raft.configuration.voters for group in cluster.cores[1].host.groups.values())
+    metadata, shard = (cluster.cores[1].host.handles[gid].configuration.voters for gid in (0, 1))
     assert 1 not in shard
     assert len(set(metadata) - set(shard)) >= 3, "it keeps a majority of the metadata's voters"
     client = client_of(cluster, 1)

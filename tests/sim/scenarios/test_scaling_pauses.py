@@ -27,7 +27,9 @@ class Probes:
         world = self._cluster.world
         for node in self._cluster.roster.ids(State.ACTIVE):
             host = self._cluster.cores[node].host
-            for gid, group in host.groups.items():
+            for gid, group in host.handles.items():
+                if gid > self._cluster.shards and not group.stream.applied:
+                    continue  # a new shard gets no queue before its first election
                 if not group.stream.is_busy:
                     self._sent_ms[node, gid] = world.now_ms
                     group.submit(())
