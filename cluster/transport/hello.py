@@ -33,6 +33,8 @@ KEEPALIVE_MS = 1_000
 KEEPALIVE_TIMEOUT_MS = 3_000
 """A silent peer's link breaks at most 4 s after its last sign of life; a dead process breaks it at once. A thread of
 gRPC answers the pings, so a peer whose event loop is busy keeps its links."""
+BULK_KEEPALIVE_MS = 10_000
+"""The bulk lane needs hardly any pings: it carries the health reports, and breaks if those are not acknowledged."""
 
 IDLE_CONNECTION_TIMEOUT_MS = 5_000
 """A connection without a call is closed after this. A peer always has a call; an unauthenticated call ends at once."""
@@ -40,26 +42,29 @@ IDLE_CONNECTION_TIMEOUT_MS = 5_000
 _SHARED_OPTIONS: list[tuple[str, int]] = [
     ("grpc.max_send_message_length", -1),
     ("grpc.max_receive_message_length", -1),
-    ("grpc.keepalive_time_ms", KEEPALIVE_MS),
     ("grpc.keepalive_timeout_ms", KEEPALIVE_TIMEOUT_MS),
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),
 ]
-CHANNEL_OPTIONS: list[tuple[str, int]] = [
+_CHANNEL_OPTIONS: list[tuple[str, int]] = [
     *_SHARED_OPTIONS,
     # Channels without a pool of their own share one connection to the same address.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.enable_retries", 0),
     ("grpc.enable_http_proxy", 0),
 ]
+CHANNEL_OPTIONS: list[tuple[str, int]] = [*_CHANNEL_OPTIONS, ("grpc.keepalive_time_ms", BULK_KEEPALIVE_MS)]
 CONTROL_OPTIONS: list[tuple[str, int]] = [
-    *CHANNEL_OPTIONS,
+    *_CHANNEL_OPTIONS,
+    ("grpc.keepalive_time_ms", KEEPALIVE_MS),
     # `keepalive_timeout_ms` only ends a connection whose bytes the peer's kernel does not acknowledge. For the answer
     # to a ping gRPC waits a minute. That stays so on the bulk lane, where a ping may wait behind megabytes.
     ("grpc.http2.ping_timeout_ms", KEEPALIVE_TIMEOUT_MS),
 ]
 SERVER_OPTIONS: list[tuple[str, int]] = [
     *_SHARED_OPTIONS,
+    # Longer than the caller's period, so that only one end of a sound connection pings.
+    ("grpc.keepalive_time_ms", KEEPALIVE_MS * 3 // 2),
     # With SO_REUSEPORT a second process could listen on the port of the first without an error.
     ("grpc.so_reuseport", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", KEEPALIVE_MS // 2),
