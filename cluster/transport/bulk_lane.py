@@ -10,7 +10,7 @@ from cluster.wire import peer_pb2 as pb
 
 SMALL_BYTES_MAX = 64 << 10
 CONGESTED_S = 1.0
-"""After an envelope that was not small, or had to wait, the socket may hold a backlog for this long."""
+"""After more than `SMALL_BYTES_MAX` came at once, or had to wait, the socket may hold a backlog for this long."""
 
 
 class BulkLane:
@@ -31,16 +31,17 @@ class BulkLane:
 
     def put(self, envelope: Envelope, size: int) -> bool:
         """False: the queue is full, and the envelope is dropped."""
-        is_idle = self.is_idle()
-        if size > SMALL_BYTES_MAX or not is_idle:
+        queue = self.queue
+        if queue.bytes + size > SMALL_BYTES_MAX:
             self._congested_until_s = time.monotonic() + CONGESTED_S
-        if not is_idle:
-            is_queued = self.queue.put(envelope, size)
-            if self._error is None and self._call.is_writable():
-                self._write(self.queue.take())
-            return is_queued
-        self._write(envelope)
-        return True
+        is_writable = self._error is None and self._call.is_writable()
+        if is_writable and not queue.bytes:
+            self._write(envelope)
+            return True
+        is_queued = queue.put(envelope, size)
+        if is_writable:
+            self._write(queue.take())
+        return is_queued
 
     async def run(self) -> None:
         """Write what had to wait. Raises whatever has made a write fail."""

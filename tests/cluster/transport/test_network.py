@@ -128,6 +128,21 @@ def test_control_overtakes_bulk() -> None:
     asyncio.run(run())
 
 
+def test_an_envelope_leaves_without_a_pass_of_the_loop() -> None:
+    """So it is on its way before the turn's write to the disk begins, and nothing is left to wake the sender."""
+
+    async def run() -> None:
+        async with pair() as (one, two):
+            await until(lambda: bool(one.ups))
+            envelope = Envelope(1, 11, 22, [(0, Heartbeat(1, 2, 1, 5))])
+            assert one.network.send(2, envelope)
+            envelope.messages.clear()
+            await until(lambda: bool(two.received))
+            assert two.received[0].messages == [(0, Heartbeat(1, 2, 1, 5))]
+
+    asyncio.run(run())
+
+
 def test_mark_of_the_store_travels_on_both_lanes_and_never_falls() -> None:
     """What an envelope acknowledges was durable by its mark, however the envelope is split and merged."""
     split = split_by_lane(Envelope(1, 11, 22, [(0, Heartbeat(1, 2, 1, 5))], [Batch(1, b"x")], mark=7))
