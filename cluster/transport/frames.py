@@ -5,7 +5,7 @@ data of the envelope's entries and batches. The data are copied once into the fr
 
 The generated classes would copy the data three times: into a message, into a growing buffer, and into the bytes. But
 protobuf writes one field after the other. So `join` puts the bytes of a frame together by hand, and the generated
-parser can read them. `split` takes apart what `join` has made, and leaves all other frames to the generated parser.
+parser can read them. `split` takes apart large frames of `join`, and leaves all other frames to the generated parser.
 """
 
 from collections.abc import Iterable
@@ -16,6 +16,8 @@ from cluster.wire import peer_pb2 as pb
 
 _ENVELOPE_TAG = pb.Frame.ENVELOPE_FIELD_NUMBER << 3 | 2  # 2: a length, then as many bytes
 _DATA_TAG = pb.Frame.DATA_FIELD_NUMBER << 3 | 2
+PARSED_BYTES_MAX = 16 << 10
+"""A frame up to this size is left to the generated parser: its copies cost less than the steps of `_cut`."""
 _LENGTH_BYTES_MAX = 5
 """Bytes of an encoded length below 4 GiB. Protobuf allows messages of 2 GiB."""
 
@@ -32,7 +34,7 @@ def join(frame: pb.Frame, data: Iterable[bytes]) -> bytes:
 def split(raw: bytes) -> tuple[pb.Frame, list[bytes]]:
     """The frame in these bytes, and its data. The data need not be in the frame itself. Raises ValueError."""
     data: list[bytes] = []
-    end = _cut(raw, data)
+    end = _cut(raw, data) if len(raw) > PARSED_BYTES_MAX else 0
     try:
         if end:
             return pb.Frame.FromString(raw[:end]), data

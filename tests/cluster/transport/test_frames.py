@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+from collections.abc import Iterator
 
 import grpc
 import pytest
@@ -58,6 +59,13 @@ def by_hand(raw: bytes) -> tuple[pb.Frame, list[bytes]] | None:
         return None
     frame.ClearField("data")
     return frame, data
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _cut_small_frames_too() -> Iterator[None]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("cluster.transport.frames.PARSED_BYTES_MAX", 0)
+        yield
 
 
 @given(ENVELOPES, DATA)
