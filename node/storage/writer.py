@@ -124,12 +124,11 @@ class Writer:
         self._begin()
 
     def _prepare(self) -> _NextRecord:
-        writes: list[GroupWrite] = []
-        number = size = 0
-        while self._waiting and size < RECORD_BYTES_MAX:
+        number, turn = self._waiting.popleft()
+        writes, size = list(turn), 0
+        while self._waiting and (size := size + sum(map(_bytes, turn))) < RECORD_BYTES_MAX:
             number, turn = self._waiting.popleft()
             writes += turn
-            size += sum(_bytes(write) for write in turn)
         return _NextRecord(number, writes, record.encode(writes))
 
     def _advance(self) -> None:

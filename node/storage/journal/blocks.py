@@ -30,6 +30,15 @@ _TAIL_BYTES = BLOCK_BYTES - DATA_BYTES
 _BLOCKS_MAX = 512  # in one call: IOV_MAX of Linux is 1024
 _SECTORS = BLOCK_BYTES // SECTOR_BYTES
 _WORDS = SECTOR_BYTES // 8  # in a sector
+_BY_SECTOR = [
+    (
+        slice(DATA_BYTES // 8 + sector, None, BLOCK_BYTES // 8),
+        slice((sector + 1) * _WORDS - 1, None, BLOCK_BYTES // 8),
+    )
+    for sector in range(_SECTORS - 1)
+]
+"""Where the words go that stamps replace, and where they are. A single block needs only one such move."""
+_ONE_BLOCK = [(slice(DATA_BYTES // 8, -1), slice(_WORDS - 1, -1, _WORDS))]
 _WORD = Struct("=Q")
 _HALF = 1 << 32
 _FIRST, _INNER, _LAST = 0x55555555, 0, 0xAAAAAAAA  # far apart, so that no flipped bit makes one from another
@@ -114,10 +123,8 @@ class Stamps:
     def put(self, blocks: memoryview, sequence: int) -> None:
         """Stamp all sectors of the blocks of a record."""
         words = blocks.cast("Q")
-        for sector in range(_SECTORS - 1):
-            words[DATA_BYTES // 8 + sector :: BLOCK_BYTES // 8] = words[
-                sector * _WORDS + _WORDS - 1 :: BLOCK_BYTES // 8
-            ]
+        for saved, covered in _ONE_BLOCK if len(blocks) == BLOCK_BYTES else _BY_SECTOR:
+            words[saved] = words[covered]
         low, check = sequence % _HALF, self._check(sequence)
         inner = _WORD.pack(low | (check ^ _INNER) << 32)
         words[_WORDS - 1 :: _WORDS] = memoryview(inner * (len(words) // _WORDS)).cast("Q")

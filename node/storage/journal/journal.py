@@ -212,7 +212,8 @@ class Journal:
         self._in_flight, self._written = None, 0
         self._mark = self._sequence
         located = record.locate(writes, segment, rows_at)
-        self._entries += sum(len(journaled.entries) + len(journaled.live_rows) for journaled in located)
+        for write in writes:
+            self._entries += len(write.entries) + len(write.live_rows)
         return located
 
     @property
