@@ -218,7 +218,7 @@ def on_persisted(raft: "Raft") -> None:
     maybe_commit(raft)
     if not lead.wants_broadcast:
         for progress in lead.peers:
-            if offer_for(raft, progress) >= max(progress.commit_sent + 1, progress.awaited_index):
+            if offer_for(raft, progress) and _needs_commit(raft, progress):
                 _send_commit(raft, progress)
 
 
@@ -231,8 +231,11 @@ def maybe_commit(raft: "Raft") -> None:
     index = joint_value(configuration.voters, configuration.outgoing, matches)
     if index >= lead.term_start and log.commit_to(index):
         lead.moved_ms = raft.clock.now_ms
-        lead.wants_broadcast = True
+        for progress in lead.peers:
+            if _needs_commit(raft, progress):
+                lead.wants_broadcast = True
         if lead.reads.count:
+            lead.wants_broadcast = True
             _answer_reads(raft, lead)
 
 

@@ -354,11 +354,12 @@ class Group:
             self.barrier(request_id)
 
     def _handle_ready(self, ready: Ready, output: GroupOutput) -> None:
-        output.ready_number = ready.number
         output.messages = ready.messages
-        output.messages_after_persist = ready.messages_after_persist
         output.snapshots_wanted = ready.snapshots_wanted
+        if ready.messages_after_persist:
+            output.ready_number, output.messages_after_persist = ready.number, ready.messages_after_persist
         if ready.must_sync:
+            output.ready_number = ready.number
             write = output.open_write(self.id)
             if ready.snapshot is not None:
                 write.install, write.install_rows = ready.snapshot, self.staged

@@ -25,7 +25,7 @@ from cluster.roster import Roster
 @dataclass(slots=True)
 class GroupOutput:
     write: GroupWrite | None = None
-    ready_number: int = 0
+    ready_number: int = 0  # 0: nothing in the Ready waits for the disk
     messages: list[RaftMessage] = field(default_factory=list)
     messages_after_persist: list[RaftMessage] = field(default_factory=list)
     batches: list[tuple[int, Batch]] = field(default_factory=list)  # (leader, batch)
