@@ -93,7 +93,17 @@ def test_split_of_a_damaged_frame_is_the_generated_parsers(raw: bytes, choices: 
 def test_data_is_in_the_order_of_the_envelope() -> None:
     """Whoever reads the .proto finds the data of the third entry at the third place."""
     frame = pb.Frame.FromString(to_bytes(full_envelope()))
-    assert list(frame.data) == [b"\x00" * 1000, b"", b"batch", b"", b"\x00" * 1000, b"", b"\x00" * 1000]
+    assert list(frame.data) == [
+        b"\x00" * 1000,
+        b"",
+        b"batch",
+        b"",
+        b"frame",
+        b"note",
+        b"\x00" * 1000,
+        b"",
+        b"\x00" * 1000,
+    ]
 
 
 @pytest.mark.parametrize(
