@@ -57,11 +57,11 @@ RARE: list[Rare] = [
     Freeze(0),
     RelayStatus(4, META, 5, 6, 7),
     RelayRequest(4, 5, 6),
-    RelayFrame(4, 5, 6, 7, 8, is_over=True, payload=b"frame"),
-    RelayNote(4, b"note"),
     ResyncVote(is_consent=True),
     ResyncVote(is_consent=False),
     RosterProposal(b"{}"),
+    RelayFrame(4, 5, 6, 7, 8, is_over=True, payload=b"frame"),
+    RelayNote(4, b"note"),
     SnapshotPart(4, 5, 6, 7, ENTRIES, ((b"k", b"v"), (b"", b"")), last=True, transfer=8),
     RepairReply(4, 5, ENTRIES[:1]),
     RepairReply(4, 6, (), is_applied=False),
@@ -117,6 +117,6 @@ def test_splitting_and_merging_lose_nothing() -> None:
     assert split.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
     merge(split.bulk, split.control)
     whole = full_envelope()
-    whole.rare = [*RARE[-4:-1], *RARE[:-4], RARE[-1]]  # what is large goes with the bulk
+    whole.rare = [*RARE[-6:-1], *RARE[:-6], RARE[-1]]  # what is large goes with the bulk
     assert split.bulk == whole
     assert split_by_lane(Envelope(1, 77, 78)).bulk is None
