@@ -181,7 +181,7 @@ class Node:
         self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
         self._authenticator = Authenticator(lambda: core.metadata, self._resources.tokens)
         self._logins = LoginGate(config, core.host, self._authenticator)
-        self._monitor = ClusterMonitor(core.host.groups, core.names)
+        self._monitor = ClusterMonitor(core.host.handles, core.names)
         self._driver = driver = Driver(
             core,
             self._clock,
@@ -260,7 +260,7 @@ class Node:
         )
         self._status.pid = self._siblings.pid
         self._administration = Administration(core, self._driver.wake)
-        self._cluster_stats = ClusterStats(local_stats, names, self._network.query)
+        self._cluster_stats = self._status.stats = ClusterStats(local_stats, names, self._network.query)
         managed = ManagedNode(
             core,
             self._status,

@@ -1,7 +1,7 @@
 """Moves: how the groups still differ from what the roster wants, and what each difference waits for.
 
-This is for operators, and nothing is decided here. Every node computes it from its own replicas and its own failure
-detector, so it also works without a majority.
+This is for operators, and nothing is decided here. Every node computes it from its replicas and gateways and its own
+failure detector, so it also works without a majority.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -10,6 +10,7 @@ from enum import StrEnum
 
 from cluster.membership.manager import MembershipManager
 from cluster.raft.membership import is_voter
+from cluster.replication import version
 from cluster.replication.group import Handle
 from cluster.roster import Departure, Member, State
 from cluster.types import METADATA_GROUP
@@ -23,7 +24,7 @@ class MoveKind(StrEnum):
     JOIN = "join"
     DRAIN = "drain"
     REPLACE = "replace"  # of a node that was silent for too long
-    REBALANCE = "rebalance"  # votes move between members that stay, or their number changes
+    REBALANCE = "rebalance"  # replicas move between members that stay, or their number changes
 
 
 @dataclass(slots=True, frozen=True)
@@ -118,6 +119,20 @@ class Moves:
             configuration.voters == wanted
             and not configuration.outgoing
             and not self._is_misplanned(group.id)
+            and not self._has_surplus_copies(group)
+            and not self._is_being_founded(group)
+        )
+
+    def _has_surplus_copies(self, group: Handle) -> bool:
+        is_relayed = self._groups[METADATA_GROUP].version >= version.RELAY and group.id != METADATA_GROUP
+        return is_relayed and bool(group.configuration.learners)
+
+    def _is_being_founded(self, group: Handle) -> bool:
+        """Whether a shard was added, and its voters have yet to bring it to the version of the others."""
+        return (
+            group.id > self._roster.formation.shards
+            and group.version < version.RELAY
+            and all(map(self._lifecycle.is_running, group.configuration.voters))
         )
 
     def _is_misplanned(self, gid: int) -> bool:

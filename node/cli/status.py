@@ -11,6 +11,7 @@ from node.cli.output import table
 
 TIMEOUT_S = 10.0
 QUEUES_SHOWN_MAX = 50
+COUNTS = ("ready", "unacked", "delayed", "letters", "consumers")
 
 Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
 
@@ -106,7 +107,7 @@ def _shard(shard: Json) -> list[str]:
         *numbers,
         ",".join(lags) or "0",
         f"{shard['queues']}",
-        f"{shard['log_bytes']}",
+        f"{shard['log_bytes']}" if shard.get("is_local", True) else "-",
     ]
 
 
@@ -116,7 +117,7 @@ def _queue(queue: Json) -> list[str]:
         f"{queue['name']}",
         f"{queue['vhost']}",
         where,
-        *[f"{queue[key]}" for key in ("ready", "unacked", "delayed", "letters", "consumers")],
+        *["?" if queue[key] is None else f"{queue[key]}" for key in COUNTS],
     ]
 
 

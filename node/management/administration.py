@@ -65,7 +65,8 @@ class Administration:
 
     async def require(self, version: Behaviour) -> None:
         core, host = self._core, self._core.host
-        groups = (METADATA_GROUP, *core.shards)
+        # Of a relayed shard whose leader has not reported, nothing is known. It must not stop all changes.
+        groups = [gid for gid, handle in host.handles.items() if gid not in core.relayed or handle.leader]
         ends_s = time.monotonic() + VERSION_S_MAX
         while not all(core.has_version(group, version) for group in groups):
             versions = [host.options.version, *[peer.version for peer in host.peers.values() if peer.up]]

@@ -103,7 +103,7 @@ class Alarms:
     def _recovery_alarms(self, now_ms: int) -> Iterator[AlarmStatus]:
         groups, peers = self._core.host.groups, self._core.host.peers
         recovering = sum(group.raft.recovering for group in groups.values())
-        if not recovering:
+        if not self._core.host.replicas.is_recovering:  # a copy for a planned move is no alarm
             self._recovering_since_ms = 0
             return
         self._recovering_since_ms = self._recovering_since_ms or now_ms
@@ -184,11 +184,11 @@ class Alarms:
         """One for all groups that lack the same voters."""
         peers, contacts = self._core.host.peers, self._core.host.failure_detector.contacts
         lacking: dict[str, list[int]] = {}
-        for gid, group in self._core.host.groups.items():
-            if group.raft.leader:
+        for gid, group in self._core.host.handles.items():
+            if group.leader:
                 self._leaderless.pop(gid, None)
             elif now - self._leaderless.setdefault(gid, now) > LEADERLESS_MS_MAX:
-                voters = group.raft.configuration.voters
+                voters = group.configuration.voters
                 down = [self._names[voter] for voter in voters if voter in peers and voter not in contacts]
                 lacking.setdefault(", ".join(down) or "none", []).append(gid)
         for down_names, gids in lacking.items():

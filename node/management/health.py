@@ -56,7 +56,7 @@ class ClusterHealth:
             for node in host.failure_detector.contacts
             if host.failure_detector.reports_health(node, Health.RECOVERING) and not self._is_joining(node)
         ]
-        text = f"{len(groups)} of {len(host.groups)} groups would have no majority without this node"
+        text = f"{len(groups)} of {len(host.handles)} groups would have no majority without this node"
         return f"{text}: {', '.join(causes) or 'the others do not reach each other'}"
 
     def partitions(self) -> list[str]:

@@ -19,10 +19,10 @@ class Members:
 
     def statuses(self) -> list[MemberStatus]:
         host = self._host
-        placements, rafts = host.roster.placements, [group.raft for group in host.groups.values()]
-        votes = Counter([node for raft in rafts for node in raft.configuration.voters])
+        placements, handles = host.roster.placements, host.handles.values()
+        votes = Counter([node for handle in handles for node in handle.configuration.voters])
         votes_wanted = Counter([node for placement in placements for node in placement.voters])
-        leads = Counter([raft.leader for raft in rafts])
+        leads = Counter([handle.leader for handle in handles])
         leads_wanted = Counter([placement.leader for placement in placements])
         moves = Moves(host.membership, host.handles)
         return fold_members(
@@ -53,10 +53,10 @@ class Members:
     def _move(self, move: Move) -> MoveStatus:
         host = self._host
         name = host.membership.names[move.node] if move.node else None
-        done, copied_bytes = move.groups_done, None
+        done, groups, copied_bytes = move.groups_done, len(host.handles), None
         if done is None and move.node == host.node:
-            done, copied_bytes = self.copied()
-        return MoveStatus(move.kind.value, name, done, len(host.groups), move.waits_for, copied_bytes)
+            (done, copied_bytes), groups = self.copied(), len(host.groups)
+        return MoveStatus(move.kind.value, name, done, groups, move.waits_for, copied_bytes)
 
     def copied(self) -> CopyProgress:
         groups = self._host.groups

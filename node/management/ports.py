@@ -87,7 +87,10 @@ class ReplicaStatus:
 
 @dataclass(slots=True, frozen=True)
 class ShardStatus:
-    """A Raft group; group 0 is the metadata. `leader`: None while there is none."""
+    """A Raft group; group 0 is the metadata. `leader`: None while there is none.
+
+    `is_local`: this process has a replica. If not, the numbers are from the leader's last report.
+    """
 
     group: int
     leader: str | None
@@ -97,11 +100,12 @@ class ShardStatus:
     queues: int
     log_bytes: int
     replicas: list[ReplicaStatus] = field(default_factory=list)
+    is_local: bool = True
 
 
 @dataclass(slots=True, frozen=True)
 class QueueStatus:
-    """A queue with its counts as of this node's replica.
+    """A queue with its counts. They are None if no replica of its shard is in reach.
 
     Args:
         delayed: messages that are not due yet.
@@ -113,12 +117,12 @@ class QueueStatus:
     name: str
     shard: int
     node: str | None  # the owner of an exclusive queue
-    ready: int
-    unacked: int
-    consumers: int
-    delayed: int = 0
-    dead_letters: int = 0
-    letters: int = field(init=False)
+    ready: int | None
+    unacked: int | None
+    consumers: int | None
+    delayed: int | None = 0
+    dead_letters: int | None = 0
+    letters: int | None = field(init=False)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "letters", self.dead_letters)

@@ -1,4 +1,4 @@
-"""The `StatusSource` of a running node. Every value is read on demand, from this node's replicas."""
+"""The `StatusSource` of a running node. Every value is read on demand, from this node's replicas and gateways."""
 
 import os
 import time
@@ -8,7 +8,7 @@ from typing import Any
 
 import node
 from cluster.replication.checksums import Divergence
-from cluster.replication.group import Group
+from cluster.replication.group import Group, Handle
 from cluster.replication.histogram import Histogram
 from cluster.roster import State, node_name_of
 from cluster.types import owner_of
@@ -32,13 +32,18 @@ from node.management.ports import (
     ShardStatus,
 )
 from node.management.processes import fold_replicas
+from node.management.stats.cluster import ClusterStats
+from node.management.stats.queue_reader import QueueReader
+from node.management.stats.replicas import QueueFacts
 from node.session.ports import NOT_LOOPBACK
 from node.session.token_scopes import Identity
 from node.system.cooperative import map_cooperatively
 
 
 class CoreStatus:
-    """Implements `node.management.ports.StatusSource`."""
+    """Implements `node.management.ports.StatusSource`. The owner sets `stats`, through which it reads queues."""
+
+    stats: ClusterStats
 
     def __init__(
         self,
@@ -85,7 +90,7 @@ class CoreStatus:
             members=self._members.statuses(),
             shards=[
                 self._shard(group, len(core.metadata.topology.uids_in(gid)))
-                for gid, group in core.host.groups.items()
+                for gid, group in core.host.handles.items()
             ],
             alarms=self.alarms(),
             queue_count=core.metadata.topology.queue_count,
@@ -98,36 +103,35 @@ class CoreStatus:
             last_backup_ms=last_backup_ms(core.metadata),
         )
 
-    def _shard(self, group: Group, queues: int) -> ShardStatus:
-        raft = group.raft
+    def _shard(self, handle: Handle, queues: int) -> ShardStatus:
         return ShardStatus(
-            group=group.id,
-            leader=node_name_of(self._names[raft.leader]) if raft.leader in self._names else None,
-            term=raft.term,
-            commit=raft.commit,
-            applied=group.applied,
+            group=handle.id,
+            leader=node_name_of(self._names[handle.leader]) if handle.leader in self._names else None,
+            term=handle.term,
+            commit=handle.raft.commit if isinstance(handle, Group) else handle.applied,
+            applied=handle.applied,
             queues=queues,
-            log_bytes=self._log_bytes(group.id),
-            replicas=fold_replicas(self._replicas(group)),
+            log_bytes=self._log_bytes(handle.id) if handle.id in self._core.host.groups else 0,
+            replicas=fold_replicas(self._replicas(handle)),
+            is_local=handle.id in self._core.host.groups,
         )
 
-    def _replicas(self, group: Group) -> list[ReplicaStatus]:
-        configuration = group.raft.configuration
+    def _replicas(self, handle: Handle) -> list[ReplicaStatus]:
+        configuration = handle.configuration
         return [
-            self._replica(group, member) for member in sorted(configuration.voters + configuration.learners)
+            self._replica(handle, member) for member in sorted(configuration.voters + configuration.learners)
         ]
 
-    def _replica(self, group: Group, member: int) -> ReplicaStatus:
-        raft = group.raft
+    def _replica(self, handle: Handle, member: int) -> ReplicaStatus:
         name = self._names[member]
-        if member == raft.leader:
+        if member == handle.leader:
             return ReplicaStatus(name, "leader", 0)
-        lag = None
-        if raft.is_leader:
-            lag = max(0, raft.last_index - raft.progress[member].match_index)
-        elif member == self._core.node_id:
-            lag = max(0, raft.commit - group.applied)
-        return ReplicaStatus(name, "voter" if member in raft.configuration.voters else "learner", lag)
+        lag, own = None, self._core.host.groups.get(handle.id)
+        if isinstance(handle, Group) and handle.raft.is_leader:
+            lag = max(0, handle.raft.last_index - handle.raft.progress[member].match_index)
+        elif member == self._core.node_id and own is not None:
+            lag = max(0, max(own.raft.commit, handle.applied) - own.applied)
+        return ReplicaStatus(name, "voter" if member in handle.configuration.voters else "learner", lag)
 
     def alarms(self) -> list[AlarmStatus]:
         return [*self._alarms.active(), *self._membership_alarms.active()]
@@ -160,16 +164,14 @@ class CoreStatus:
         all_queues = list(self._core.metadata.topology.queues())
         window = slice(start, start + count)
         records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), window)
-        return await map_cooperatively(self._queue, records)
+        reader = QueueReader(self.stats)
+        await reader.load(records)
+        return await map_cooperatively(lambda record: self._queue(record, reader.facts(record)), records)
 
-    def _queue(self, record: QueueRecord) -> QueueStatus:
-        machine = self._core.queues.get(record.group)
-        ready, unacked, consumers = machine.counts(record.uid) if machine is not None else (0, 0, 0)
+    def _queue(self, record: QueueRecord, facts: QueueFacts | None) -> QueueStatus:
         owner = node_name_of(self._names[owner_of(record.group)]) if owner_of(record.group) else None
-        delayed, dead_letters = machine.waiting(record.uid) if machine is not None else (0, 0)
-        return QueueStatus(
-            record.vhost, record.name, record.group, owner, ready, unacked, consumers, delayed, dead_letters
-        )
+        counts = (None, None, None, None, None) if facts is None else facts[:5]
+        return QueueStatus(record.vhost, record.name, record.group, owner, *counts)
 
     def unready_reason(self) -> str | None:
         return self.own_unready_reason() or self.unready_siblings()
@@ -181,7 +183,7 @@ class CoreStatus:
         if self._state() is State.JOINING:
             copied, groups = self._members.copied(), len(self._core.host.groups)
             return f"is joining the cluster: {copied.groups} of {groups} groups and {copied.bytes >> 20} MiB are copied"
-        if any(group.raft.recovering for group in self._core.host.groups.values()):
+        if self._core.host.replicas.is_recovering:
             # A rolling restart must not go on to the next node while this one does not count for a quorum.
             return "is recovering lost data from its peers"
         if not self.serving:

@@ -3,7 +3,7 @@
 import logging
 from collections.abc import Iterator, Mapping
 
-from cluster.replication.group import Group
+from cluster.replication.group import Handle
 from cluster.roster import Departure, Member, Roster, State
 from node.management.ports import AlarmStatus
 
@@ -47,7 +47,7 @@ def _events(old: Member | None, new: Member) -> Iterator[str]:
 class ClusterMonitor:
     """Polls the node, and logs one line for changes that happened together."""
 
-    def __init__(self, groups: Mapping[int, Group], names: Mapping[int, str]) -> None:
+    def __init__(self, groups: Mapping[int, Handle], names: Mapping[int, str]) -> None:
         self._groups = groups
         self._names = names
         self._leaders: dict[int, int] = {}
@@ -66,13 +66,13 @@ class ClusterMonitor:
         self._expired.clear()
         led: dict[int, list[str]] = {}
         for gid, group in self._groups.items():
-            leader = group.raft.leader
+            leader = group.leader
             if leader and self._leaders.get(gid) != leader:
                 self._leaders[gid] = leader
                 led.setdefault(leader, []).append(str(gid))
         for leader, groups in sorted(led.items()):
             logger.info("node %s leads groups %s from now on", self._names[leader], ", ".join(groups))
-        if self._reached() != self._version:
+        if self._reached() > self._version:
             self._version = self._reached()
             logger.info("the cluster has reached version %d: older programs are refused now", self._version)
         texts: dict[str, list[str]] = {}
@@ -87,5 +87,5 @@ class ClusterMonitor:
         self._active_alarms = dict.fromkeys(texts)
 
     def _reached(self) -> int:
-        """The version that all groups have reached."""
-        return min([group.machine.version for group in self._groups.values()], default=0)
+        """The version that all groups have reached. A gateway has none until a leader reports."""
+        return min([group.version for group in self._groups.values() if group.version], default=0)

@@ -1,5 +1,6 @@
 """What a node reports of members that join, leave or are down: moves, their reasons, readiness and alarms."""
 
+import re
 from collections.abc import Callable
 from functools import partial
 
@@ -70,14 +71,29 @@ def test_join_and_drain_show_as_moves_and_raise_no_alarm() -> None:
     assert [(each.state, each.votes) for each in members] == [
         ("active", each.votes_wanted) for each in members
     ]
-    assert "is joining the cluster: 0 of 3 groups and 0 MiB are copied" in watched.seen_unready[4]
+    assert "is joining the cluster: 0 of 1 groups and 0 MiB are copied" in watched.seen_unready[4]
     watched.drain("n2")
-    assert [(move.kind, move.node, move.groups) for move in watched.moves()] == [("drain", "n2", 3)]
+    groups = len(watched.cluster.roster.placements)
+    assert [(move.kind, move.node, move.groups) for move in watched.moves()] == [("drain", "n2", groups)]
     watched.settle()
     watched.run(12_000)
     assert [member.name for member in watched.first.status().members] == ["n1", "n3", "n4"]
     assert "is leaving the cluster" in watched.seen_unready[2]
     assert watched.seen_alarms == set()
+
+
+def test_no_move_is_left_only_once_each_node_has_just_its_own_replicas() -> None:
+    watched = Watched(3)
+    watched.seen_unready.clear()
+    for name in ("n4", "n5"):
+        watched.cluster.join(name)
+    watched.run_until(lambda: len(watched.first.status().members) == 5)
+    watched.run_until(lambda: not watched.moves())
+    status = watched.first.status()
+    assert len(status.shards) > 3
+    assert all(shard.leader and len(shard.replicas) == 3 for shard in status.shards[1:])
+    assert [each.votes for each in status.members] == [each.votes_wanted for each in status.members]
+    assert {reason for node in (1, 2, 3) for reason in watched.seen_unready[node]} == {None}
 
 
 def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -131,7 +147,12 @@ def test_no_replacement_is_announced_while_a_group_has_no_majority() -> None:
     for node in lost:
         watched.cluster.crash(node)
     watched.run(5_500)
-    assert watched.note(f"n{lost[0]}") == "is not replaced: group 2 has no majority"
+    stopped = ", ".join(
+        [str(gid) for gid, each in enumerate(placements) if gid and set(lost) < set(each.voters)]
+    )
+    assert re.fullmatch(
+        f"is not replaced: groups? {stopped} ha(s|ve) no majority", watched.note(f"n{lost[0]}")
+    )
 
 
 def test_progress_of_a_drain_never_falls_back(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -143,7 +164,7 @@ def test_progress_of_a_drain_never_falls_back(monkeypatch: pytest.MonkeyPatch) -
         done.append(moves[0].groups_done or 0)
         watched.run(STEP_MS)
     assert done == sorted(done)
-    assert done[0] < done[-1] == 3
+    assert done[0] < done[-1] == len(watched.cluster.roster.placements)
 
 
 def test_alarms_say_how_to_go_back_after_nodes_were_taken_away() -> None:

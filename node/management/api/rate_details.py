@@ -6,7 +6,7 @@ The prefixes "msg_rates" and "node_stats" do the same for counters of messages a
 
 import re
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from itertools import accumulate
 from typing import Any, Final
 
@@ -14,6 +14,7 @@ from node.management.api import errors
 from node.management.api.request import ApiRequest
 from node.management.stats.cluster import Changes
 from node.management.stats.message_stats import DELIVERIES
+from node.management.stats.queue_reader import Lengths
 from node.management.stats.time_series import LENGTHS, SAMPLE_S, Key
 
 INTERVALS_MAX: Final = 500
@@ -28,12 +29,9 @@ _PARTS: Final = {"messages": LENGTHS, "deliver_get": DELIVERIES, "publish_in": (
 _INTEGER: Final = re.compile(r"[-+]?[0-9]{1,18}")
 
 
-def show_lengths(ready: int, unacked: int, rates: Iterable[Mapping[str, float]]) -> dict[str, Any]:
-    """Message counts with their rates of change, which are the sums of `rates`."""
-    ready_rate = unacked_rate = 0.0
-    for part in rates:
-        ready_rate += part.get(LENGTHS[0], 0)
-        unacked_rate += part.get(LENGTHS[1], 0)
+def show_lengths(lengths: Lengths) -> dict[str, Any]:
+    """Message counts with their rates of change."""
+    ready, unacked, _, ready_rate, unacked_rate = lengths
     return {
         "messages": ready + unacked,
         "messages_details": {"rate": round(ready_rate + unacked_rate, 2)},

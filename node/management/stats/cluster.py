@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from cluster.roster import node_name_of
 from node.management.stats.local import CLOSED, ROWS_MAX, LocalStats
 from node.management.stats.message_stats import add
+from node.management.stats.shard_queries import ShardRows, query_shards
 from node.management.stats.time_series import Key, key_of
 from node.session.client import Kind, Row
 from node.session.counters import Counted
@@ -140,16 +141,46 @@ class ClusterStats:
             for start in range(0, len(selected), KEYS_MAX):
                 batch = selected[start : start + KEYS_MAX]
                 query = {"about": "samples", "keys": batch, "times": list(times_s)}
-                rows = await self._query_local(query) if is_replicated else (await self.query(query)).rows
+                rows = (
+                    await self._lengths(batch, times_s) if is_replicated else (await self.query(query)).rows
+                )
                 for number, index, changed in rows:
                     for name, change in changed.items():
                         changes.setdefault(batch[number], {}).setdefault(name, []).append((index, change))
                     await yield_if_due()
         return changes
 
-    def growth(self, key: Key, traffic: ClusterTraffic) -> dict[str, float]:
-        """How fast the numbers of messages in a series change."""
-        return self.local.samples.rates(key) if key[0].startswith("replicated") else traffic.growth(key)
+    async def _lengths(self, keys: Sequence[Key], times_s: Sequence[int]) -> list[Any]:
+        """The changes of replicated queues and vhosts, from one replica of each shard."""
+        core = self.local.core
+        placed: list[tuple[int, str, Any, int]] = []
+        name: Any
+        for number, (kind, name) in enumerate(keys):
+            if kind == "replicated vhost":
+                placed.append((number, kind, name, 0))
+            elif (record := core.metadata.topology.queue_by_uid(name)) is not None:
+                placed.append((number, kind, name, record.group))
+        gids = {each[3] for each in placed}
+
+        def query_for(shards: list[int]) -> Row:
+            wanted = {0, *shards}
+            keys = [each for each in placed if each[3] in wanted]
+            return {"about": "lengths", "keys": keys, "times": list(times_s)}
+
+        all_shards = range(1, core.host.roster.shard_count + 1)
+        return (await self.query_shards(all_shards if 0 in gids else gids, query_for)).rows
+
+    async def query_shards(self, gids: Iterable[int], query_for: Callable[[list[int]], Row]) -> ShardRows:
+        """See shard_queries.py."""
+        return await query_shards(self.local.core, self._query_node, gids, query_for)
+
+    async def _query_node(self, node: int, query: Row) -> list[Any] | None:
+        if node == self.local.core.node_id:
+            return await self._query_local(query)
+        if node not in self._other_members():
+            return None
+        parts = await self._peers[node].query(json.dumps(query).encode())
+        return None if parts is None else await _decode(parts)
 
     async def _query_local(self, query: Row) -> list[Any]:
         return [row async for part in self.local.answer(query) for row in part]
@@ -191,10 +222,16 @@ class ClusterStats:
             if parts is None:
                 unreachable.append(name)
                 continue
-            for encoded in parts:
-                rows += json.loads(encoded)
-                await yield_if_due()
+            rows += await _decode(parts)
         return Reported(rows, unreachable)
+
+
+async def _decode(parts: list[bytes]) -> list[Any]:
+    rows: list[Any] = []
+    for encoded in parts:
+        rows += json.loads(encoded)
+        await yield_if_due()
+    return rows
 
 
 class _Peer:

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any, Final
 
 from cluster.roster import node_name_of
@@ -10,6 +11,7 @@ from node.core import NodeCore
 from node.management import recovery
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
+from node.management.stats.replicas import Replicas
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
 from node.session.client import Kind, Row
@@ -33,7 +35,9 @@ class LocalStats:
         describe: the statistics of the process and its machine.
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
+        sampled_groups: those that it had at the last round of sampling.
         scrape: the metrics of this process, for the first process of its node.
+        search: serves the search of a node that has no replica of the queue.
     """
 
     name: str
@@ -45,7 +49,9 @@ class LocalStats:
     lines: LogBuffer
     history: History = field(default_factory=History)
     samples: Samples = field(default_factory=Samples)
+    sampled_groups: list[int] = field(default_factory=list)
     scrape: Callable[[Row], AsyncIterator[bytes]] = field(init=False)
+    search: Callable[[NodeCore, Row], AsyncIterator[list[Any]]] = field(init=False)
 
     @property
     def _origin(self) -> Row:
@@ -67,6 +73,10 @@ class LocalStats:
             self.wake()
             yield [reply]
             return
+        if query.get("about") == "messages":
+            async for found in self.search(self.core, query):
+                yield found
+            return
         part: list[Any] = []
         for row in self._rows(query):
             if row is not None:
@@ -80,6 +90,9 @@ class LocalStats:
     def _rows(self, query: dict[str, Any]) -> Iterator[Any]:
         """None stands for a skipped item, so that the caller can yield."""
         match query:
+            case {"shards": list(gids)}:
+                replicas = Replicas(self.core, self.samples, gids)
+                return chain([list(replicas.machines)], replicas.rows(query))
             case {"about": "consumers", "queue": [str(vhost), str(name)]}:
                 return self._of_clients("consumers", queue={"vhost": vhost, "name": name})
             case {"about": "connections" | "channels" | "consumers" as kind}:

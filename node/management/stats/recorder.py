@@ -9,8 +9,8 @@ from typing import Final
 from node.core import NodeCore
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.history import STEP_S, History, Row
+from node.management.stats.queue_reader import Lengths, add_lengths, count_shards
 from node.management.stats.sampler import sample_forever
-from node.management.stats.totals import count, queues_in
 
 FETCH_ATTEMPTS_MAX: Final = 30
 """Attempts of a new process to fetch its peers' history. It stops once all have responded."""
@@ -20,19 +20,20 @@ async def record(core: NodeCore, stats: ClusterStats) -> None:
     """Sample the cluster's totals, and each queue, exchange and vhost, until cancelled."""
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(sample_forever(core, stats.local))
-        await _record_totals(core, stats)
+        await _record_totals(stats)
 
 
-async def _record_totals(core: NodeCore, stats: ClusterStats) -> None:
+async def _record_totals(stats: ClusterStats) -> None:
     history = stats.local.history
     left = FETCH_ATTEMPTS_MAX
+    shards: dict[int, Lengths] = {}
     while True:
         if left:
             left = left - 1 if await _fetch_history(stats, history) else 0
         totals = (await stats.query({"about": "totals"})).rows
-        # Every node has a copy of all shards. Querying their leaders would leave a gap when one of them dies.
-        shards = await count(queues_in(core, core.shards))
-        totals.append([0, 0, 0, shards.ready, shards.unacked])
+        # A shard that is out of reach still has its messages.
+        shards |= (await count_shards(stats)).by_shard
+        totals.append([0, 0, 0, *add_lengths(shards.values())[:2]])
         history.add(
             Row(round(time.time(), 1), tuple([round(sum(column), 2) for column in zip(*totals, strict=True)]))
         )

@@ -4,11 +4,11 @@ import asyncio
 import time
 from contextlib import suppress
 
-from cluster.types import transient_group_of
+from cluster.types import owner_of
 from node.core import NodeCore
 from node.management.stats.local import LocalStats
 from node.management.stats.time_series import PROCESS, SAMPLE_S, Key, Samples
-from node.management.stats.totals import Queues, queues_in
+from node.management.stats.totals import queues_in
 from node.session.counters import Traffic
 from node.system.cooperative import map_cooperatively
 
@@ -42,23 +42,26 @@ async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
         ("queue", counters.queues),
     ):
         await map_cooperatively(note, (((kind, name), traffic) for name, traffic in counted.copy().items()))
-    await _sample_lengths(core, samples, "replicated", queues_in(core, core.shards))
-    await _sample_lengths(core, samples, "exclusive", queues_in(core, [transient_group_of(core.node_id)]))
+    before, local.sampled_groups = local.sampled_groups, list(core.queues)
+    for gid in local.sampled_groups:
+        await _sample_lengths(core, samples, gid, is_first=gid not in before)
     samples.end()
 
 
-async def _sample_lengths(core: NodeCore, samples: Samples, place: str, queues: Queues) -> None:
+async def _sample_lengths(core: NodeCore, samples: Samples, gid: int, *, is_first: bool) -> None:
     totals = dict.fromkeys(core.metadata.vhosts.names(), (0, 0))
-    kind = f"{place} queue"
+    kind = "exclusive queue" if owner_of(gid) else "replicated queue"
 
     def note(uid: int, ready: int, unacked: int, _consumers: int) -> None:
-        samples.record((kind, uid), (ready, unacked))
+        samples.record((kind, uid), (ready, unacked), is_first=is_first)
         record = core.metadata.topology.queue_by_uid(uid) if ready or unacked else None
         if record is not None:
             before = totals.get(record.vhost, (0, 0))
             totals[record.vhost] = (before[0] + ready, before[1] + unacked)
 
-    await map_cooperatively(lambda queue: note(queue[1], *queue[0].counts(queue[1])), queues)
-    await map_cooperatively(
-        lambda total: samples.record((f"{place} vhost", total[0]), total[1]), totals.items()
-    )
+    def note_vhost(vhost: str) -> None:
+        key = ("exclusive vhost", vhost) if owner_of(gid) else ("shard vhost", (gid, vhost))
+        samples.record(key, totals[vhost], is_first=is_first)
+
+    await map_cooperatively(lambda queue: note(queue[1], *queue[0].counts(queue[1])), queues_in(core, [gid]))
+    await map_cooperatively(note_vhost, totals)

@@ -25,11 +25,12 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vhost": Traffic.kinds,
     "node": (*PROCESS, *Churn.kinds),
     "replicated queue": LENGTHS,
-    "replicated vhost": LENGTHS,
+    "replicated vhost": LENGTHS,  # only asked for: the sum of the next kind over all shards
+    "shard vhost": LENGTHS,
     "exclusive queue": LENGTHS,
     "exclusive vhost": LENGTHS,
 }
-"""The values in each kind of series. Every node has all of a replicated one, and its own part of the others."""
+"""The values in each kind of series. Each replica has all of a replicated one, and each node its part of the others."""
 
 Key = tuple[str, Hashable]
 """A kind in `COLUMNS`, and the uid or name of what is counted."""
@@ -106,13 +107,14 @@ class Samples:
             self._series, self._complete_s = {}, (0, 0)
         self._now_s = now_s
 
-    def record(self, key: Key, values: Values) -> None:
+    def record(self, key: Key, values: Values, *, is_first: bool = False) -> None:
+        """`is_first`: the last round could not see this, as in a replica that has just arrived."""
         series = self._series.get(key)
         if series is None:
             if not any(values):
                 return
             # What the first round finds has not grown from nothing: it was there before the node started.
-            last_s = self._complete_s[1]
+            last_s = 0 if is_first else self._complete_s[1]
             series = TimeSeries(last_s, (0,) * len(values)) if last_s else TimeSeries(self._now_s, values)
             self._series[key] = series
         series.record(self._now_s, values, self._budget_bytes // len(self._series))

@@ -34,9 +34,9 @@ def led_queues(core: NodeCore) -> Queues:
 def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
     """The queues of some groups, of which this node has replicas."""
     for gid in groups:
-        machine = core.queues[gid]
-        for uid in list(core.metadata.topology.uids_in(gid)):
-            yield machine, uid
+        if (machine := core.queues.get(gid)) is not None:  # else it has just moved away
+            for uid in list(core.metadata.topology.uids_in(gid)):
+                yield machine, uid
 
 
 async def count(queues: Queues) -> Totals:

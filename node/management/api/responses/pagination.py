@@ -39,6 +39,7 @@ class Listing(Generic[Row]):
         identify: the vhost and name of a row, which are the default order.
         value_in: returns a getter for a column, if it can be read without rendering the row.
         prepare: fetches what `show` needs for the selected rows.
+        prepare_sort: fetches what sorting these rows by a column needs.
     """
 
     def __init__(
@@ -48,12 +49,15 @@ class Listing(Generic[Row]):
         identify: Callable[[Row], tuple[str, str]] = _vhost_and_name,
         value_in: Callable[[str], Callable[[Row], Any] | None] = lambda _column: None,
         prepare: Callable[[Sequence[Row]], Awaitable[None]] | None = None,
+        *,
+        prepare_sort: Callable[[Sequence[Row], str], Awaitable[None]] | None = None,
     ) -> None:
         self._rows = rows
         self._show = show
         self._identify = identify
         self._value_in = value_in
         self._prepare = prepare
+        self._prepare_sort = prepare_sort
 
     async def answer(self, query: Mapping[str, str]) -> Iterator[Shown] | dict[str, Any]:
         """All rows, one page with its counts, or for an export all rows that match the filter."""
@@ -105,6 +109,8 @@ class Listing(Generic[Row]):
     ) -> Iterator[Shown]:
         """Sort by the column `sort`, and render the rows in `window`."""
         is_reverse = query.get("sort_reverse") == "true"
+        if self._prepare_sort is not None:
+            await self._prepare_sort(rows, query.get("sort", ""))
         key = self._key(query.get("sort", ""), is_reverse=is_reverse)
         rows = await sorted_cooperatively(rows, key, window)
         if self._prepare is not None:

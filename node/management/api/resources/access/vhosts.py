@@ -15,10 +15,11 @@ from node.management.api.parsing.models import Flag, Model, Tags, check_unicode,
 from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.topology.queues import RANGES, count_vhost, lengths_keys
+from node.management.api.resources.topology.queues import RANGES, count_vhost, lengths_keys, show_unreachable
 from node.management.api.responses.pagination import Listing
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import message_stats
+from node.management.stats.queue_reader import ShardTotals, count_shards
 from node.system.cooperative import yield_if_due
 
 PROTECTION = "protected_from_deletion"
@@ -125,17 +126,20 @@ async def _with_samples(request: ApiRequest, names: Sequence[str]) -> list[dict[
     await lengths.load(lengths_keys(names), rows=len(names))
     await counters.load([("vhost", name) for name in names], rows=len(names))
     traffic = await request.node.stats.traffic([])
+    shards = await count_shards(request.node.stats)
     rows = []
     for name in names:
-        shown = await show_vhost(request.node, name, traffic)
+        shown = await show_vhost(request.node, name, traffic, shards)
         counters.add_to(shown["message_stats"], [("vhost", name)])
         rows.append(lengths.add_to(shown, lengths_keys([name])))
         await yield_if_due()
     return rows
 
 
-async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> dict[str, Any]:
-    totals = await count_vhost(node, name, traffic)
+async def show_vhost(
+    node: ManagedNode, name: str, traffic: ClusterTraffic, shards: ShardTotals
+) -> dict[str, Any]:
+    totals = await count_vhost(node, name, traffic, shards)
     vhost_metadata = node.core.metadata.vhosts.metadata(name)
     described = {
         "description": vhost_metadata.description,
@@ -150,9 +154,8 @@ async def show_vhost(node: ManagedNode, name: str, traffic: ClusterTraffic) -> d
         "tracing": False,
         "cluster_state": dict.fromkeys(map(node_name_of, node.names.values()), "running"),
         "queues": totals.queues,
-        **show_lengths(
-            totals.ready, totals.unacked, [node.stats.growth(key, traffic) for key in lengths_keys([name])]
-        ),
+        **show_lengths(totals.lengths),
+        **show_unreachable(totals.unreachable_shards),
         "message_stats": message_stats(traffic.vhosts([name])),
     }
 

@@ -1,5 +1,6 @@
 """`.../messages`: browse a queue without consuming messages or marking them redelivered."""
 
+import sys
 from base64 import b64encode
 from contextlib import aclosing
 from dataclasses import fields, replace
@@ -16,6 +17,7 @@ from node.management.api.parsing.models import Count, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Payload, Resource
 from node.management.api.resources.connections import visible_consumers
+from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.session.stats import shown
@@ -41,14 +43,14 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         """Browse or search them without consuming. Returns one page, and the cursor `next`."""
         record = await open_queue(request)
         params = request.params(BrowseParams)
-        search = search_in(request, record, params)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
+        search = search_in(request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX))
         now_ms = request.node.core.host.log_time(record.group)
         messages: list[dict[str, Any]] = []
         left_bytes = PAGE_BYTES_MAX
         async with aclosing(search.results()) as matches:
             async for each in matches:
-                size_bytes = len(each.record.header) + min(len(each.record.body), truncate)
+                size_bytes = len(each.record.header) + min(each.size_bytes, truncate)
                 if len(messages) == count or (messages and size_bytes > left_bytes):
                     search.cursor = each.cursor
                     break
@@ -64,7 +66,8 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
     async def get(self, request: ApiRequest) -> Payload:
         """Download it in full, as raw bytes. `id` comes from `.../messages`."""
         record = await open_queue(request)
-        search = search_in(request, record, SearchParams.parse({"ids": request["id"]}))
+        params = SearchParams.parse({"ids": request["id"]})
+        search = search_in(request, record, params, count=0, body_bytes_max=sys.maxsize)
         async with aclosing(search.results()) as matches:
             async for each in matches:
                 return Payload(each.record.body)
@@ -74,7 +77,7 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
 async def open_queue(request: ApiRequest, *, action: str = "read", name: str | None = None) -> QueueRecord:
     """The queue of the path, or `name` in its vhost, after checking the caller's permission for `action`.
 
-    On return, this node's replica has applied all earlier operations on the queue.
+    On return, the replica that this node reads has applied all earlier operations on the queue.
 
     Raises:
         AccessRefused: the caller has no such permission.
@@ -103,13 +106,24 @@ def search_in(
     record: QueueRecord,
     params: SearchParams,
     states: tuple[MessageState, ...] = tuple(MessageState),
+    *,
+    count: int,
+    body_bytes_max: int,
 ) -> Search:
-    """The requested search, restricted to `states`. Raises 400."""
+    """The requested search, restricted to `states`. Raises 400.
+
+    The caller takes at most `count` matches and looks at one more. It needs `body_bytes_max` of each body.
+    """
     filters = Filters.of(params)
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("the operation does not apply to messages in this state")
-    return Search(request.node.core, record, filters, Cursor.parse(params.cursor) if params.cursor else None)
+    cursor = Cursor.parse(params.cursor) if params.cursor else None
+    if record.group in request.node.core.shards:
+        return Search(request.node.core, record.group, record.uid, filters, cursor)
+    return RemoteSearch(
+        request.node.stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
+    )
 
 
 def continuation(search: Search) -> dict[str, Any]:
@@ -127,8 +141,8 @@ def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
         "exchange": message.exchange,
         "routing_key": message.routing_key,
         "properties": shown(shown_properties(message.properties)),
-        "payload_bytes": len(message.body),
-        **_payload(message.body, size_max),
+        "payload_bytes": matches.size_bytes,
+        **_payload(message.body[:size_max], is_whole=size_max >= matches.size_bytes),
     }
     if run.state == MessageState.READY:
         shown_message["position"] = matches.cursor.number
@@ -148,13 +162,12 @@ def shown_properties(properties: BasicProperties) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
-def _payload(body: bytes, size_max: int) -> dict[str, str]:
-    """Show the first `size_max` bytes of a body: as text if they are UTF-8, and otherwise in base64."""
-    payload = body[:size_max]
+def _payload(payload: bytes, *, is_whole: bool) -> dict[str, str]:
+    """Show a body or its beginning: as text if it is UTF-8, and otherwise in base64."""
     try:
         text = payload.decode()
     except UnicodeDecodeError as error:
-        if size_max >= len(body) or error.end < len(payload):
+        if is_whole or error.end < len(payload):
             return {"payload": b64encode(payload).decode(), "payload_encoding": "base64"}
         text = payload[: error.start].decode()  # the last character was cut
     return {"payload": text, "payload_encoding": "string"}

@@ -134,10 +134,10 @@ async def _select(
 ) -> tuple[Search, list[FoundMessage]]:
     """The selected messages that are in one of `states`. Raises 400 if there is no criterion or another state."""
     await request.require(Behaviour.RELEASE_0_3)
-    search = search_in(request, record, body, states)
+    limit = min(body.limit, SELECTED_MAX)
+    search = search_in(request, record, body, states, count=limit, body_bytes_max=0)
     if not (search.filters.is_bounded or body.all):
         raise errors.bad_request("select the messages with ids, search criteria or all")
-    limit = min(body.limit, SELECTED_MAX)
     matches: list[FoundMessage] = []
     async with aclosing(search.results()) as messages:
         async for each in messages:

@@ -5,6 +5,8 @@ resumes. It yields to the event loop as it goes.
 """
 
 import json
+import math
+import time
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Literal, NamedTuple
@@ -13,7 +15,6 @@ from pydantic import BeforeValidator, Field
 
 from cluster.ports import LostEntry, RepairPending
 from cluster.types import Entry
-from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
 from node.core import NodeCore
@@ -186,6 +187,7 @@ class FoundMessage(NamedTuple):
         run: the run that contains it.
         ts: enqueue time, in ms since the epoch.
         is_dead_letter: it was dead-lettered into this queue, so its x-death was written by a broker.
+        size_bytes: of the whole body. `record` may have only its beginning.
     """
 
     cursor: Cursor
@@ -193,6 +195,7 @@ class FoundMessage(NamedTuple):
     ts: int
     is_dead_letter: bool
     record: Record
+    size_bytes: int
 
     @property
     def id(self) -> str:
@@ -206,36 +209,50 @@ class Search:
     Attributes:
         cursor: points at the next message to inspect; None: the end was reached.
         unreadable: messages whose log entry is under repair or lost.
+        left, left_bytes: how many more messages and bytes it may read.
+        ends_s: it stops soon after this monotonic time.
     """
 
-    def __init__(self, core: NodeCore, queue: QueueRecord, filters: Filters, cursor: Cursor | None) -> None:
+    def __init__(self, core: NodeCore, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> None:
         self.cursor: Cursor | None = cursor or Cursor(filters.states[0])
         self.unreadable = 0
         self._core = core
-        self._queue = queue
+        self._group = group
+        self._uid = uid
+        self._machine = core.queues.get(group)
         self.filters = filters
-        self._left = SEARCHED_MAX
-        self._left_bytes = SEARCHED_BYTES_MAX
+        self.left = SEARCHED_MAX
+        self.left_bytes = SEARCHED_BYTES_MAX
+        self.ends_s = math.inf
+
+    @property
+    def has_budget(self) -> bool:
+        return self.left > 0 and self.left_bytes > 0 and time.monotonic() < self.ends_s
 
     async def results(self) -> AsyncGenerator[FoundMessage]:
         """The matches, until the queue ends or a limit is reached."""
-        machine = self._core.queues[self._queue.group]
+        machine = self._machine
+        assert machine is not None, "else it would be a RemoteSearch"
         assert self.cursor is not None, "a search is used once"
         first = self.cursor
         for state in self.filters.states:
             if state < first.state:
                 continue
             self.cursor = first if state == first.state else Cursor(state)
-            for step in machine.browse(self._queue.uid, state, self.cursor.position):
+            for step in machine.browse(self._uid, state, self.cursor.position):
                 await yield_if_due()
+                if self._core.queues.get(self._group) is not machine:
+                    return  # the replica has moved away, and the caller resumes on another
                 if self._skip(step):
+                    if not self.has_budget:
+                        return
                     continue
                 for run in step:
                     for message in self._read(run):
                         if message is not None:
                             yield message
                         await yield_if_due()
-                    if self._left <= 0 or self._left_bytes <= 0:
+                    if not self.has_budget or self._group not in self._core.queues:
                         return
         self.cursor = None
 
@@ -260,9 +277,7 @@ class Search:
             else 0
         )
         entry = self._entry(run, skipped) if self.filters.may_have(run) else None
-        if entry is None or not self.filters.matches_age(
-            self._core.host.log_time(self._queue.group) - entry.ts
-        ):
+        if entry is None or not self.filters.matches_age(self._core.host.log_time(self._group) - entry.ts):
             self._advance(run, number, run.messages)
             yield None
             return
@@ -271,14 +286,14 @@ class Search:
         offset = codec.skip(entry.data, start, record + skipped)
         is_dead_letter = commands.is_dead_letter(entry.data, command_offset)
         for at in range(skipped, run.messages):
-            if self._left <= 0:
+            if self.left <= 0:
                 return
-            self._left -= 1
+            self.left -= 1
             message, offset = read_record(entry.data, offset)
             cursor = self._advance(run, number, at)
             self._advance(run, number, at + 1)
             yield (
-                FoundMessage(cursor, run, entry.ts, is_dead_letter, message)
+                FoundMessage(cursor, run, entry.ts, is_dead_letter, message, len(message.body))
                 if self.filters.matches(cursor.position[3:], message)
                 else None
             )
@@ -294,11 +309,11 @@ class Search:
         if skipped == run.messages:
             return None
         try:
-            entry = self._core.host.repair.entry(self._queue.group, run.position[3])
+            entry = self._core.host.repair.entry(self._group, run.position[3])
         except (RepairPending, LostEntry):
             self.unreadable += run.messages
             return None
         except KeyError:
             return None  # its last message has just left the queue
-        self._left_bytes -= len(entry.data)
+        self.left_bytes -= len(entry.data)
         return entry

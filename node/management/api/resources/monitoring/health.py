@@ -114,7 +114,7 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
         core = request.node.core
         vhosts = [request.vhost] if "vhost" in request.path else request.open_vhosts()
         pattern = await asyncio.to_thread(read_pattern, request.path.get("pattern", ""))
-        groups = {gid for gid in core.shards if not core.host.groups[gid].raft.leader}
+        groups = {gid for gid, handle in core.host.handles.items() if not handle.leader} - {METADATA_GROUP}
         records = (
             chain.from_iterable([core.metadata.topology.queues(vhost) for vhost in vhosts]) if groups else ()
         )
@@ -154,8 +154,8 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
             return PASSED
         groups = [
             int(gid)
-            for gid, group in core.host.groups.items()
-            if set(own).intersection(voters := group.raft.configuration.voters)
+            for gid, group in core.host.handles.items()
+            if set(own).intersection(voters := group.configuration.voters)
             and not core.host.failure_detector.has_quorum(voters, without=tuple(own))
         ]
         if not groups:

@@ -9,11 +9,11 @@ from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.config.cluster import display_name
-from node.management.api.resources.topology.queues import count_vhost, lengths_keys
+from node.management.api.resources.topology.queues import count_vhost, lengths_keys, show_unreachable
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import churn_rates, message_stats
+from node.management.stats.queue_reader import add_lengths, count_shards
 from node.management.stats.time_series import RETENTION
-from node.management.stats.totals import Totals
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 
 AGES_S = [age_s for age_s, _ in RETENTION]
@@ -83,14 +83,15 @@ class Overview(Resource, path="overview"):
 async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
     """Count what the caller may see."""
     vhosts = request.open_vhosts()
-    counted = [await count_vhost(request.node, vhost, traffic) for vhost in vhosts]
-    ready, unacked, consumers, queues = [
-        sum(column) for column in zip(Totals(0, 0, 0, 0), *counted, strict=True)
-    ]
+    shards = await count_shards(request.node.stats)
+    counted = [await count_vhost(request.node, vhost, traffic, shards) for vhost in vhosts]
+    lengths, queues = add_lengths([each.lengths for each in counted]), sum([each.queues for each in counted])
     exchanges = sum([sum(1 for _ in request.metadata.topology.exchanges(vhost)) for vhost in vhosts])
-    keys = lengths_keys(vhosts)
-    lengths = show_lengths(ready, unacked, [request.node.stats.growth(key, traffic) for key in keys])
+    objects = {"consumers": lengths.consumers, "queues": queues, "exchanges": exchanges}
     return {
-        "object_totals": {**traffic.open, "consumers": consumers, "queues": queues, "exchanges": exchanges},
-        "queue_totals": await SampleRange(request, "lengths").fill(lengths, keys),
+        "object_totals": {**traffic.open, **objects},
+        "queue_totals": await SampleRange(request, "lengths").fill(
+            show_lengths(lengths), lengths_keys(vhosts)
+        ),
+        **show_unreachable({gid for each in counted for gid in each.unreachable_shards}),
     }

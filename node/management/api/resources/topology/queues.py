@@ -1,11 +1,11 @@
 """`/api/queues`: queues, their messages and their arguments."""
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from functools import cache, partial
 from itertools import chain
 from operator import itemgetter
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import Field
 
@@ -19,11 +19,13 @@ from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.config.policies import effective_settings, queue_policy_fields
 from node.management.api.resources.connections import consumers_of
-from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing
+from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing, column_value
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import counter, message_stats
+from node.management.stats.queue_reader import Lengths, QueueReader, ShardTotals, add_lengths
+from node.management.stats.replicas import QueueFacts, length_rates
 from node.management.stats.time_series import Key
-from node.management.stats.totals import Totals, total
+from node.management.stats.totals import total
 from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDelete, QueuePurge
 from node.system.cooperative import map_cooperatively
 
@@ -35,11 +37,13 @@ COUNTS: dict[str, Callable[[tuple[int, int, int]], int]] = {
     "messages_unacknowledged": itemgetter(1),
     "consumers": itemgetter(2),
 }
-"""Reads a column from the result of `counts_of`."""
-RATES = {f"{name}_details.rate": f"{name}_details" for name in COUNTS if name != "consumers"}
+"""Reads a column from the result of `QueueReader.counts`."""
+RATES = [f"{name}_details.rate" for name in COUNTS if name != "consumers"]
 RANGES = ("lengths", "msg_rates")
-PLACEMENT_COLUMNS = ("node", "leader")
+PLACEMENT_COLUMNS = ("node", "leader", "shard")
 """The sortable columns of `_placement`."""
+METADATA_COLUMNS = ("", "name", "vhost", "type", "durable", "policy", *PLACEMENT_COLUMNS)
+"""Common columns to sort by that need no replica."""
 
 
 class QueueBody(Model):
@@ -88,7 +92,11 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         """Get its counts, rates and consumers. `settings` gives the source of each effective setting."""
         record = find_queue(request)
         traffic = await request.node.stats.traffic([record.uid])
-        shown = _show(request.node, record, traffic, _placement(request.node, record.group))
+        reader = QueueReader(request.node.stats)
+        await reader.load([record])
+        shown = _show(
+            record, _facts(reader, record, traffic), traffic, _placement(request.node, record.group)
+        )
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
@@ -151,15 +159,22 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
     placement = cache(partial(_placement, request.node))
     # The counters of 10,000 queues are expensive: fetch all of them only to show all, or to sort by them.
     traffic = await stats.traffic(None if request.query.get("sort", "").startswith(STATS) else [])
+    reader, is_loaded = QueueReader(stats), False
+
+    async def prepare_sort(rows: Sequence[QueueRecord], column: str) -> None:
+        nonlocal is_loaded
+        if is_loaded := column not in METADATA_COLUMNS and not column.startswith(STATS):
+            await reader.load(rows)
 
     async def prepare(rows: Sequence[QueueRecord]) -> None:
         nonlocal traffic
+        await reader.load(() if is_loaded else rows)
         traffic = await stats.traffic([row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None)
         await lengths.load(map(_lengths_key, rows), rows=len(rows))
         await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
 
     def show(record: QueueRecord) -> dict[str, Any]:
-        shown = _show(request.node, record, traffic, placement(record.group))
+        shown = _show(record, _facts(reader, record, traffic), traffic, placement(record.group))
         counters.add_to(shown["message_stats"], [("queue", record.uid)])
         return lengths.add_to(shown, [_lengths_key(record)])
 
@@ -168,26 +183,29 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
 
     def value_in(column: str) -> Callable[[QueueRecord], Any] | None:
         if column == OLDEST:
-            return lambda record: _oldest_s(request.node, record) or never_s
+            return lambda record: reader.oldest_s(record) or never_s
         if column in COUNTS:
-            read = COUNTS[column]
-            return lambda record: read(counts_of(request.node, record, traffic))
+            return partial(_count, COUNTS[column], reader, traffic)
         if column in RATES:
-            return lambda record: show_lengths(0, 0, [stats.growth(_lengths_key(record), traffic)])[
-                RATES[column]
-            ]["rate"]
+            return lambda record: column_value(_show_facts(_facts(reader, record, traffic)), column)
         if column in PLACEMENT_COLUMNS:
             return lambda record: placement(record.group)[column]
         count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
         return count and (lambda record: count(traffic.queue(record.uid)))
 
-    return Listing(records, show, lambda record: (record.vhost, record.name), value_in, prepare)
+    return Listing(
+        records,
+        show,
+        lambda record: (record.vhost, record.name),
+        value_in,
+        prepare,
+        prepare_sort=prepare_sort,
+    )
 
 
 def _show(
-    node: ManagedNode, record: QueueRecord, traffic: ClusterTraffic, placement: dict[str, Any]
+    record: QueueRecord, facts: QueueFacts | None, traffic: ClusterTraffic, placement: dict[str, Any]
 ) -> dict[str, Any]:
-    ready, unacked, consumers = counts_of(node, record, traffic)
     return {
         "name": record.name,
         "vhost": record.vhost,
@@ -197,43 +215,50 @@ def _show(
         "exclusive": record.exclusive,
         "internal": False,
         "arguments": dict(record.arguments),
-        **_show_pause(node, record),
-        **show_lengths(ready, unacked, [node.stats.growth(_lengths_key(record), traffic)]),
-        **_show_bytes(node, record),
-        OLDEST: _oldest_s(node, record),
-        "consumers": consumers,
+        **_show_facts(facts),
         "message_stats": message_stats(traffic.queue(record.uid)),
         **queue_policy_fields(record),
         **placement,
     }
 
 
-def counts_of(node: ManagedNode, record: QueueRecord, traffic: ClusterTraffic) -> tuple[int, int, int]:
-    """Ready messages, unacked messages and consumers."""
-    machine = node.core.queues.get(record.group)  # None: a transient queue of another node
-    return machine.counts(record.uid) if machine is not None else traffic.held.get(record.uid, (0, 0, 0))
+def _show_facts(facts: QueueFacts | None) -> dict[str, Any]:
+    """As in RabbitMQ, a queue that is out of reach is `down`, and has no numbers."""
+    if facts is None:
+        return {"state": "down"}
+    shown: dict[str, Any] = {"state": "running"}
+    if facts.pause is not None:
+        shown = {"state": "paused", "pause": {"by": facts.pause[0], "since_ms": facts.pause[1]}}
+    shown |= show_lengths(Lengths(*facts[:3], facts.ready_rate, facts.unacked_rate))
+    if facts.size_bytes is not None:
+        shown["message_bytes"] = facts.size_bytes
+    return shown | {OLDEST: facts.oldest_s, "consumers": facts.consumers}
 
 
-def _show_bytes(node: ManagedNode, record: QueueRecord) -> dict[str, int]:
-    """`message_bytes`, if known here: a queue tracks it only under a byte limit."""
-    machine = node.core.queues.get(record.group)
-    size_bytes = machine.message_bytes(record.uid) if machine is not None else None
-    return {} if size_bytes is None else {"message_bytes": size_bytes}
+def _facts(reader: QueueReader, record: QueueRecord, traffic: ClusterTraffic) -> QueueFacts | None:
+    facts = reader.facts(record)
+    if facts is None or not owner_of(record.group):
+        return facts
+    if not reader.is_local(record):
+        facts = QueueFacts(*traffic.held.get(record.uid, (0, 0, 0)), size_bytes=None)
+    ready_rate, unacked_rate = length_rates(traffic.growth(_lengths_key(record)))
+    return facts._replace(ready_rate=ready_rate, unacked_rate=unacked_rate)
 
 
-def _oldest_s(node: ManagedNode, record: QueueRecord) -> int | None:
-    """Enqueue time of the oldest ready message, in Unix seconds. None if there is none, or the queue is exclusive."""
-    machine = node.core.queues.get(record.group)
-    index = machine.first_waiting(record.uid) if machine is not None else 0
-    return (node.core.host.entry_time(record.group, index) // 1000 or None) if index else None
+def _count(
+    read: Callable[[tuple[int, int, int]], int],
+    reader: QueueReader,
+    traffic: ClusterTraffic,
+    record: QueueRecord,
+) -> int | None:
+    counts = _counts(reader, record, traffic)
+    return None if counts is None else read(counts)
 
 
-def _show_pause(node: ManagedNode, record: QueueRecord) -> dict[str, Any]:
-    machine = node.core.queues.get(record.group)
-    pause = machine.pause(record.uid) if machine is not None else None
-    if pause is None:
-        return {"state": "running"}
-    return {"state": "paused", "pause": {"by": pause.by.decode(errors="replace"), "since_ms": pause.ts}}
+def _counts(reader: QueueReader, record: QueueRecord, traffic: ClusterTraffic) -> tuple[int, int, int] | None:
+    if owner_of(record.group) and not reader.is_local(record):
+        return traffic.held.get(record.uid, (0, 0, 0))
+    return reader.counts(record)
 
 
 def _lengths_key(record: QueueRecord) -> Key:
@@ -245,28 +270,52 @@ def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
     return [(kind, vhost) for vhost in vhosts for kind in ("replicated vhost", "exclusive vhost")]
 
 
-async def count_vhost(node: ManagedNode, vhost: str, traffic: ClusterTraffic) -> Totals:
-    records = node.core.metadata.topology.queues(vhost)
-    return total(await map_cooperatively(lambda record: counts_of(node, record, traffic), records))
+class VhostTotals(NamedTuple):
+    """`unreachable_shards`: those with queues of the vhost whose messages and consumers are missing in `lengths`."""
+
+    lengths: Lengths
+    queues: int
+    unreachable_shards: set[int]
+
+
+async def count_vhost(
+    node: ManagedNode, vhost: str, traffic: ClusterTraffic, shards: ShardTotals
+) -> VhostTotals:
+    reader, exclusive = QueueReader(node.stats), []
+
+    def note(record: QueueRecord) -> int:
+        if owner_of(record.group):
+            exclusive.append(_counts(reader, record, traffic) or (0, 0, 0))
+        return record.group
+
+    groups = await map_cooperatively(note, node.core.metadata.topology.queues(vhost))
+    held = Lengths(*total(exclusive)[:3], *length_rates(traffic.growth(("exclusive vhost", vhost))))
+    unreachable = set(shards.unreachable).intersection(groups) if shards.unreachable else set()
+    return VhostTotals(add_lengths([held, shards.by_vhost.get(vhost, Lengths())]), len(groups), unreachable)
+
+
+def show_unreachable(gids: Collection[int]) -> dict[str, list[int]]:
+    return {"unreachable_shards": sorted(gids)} if gids else {}
 
 
 def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
-    """The leader and the replicas of a group."""
+    """The shard, the leader and the replicas of a group."""
     if owner_of(group):
         # An exclusive queue outlasts the removal of its node for a moment.
         owner = node_name_of(node.names[owner_of(group)])
-        return {"node": owner, "leader": owner, "members": [owner], "online": [owner]}
-    raft = node.core.host.groups[group].raft
+        return {"node": owner, "leader": owner, "shard": None, "members": [owner], "online": [owner]}
+    handle = node.core.host.handles[group]
     peers = node.core.host.peers
-    members = sorted(raft.configuration.voters)
+    members = sorted(handle.configuration.voters)
     online = [
         member for member in members if member == node.core.node_id or (member in peers and peers[member].up)
     ]
-    leader = node_name_of(node.names[raft.leader]) if raft.leader in node.names else None
+    leader = node_name_of(node.names[handle.leader]) if handle.leader in node.names else None
     # While there is no leader, `node` is missing. If it were null, some tools could not read the whole list.
     return {
         **({"node": leader} if leader is not None else {}),
         "leader": leader,
+        "shard": group,
         "members": [node_name_of(node.names[member]) for member in members],
         "online": [node_name_of(node.names[member]) for member in online],
     }

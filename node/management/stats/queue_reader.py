@@ -1,0 +1,109 @@
+"""The numbers of queues and vhosts for one request, wherever their shards are."""
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+from node.broker.metadata.records import QueueRecord
+from node.management.stats.cluster import ClusterStats
+from node.management.stats.replicas import IDLE, QueueFacts, read_facts, read_oldest_s
+from node.system.cooperative import filter_cooperatively, yield_if_due
+
+QUEUES_MAX: Final = 2_000
+"""In one round of queries, so that each is answered long before its timeout."""
+
+
+class QueueReader:
+    """Reads local replicas on demand. Other shards need `load` first.
+
+    A method returns None if no replica of the queue's shard is in reach. Another node's exclusive queues seem idle.
+    """
+
+    def __init__(self, stats: ClusterStats) -> None:
+        self._stats = stats
+        self._core = core = stats.local.core
+        self._machines = dict(core.queues)  # a replica may leave during the request
+        self._loaded: dict[int, QueueFacts] = {}
+        self._unreachable: set[int] = set()
+
+    async def load(self, records: Iterable[QueueRecord]) -> None:
+        remote = self._core.host.handles.keys() - self._machines.keys() - {0}
+        if remote:
+            records = await filter_cooperatively(lambda record: record.group in remote, records)
+            for start in range(0, len(records), QUEUES_MAX):
+                await self._load(records[start : start + QUEUES_MAX])
+
+    async def _load(self, records: Sequence[QueueRecord]) -> None:
+        uids: dict[int, list[int]] = {}
+        for record in records:
+            uids.setdefault(record.group, []).append(record.uid)
+        rows, unreachable = await self._stats.query_shards(
+            uids.keys() - self._unreachable,
+            lambda gids: {"about": "queues", "uids": {str(gid): uids[gid] for gid in gids}},
+        )
+        self._unreachable.update(unreachable)
+        for uid, *values in rows:
+            self._loaded[uid] = QueueFacts(*values[: len(IDLE)])  # a later release may send more
+            await yield_if_due()
+
+    def is_local(self, record: QueueRecord) -> bool:
+        return record.group in self._machines
+
+    def facts(self, record: QueueRecord) -> QueueFacts | None:
+        machine = self._machines.get(record.group)
+        if machine is not None:
+            return read_facts(self._core, self._stats.local.samples, machine, record.group, record.uid)
+        return None if record.group in self._unreachable else self._loaded.get(record.uid, IDLE)
+
+    # These two are much cheaper than `facts`, which matters when all queues are sorted.
+
+    def counts(self, record: QueueRecord) -> tuple[int, int, int] | None:
+        """Ready messages, unacked messages and consumers."""
+        machine = self._machines.get(record.group)
+        if machine is not None:
+            return machine.counts(record.uid)
+        facts = self.facts(record)
+        return None if facts is None else facts[:3]
+
+    def oldest_s(self, record: QueueRecord) -> int | None:
+        machine = self._machines.get(record.group)
+        if machine is not None:
+            return read_oldest_s(self._core, machine, record.group, record.uid)
+        return self._loaded.get(record.uid, IDLE).oldest_s
+
+
+class Lengths(NamedTuple):
+    """Sums over queues. The rates say how fast the first two change."""
+
+    ready: int = 0
+    unacked: int = 0
+    consumers: int = 0
+    ready_rate: float = 0.0
+    unacked_rate: float = 0.0
+
+
+def add_lengths(parts: Iterable[Lengths]) -> Lengths:
+    return Lengths._make(map(sum, zip(Lengths(), *parts, strict=True)))
+
+
+class ShardTotals(NamedTuple):
+    """What the replicated queues hold, by vhost and by shard. The shards that are `unreachable` are missing."""
+
+    by_vhost: dict[str, Lengths]
+    by_shard: dict[int, Lengths]
+    unreachable: list[int]
+
+
+async def count_shards(stats: ClusterStats) -> ShardTotals:
+    core = stats.local.core
+    gids = range(1, core.host.roster.shard_count + 1)
+    rows, unreachable = await stats.query_shards(gids, lambda _: {"about": "vhosts"})
+    totals = ShardTotals({}, {gid: Lengths() for gid in gids if gid not in unreachable}, unreachable)
+    for gid, place, *values in rows:
+        record = core.metadata.topology.queue_by_uid(place) if isinstance(place, int) else None
+        vhost = place if record is None else record.vhost
+        if isinstance(vhost, str):  # else the queue is deleted, and the shard has yet to learn of it
+            lengths = Lengths(*values[: len(Lengths._fields)])
+            totals.by_vhost[vhost] = add_lengths([lengths, totals.by_vhost.get(vhost, Lengths())])
+            totals.by_shard[gid] = add_lengths([lengths, totals.by_shard[gid]])
+        await yield_if_due()
+    return totals

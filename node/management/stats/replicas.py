@@ -1,0 +1,113 @@
+"""Reads this node's replicas of shards, for its own API and for the queries of nodes without them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from node.broker.queues.machine import QueueMachine
+from node.core import NodeCore
+from node.management.stats.time_series import LENGTHS, Samples, key_of
+from node.session.client import Row
+
+
+class QueueFacts(NamedTuple):
+    """What only a replica knows of a queue.
+
+    Args:
+        size_bytes: None: the queue does not count them.
+        oldest_s: enqueue time of the oldest ready message, in Unix seconds.
+        pause: who has paused the queue, and when.
+        ready_rate, unacked_rate: how fast these numbers change.
+    """
+
+    ready: int = 0
+    unacked: int = 0
+    consumers: int = 0
+    delayed: int = 0
+    dead_letters: int = 0
+    size_bytes: int | None = 0
+    oldest_s: int | None = None
+    pause: tuple[str, int] | None = None
+    ready_rate: float = 0.0
+    unacked_rate: float = 0.0
+
+
+IDLE: Final = QueueFacts()
+"""Most queues of a large cluster are like this, so it is not sent."""
+
+
+def read_facts(core: NodeCore, samples: Samples, machine: QueueMachine, group: int, uid: int) -> QueueFacts:
+    pause = machine.pause(uid)
+    return QueueFacts(
+        *machine.counts(uid),
+        *machine.waiting(uid),
+        machine.message_bytes(uid),
+        read_oldest_s(core, machine, group, uid),
+        None if pause is None else (pause.by.decode(errors="replace"), pause.ts),
+        *length_rates(samples.rates(("replicated queue", uid))),
+    )
+
+
+def read_oldest_s(core: NodeCore, machine: QueueMachine, group: int, uid: int) -> int | None:
+    index = machine.first_waiting(uid)
+    return (core.host.entry_time(group, index) // 1000 or None) if index else None
+
+
+def length_rates(rates: Mapping[str, float]) -> tuple[float, float]:
+    return rates.get(LENGTHS[0], 0.0), rates.get(LENGTHS[1], 0.0)
+
+
+class Replicas:
+    """The replicas that one query is about. They stay readable if the node gives them up meanwhile."""
+
+    def __init__(self, core: NodeCore, samples: Samples, gids: Sequence[int]) -> None:
+        self._core = core
+        self._samples = samples
+        self.machines = {gid: core.shards[gid] for gid in gids if gid in core.shards}
+
+    def rows(self, query: Row) -> Iterator[Any]:
+        """None stands for a skipped item, so that the caller can yield."""
+        match query:
+            case {"about": "queues", "uids": dict(uids)}:
+                return self._facts(uids)
+            case {"about": "vhosts"}:
+                return (row for gid in self.machines for row in self._totals(gid))
+            case {"about": "lengths", "keys": list(keys), "times": list(times_s)}:
+                return self._changes(keys, times_s)
+        return iter(())
+
+    def _facts(self, uids: Mapping[str, Sequence[int]]) -> Iterator[Any]:
+        for gid, machine in self.machines.items():
+            for uid in uids[str(gid)]:
+                facts = read_facts(self._core, self._samples, machine, gid, uid)
+                yield None if facts == IDLE else (uid, *facts)
+
+    def _totals(self, gid: int) -> Iterator[Any]:
+        """Rows of the shard, a vhost, its ready and unacked messages and consumers, and the two rates.
+
+        A uid stands for the vhost of a queue that this node's metadata does not have yet.
+        """
+        machine, metadata = self.machines[gid], self._core.metadata
+        totals: dict[str | int, list[int]] = {}
+        for uid in list(machine.queue_uids()):
+            ready, unacked, consumers = machine.counts(uid)
+            if ready or unacked or consumers:
+                record = metadata.topology.queue_by_uid(uid)
+                total = totals.setdefault(uid if record is None else record.vhost, [0, 0, 0])
+                total[:] = total[0] + ready, total[1] + unacked, total[2] + consumers
+            yield None
+        for vhost in dict.fromkeys([*totals, *metadata.vhosts.names()]):
+            rates = length_rates(self._samples.rates(("shard vhost", (gid, vhost))))
+            values = (*totals.get(vhost, (0, 0, 0)), *rates)
+            yield (gid, vhost, *values) if any(values) else None
+
+    def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:
+        """Like those of `LocalStats`. Each key comes with its shard; 0 for a vhost, which is in all."""
+        for number, kind, name, group in keys:
+            if not group:
+                series = [key_of("shard vhost", [gid, name]) for gid in self.machines]
+            else:
+                series = [key_of(kind, name)] if group in self.machines else []
+            for key in series:
+                yield None
+                for index, changes in self._samples.changes(key, times_s):
+                    yield [number, index, changes]

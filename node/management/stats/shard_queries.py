@@ -1,0 +1,63 @@
+"""Sends a query about some shards to nodes that have replicas of them: to this one, else the leader, else a follower.
+
+The query gets the key `shards`. The first row of a response lists those that the node has, and the other rows are about
+these only. A query must change nothing, because it is repeated on the next replica.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, NamedTuple
+
+from node.core import NodeCore
+from node.session.client import Row
+
+QueryNode = Callable[[int, Row], Awaitable[list[Any] | None]]
+"""The rows of one node, which may be this one. None: it does not respond."""
+
+
+class ShardRows(NamedTuple):
+    """The rows about the shards that have a replica in reach, and the ids of the others."""
+
+    rows: list[Any]
+    unreachable: list[int]
+
+
+async def query_shards(
+    core: NodeCore, query_node: QueryNode, gids: Iterable[int], query_for: Callable[[list[int]], Row]
+) -> ShardRows:
+    """Each shard is answered for once. `query_for` makes the query for the shards that one node is asked about."""
+    rows: list[Any] = []
+    unreachable: list[int] = []
+    asked: dict[int, set[int]] = {gid: set() for gid in gids}
+    silent: set[int] = set()
+
+    async def ask(node: int, shards: list[int]) -> None:
+        response = await query_node(node, {**query_for(shards), "shards": shards})
+        if not response:
+            silent.add(node)
+            return
+        for gid in response[0]:
+            del asked[gid]
+        rows.extend(response[1:])
+
+    while asked:
+        by_node: dict[int, list[int]] = {}
+        for gid, nodes in list(asked.items()):
+            node = next((each for each in _holders(core, gid) if each not in nodes and each not in silent), 0)
+            if node:
+                nodes.add(node)
+                by_node.setdefault(node, []).append(gid)
+            else:
+                unreachable.append(gid)
+                del asked[gid]
+        await asyncio.gather(*[ask(*each) for each in by_node.items()])
+    return ShardRows(rows, sorted(unreachable))
+
+
+def _holders(core: NodeCore, gid: int) -> list[int]:
+    """The nodes in reach that may have a replica, the best first. The leader has all that a gateway has seen."""
+    host = core.host
+    handle = host.handles[gid]
+    nodes = (handle.leader, *handle.configuration.voters, *host.roster.placements[gid].voters)
+    own = [core.node_id] if gid in core.shards else []
+    return own + [node for node in nodes if node in host.peers and host.peers[node].up]

@@ -1,0 +1,201 @@
+"""A node without a replica of a queue answers like one that has it, or says that it cannot."""
+
+import asyncio
+import json
+import re
+import time
+from typing import Any
+
+import pytest
+
+from node.broker.metadata import changes
+from node.management.api.resources.messages import remote_search, search
+from node.management.stats import queue_reader
+from node.management.stats.sampler import sample
+from tests.management.api.simulated import apis_of
+from tests.sim.cluster import SimClient, SimCluster
+
+QUEUE = "queues/%2F/q"
+LARGE = bytes(range(256)) * 2_000
+
+
+class Cluster:
+    """The queue `q` has 12 messages, of which a consumer holds two. `near` has a replica of it, and `far` has none."""
+
+    def __init__(self, nodes: int = 5) -> None:
+        self.sim = SimCluster(1, nodes, shards=2)
+        self.run(6_000)
+        self.sim.cores[1].submit(0, changes.add_user(0, "guest", b"", b"", ("administrator",)))
+        self.sim.cores[1].submit(0, changes.set_permissions(0, "guest", "/", ".*", ".*", ".*"))
+        self.client = SimClient(self.sim, 1)
+        self.run(300)
+        self.client.amqp.open_channel(1)
+        self.run(100)
+        for name in ("q", "empty", "other"):
+            self.client.amqp.declare(1, name, durable=True)
+            self.run(200)
+        self.publish("q", *[f"message {number}".encode() for number in range(11)], LARGE)
+        self.publish("other", b"one")
+        self.client.amqp.qos(1, 2)
+        self.run(100)
+        self.client.amqp.consume(1, "q")
+        self.run(500)
+        self.apis = apis_of(self.sim)
+        record = self.sim.cores[1].metadata.topology.queue("/", "q")
+        assert record is not None
+        self.shard = record.group
+        self.holders = [node for node, core in self.sim.cores.items() if self.shard in core.shards]
+        self.near = self.apis[self.holders[0]]
+        self.far = next((api for node, api in self.apis.items() if node not in self.holders), self.near)
+
+    def run(self, duration_ms: int) -> None:
+        if hasattr(self, "client"):
+            self.client.flush()
+        self.sim.world.run(until_ms=self.sim.world.now_ms + duration_ms)
+
+    def publish(self, queue: str, *bodies: bytes) -> None:
+        for body in bodies:
+            self.client.amqp.publish(1, "", queue, body)
+            self.run(20)
+        self.run(300)
+
+    def sample(self, at_s: int) -> None:
+        for api in self.apis.values():
+            asyncio.run(sample(api.core, api.here, at_s))
+
+
+@pytest.fixture(scope="module")
+def unchanged() -> Cluster:
+    cluster = Cluster()
+    assert len(cluster.holders) == 3
+    return cluster
+
+
+def _messages(page: dict[str, Any]) -> list[dict[str, Any]]:
+    return [message | {"age_ms": 0} for message in page["messages"]]
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        QUEUE,
+        "queues",
+        "queues?page=1&page_size=2&sort=messages&sort_reverse=true",
+        "queues?page=1&page_size=1&sort=head_message_timestamp",
+        "queues?sort=messages_details.rate",
+        "queues?sort=message_bytes&format=csv&columns=name,messages",
+        "vhosts",
+        "overview?columns=queue_totals,object_totals",
+        "health/checks/quorum-queues-without-elected-leaders/all-vhosts",
+        "health/checks/node-is-quorum-critical",
+    ],
+)
+def test_all_nodes_answer_alike(unchanged: Cluster, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(queue_reader, "QUEUES_MAX", 2)
+    responses = [api("GET", path) for api in unchanged.apis.values()]
+    assert {each.status for each in responses} == {200}
+    # The rates of the counters decay from one request to the next.
+    bodies = [re.sub(rb'"rate":[0-9.]+', b"", each.body) for each in responses]
+    assert bodies == [bodies[0]] * len(bodies)
+
+
+def test_the_numbers_are_the_true_ones(unchanged: Cluster) -> None:
+    far = unchanged.far
+    queue = far("GET", QUEUE).json
+    assert (queue["messages_ready"], queue["messages_unacknowledged"], queue["consumers"]) == (10, 2, 1)
+    assert (queue["shard"], queue["members"]) == (unchanged.shard, [f"n{n}" for n in unchanged.holders])
+    assert far("GET", "overview").json["queue_totals"]["messages"] == 13
+    status = json.loads(asyncio.run(far.read("/status")))
+    assert [(each["name"], each["ready"]) for each in status["queues"]] == [
+        ("empty", 0),
+        ("other", 1),
+        ("q", 10),
+    ]
+    shard = status["shards"][unchanged.shard]
+    assert [each["node"] for each in shard["replicas"]] == queue["members"]
+    assert (shard["leader"], shard["is_local"], status["moves"]) == (queue["leader"], False, [])
+
+
+def test_sums_of_metrics_over_all_nodes_count_each_message_once(unchanged: Cluster) -> None:
+    lines = [
+        line for api in unchanged.apis.values() for line in asyncio.run(api.read("/metrics")).split("\n")
+    ]
+    assert sum(float(line.split()[1]) for line in lines if line.startswith("rabbitmq_queue_messages ")) == 13
+
+
+@pytest.mark.parametrize(
+    "query", ["", "count=5", "text=message%201", "position=9&truncate=3", "state=unacked"]
+)
+@pytest.mark.parametrize("part_bytes_max", [300, remote_search.PART_BYTES_MAX])
+def test_browsing_gives_the_same_pages(
+    unchanged: Cluster, query: str, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(remote_search, "PART_BYTES_MAX", part_bytes_max)
+    near, far = [api("GET", f"{QUEUE}/messages?{query}").json for api in (unchanged.near, unchanged.far)]
+    assert near["messages"]
+    assert (_messages(far), far["next"]) == (_messages(near), near["next"])
+
+
+def test_a_search_in_parts_reads_no_more_than_one_in_place(
+    unchanged: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(search, "SEARCHED_MAX", 6)
+    monkeypatch.setattr(remote_search, "PART_S", 0)
+    near, far = [api("GET", f"{QUEUE}/messages?text=never").json for api in (unchanged.near, unchanged.far)]
+    assert near["next"] is not None
+    assert far == near
+
+
+def test_a_payload_is_downloaded_in_parts(unchanged: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(remote_search, "PART_BYTES_MAX", 1)
+    monkeypatch.setattr(remote_search, "BODY_PART_BYTES_MAX", 200_000)
+    (last,) = unchanged.far("GET", f"{QUEUE}/messages?state=ready&position=10&truncate=0").json["messages"]
+    assert last["payload_bytes"] == len(LARGE)
+    assert unchanged.far("GET", f"{QUEUE}/messages/{last['id']}/payload").body == LARGE
+
+
+def test_operations_on_messages_and_pause() -> None:
+    cluster = Cluster()
+    far = cluster.far
+    assert far("POST", f"{QUEUE}/messages/delete", {"text": "message 3"}).json["deleted"] == 1
+    assert far("POST", f"{QUEUE}/messages/move", {"all": True, "limit": 4, "to": "empty"}).json["moved"] == 4
+    assert far("PUT", f"{QUEUE}/pause").status == 204
+    queue = far("GET", QUEUE).json
+    assert (queue["messages_ready"], queue["state"], queue["pause"]["by"]) == (5, "paused", "guest")
+
+
+def test_rates_and_samples_come_from_the_replicas() -> None:
+    cluster, now_s = Cluster(), int(time.time()) // 5 * 5
+    cluster.sample(now_s - 15)
+    cluster.publish("q", *[b"more"] * 10)
+    cluster.sample(now_s - 10)
+    for api in cluster.apis.values():
+        assert api("GET", QUEUE).json["messages_details"]["rate"] == 2
+        assert api("GET", "overview").json["queue_totals"]["messages_details"]["rate"] == 2
+        for path, expected in ((QUEUE, {12, 22}), ("vhosts/%2F", {13, 23})):
+            samples = api("GET", f"{path}?lengths_age=60&lengths_incr=5").json["messages_details"]["samples"]
+            assert {each["sample"] for each in samples} == expected
+
+
+def test_the_last_replica_answers_and_then_the_queue_is_down() -> None:
+    cluster = Cluster()
+    far, world = cluster.far, cluster.sim.world
+    leader = far.core.host.handles[cluster.shard].leader
+    *first, last = sorted(cluster.holders, key=lambda node: node != leader)
+    for node in first:
+        world.crash(node)
+    assert far("GET", QUEUE).json["messages"] == 12
+    world.crash(last)
+    queue = far("GET", QUEUE).json
+    assert queue["state"] == "down"
+    assert not {"messages", "messages_ready", "consumers"} & queue.keys()
+    assert cluster.shard in far("GET", "overview").json["unreachable_shards"]
+    assert far("GET", "queues?sort=messages").status == 200
+    assert json.loads(asyncio.run(far.read("/status")))["queues"][-1]["ready"] is None
+
+
+def test_three_nodes_ask_nobody_for_their_queues() -> None:
+    api = Cluster(3).near
+    assert [each["ready"] for each in json.loads(asyncio.run(api.read("/status")))["queues"]] == [0, 1, 10]
+    assert asyncio.run(queue_reader.count_shards(api.node.stats)).by_vhost["/"][:3] == (11, 2, 1)
+    assert api.queries == []
