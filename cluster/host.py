@@ -5,7 +5,7 @@ leave only when a write is durable. They wait here under the number of the turn 
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -679,6 +679,11 @@ class Host:
         self._touched_next.clear()
         turn.awaits_commit, turn.more = bool(self._uncommitted), self.has_work()
         return turn
+
+    @property
+    def addressed(self) -> Container[int]:
+        """The peers that get an envelope in the open turn."""
+        return self._turn.envelopes
 
     def has_work(self) -> bool:
         """Whether another `flush` would do something now."""

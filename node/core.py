@@ -23,12 +23,15 @@ from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.version import Behaviour
-from node.control.alarms import propagate_alarms, vhosts_over_quota
+from node.control.alarms import propagate_alarms
 from node.control.drain import drain_clients
+from node.control.flows import QueueFlows
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.queue_placement import QueuePlacement
+from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
-from node.relay.endpoint import RelayEndpoint
+from node.relay.endpoint import NoteKind, RelayEndpoint
+from node.relay.postbox import Postbox
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.ports import Output
@@ -76,6 +79,7 @@ class NodeCore:
         self.frontend = Frontend(sessions, self)
         self.frontend.fence(self.host.leases.lapsed)
         self.relay = self.host.relay.port = RelayEndpoint(self.host, self.frontend.on_records)
+        self._open_reports()
         self._placement = QueuePlacement(self.host, self.metadata)
         self._reconciler = Reconciler(self.host, self.metadata, self.queues)
         self._leader_tasks = LeaderTaskRunner(
@@ -87,6 +91,18 @@ class NodeCore:
         self._ticks = 0
         # For each transient group of another node: positions in its origin stream, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
+
+    def _open_reports(self) -> None:
+        """What leaders tell the nodes without a replica, beside the effects."""
+        host, handlers = self.host, self.relay.handlers
+        postbox = self._postbox = Postbox(host, self.relay)
+        self._quotas = StorageQuotas(host, self.metadata, self.queues, postbox)
+        self._flows = QueueFlows(
+            host, self.metadata, self.queues, self.frontend.lag_control, relay=self.relay, postbox=postbox
+        )
+        handlers[NoteKind.STORED_BYTES] = self._quotas.receive
+        handlers[NoteKind.FLOWS] = self._flows.receive_flows
+        handlers[NoteKind.SUBSCRIBE] = self._flows.receive_subscription
 
     def _follow_handle(self, gid: int) -> None:
         if gid in self.relayed:
@@ -161,8 +177,8 @@ class NodeCore:
         if group in self.relayed:
             self.relay.fetch(group, slices)
 
-    def place(self, vhost: str, name: str) -> int:  # noqa: ARG002 - a placement by name could use them
-        return self._placement.choose_shard()
+    def place(self, vhost: str, name: str) -> int:
+        return self._placement.choose_shard(vhost, name)
 
     def now_ms(self) -> int:
         return self.host.now_ms
@@ -199,11 +215,11 @@ class NodeCore:
         propagate_alarms(self.host, self.frontend, self.node_id, self.names)
         self.relay.tick()
         self.frontend.tick()
-        self._update_lag_control()
+        self._flows.tick()
         self._leader_tasks.tick()
         self._ticks += 1
         if self._ticks % QUOTA_CHECK_TICKS == 0:
-            self.frontend.set_full(vhosts_over_quota(self.metadata, self.queues))
+            self.frontend.set_full(self._quotas.check())
         if self._ticks % RECONCILE_TICKS == 0:
             self._placement.recount()
             self._reconciler.start_pass()
@@ -213,7 +229,8 @@ class NodeCore:
         return self.host.broadcast_if_stalled(now_ms)
 
     def has_pending_work(self) -> bool:
-        return self.frontend.has_pending_work() or self.host.has_pending_work()
+        has_flows = self._flows.is_urgent and bool(self._flows.arrived)
+        return has_flows or self.frontend.has_pending_work() or self.host.has_pending_work()
 
     def take_output(self) -> list[Output]:
         return self.frontend.take_output()
@@ -242,8 +259,10 @@ class NodeCore:
             if not self.host.has_work():
                 break
         self._leader_tasks.run()
-        if self.frontend.lag_control.controlled_uids:
-            self._report_flows()
+        if self._flows.is_urgent:
+            self._flows.report()
+        if self._postbox.waiting:
+            self._postbox.send(self.host.addressed)
         outputs = self.frontend.take_output()
         if self.host.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
@@ -252,19 +271,6 @@ class NodeCore:
         turn.resets, turn.outputs = resets, outputs
         turn.more = turn.more or self.frontend.has_work
         return turn
-
-    def _update_lag_control(self) -> None:
-        """Update which queues are under lag control. This node must not be a lazy follower of their shards."""
-        lag_control = self.frontend.lag_control
-        self._report_flows()
-        lag_control.tick(self.host.now_ms)
-        for machine in self.queues.values():
-            machine.has_throttled_publishers = any(map(machine.has_queue, lag_control.controlled_uids))
-
-    def _report_flows(self) -> None:
-        """Report to the lag control which queues have had acks, and how deep they are now."""
-        for machine in self.queues.values():
-            self.frontend.lag_control.observe(machine.take_flows())
 
     def _dispatch(self, turn: Turn) -> None:
         frontend = self.frontend

@@ -1,13 +1,9 @@
-"""Decides when publishers are blocked: by a disk or memory alarm of any node, or by their vhost's storage quota."""
+"""Decides when publishers are blocked by a disk or memory alarm of any node."""
 
 from collections.abc import Mapping
 
 from cluster.host import Host
 from cluster.replication.envelope import Health
-from node.broker.metadata.accounts.limits import STORED_BYTES, is_reached
-from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import Scope
-from node.broker.queues.machine import QueueMachine
 from node.session.frontend import Frontend
 
 
@@ -23,20 +19,4 @@ def propagate_alarms(host: Host, frontend: Frontend, local_node: int, names: Map
     frontend.set_shortage(reason, is_low_on_memory=is_low_on_memory)
     frontend.set_alarms(
         disk=Health.LOW_ON_DISK in host.shortage, memory=Health.LOW_ON_MEMORY in host.shortage
-    )
-
-
-def vhosts_over_quota(metadata: MetadataMachine, queues: Mapping[int, QueueMachine]) -> dict[str, int]:
-    """The vhosts that have reached their `max-stored-bytes`, with that limit. Each node counts in its own replicas."""
-    return {
-        vhost: limits[STORED_BYTES]
-        for vhost, limits in metadata.limits.all(Scope.VHOST).items()
-        if STORED_BYTES in limits and is_reached(limits, STORED_BYTES, _stored_bytes(metadata, queues, vhost))
-    }
-
-
-def _stored_bytes(metadata: MetadataMachine, queues: Mapping[int, QueueMachine], vhost: str) -> int:
-    records = metadata.topology.queues(vhost)
-    return sum(
-        [queues[record.group].stored_bytes(record.uid) for record in records if record.group in queues]
     )

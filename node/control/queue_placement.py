@@ -1,7 +1,18 @@
-"""Chooses the shard of a new queue."""
+"""Chooses the shard of a new queue: one that the client's node leads, until that has clearly more than its share."""
+
+from collections import Counter
 
 from cluster.host import Host
+from cluster.roster import Roster, State
+from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
+
+LOCAL_QUEUES = 3
+"""So many queues a member may lead for its own clients, however few the others have."""
+LOCAL_QUEUES_UNRELAYED = 64
+"""The same where each member has every shard. There, another leader saves little work, and costs a hop."""
+SHARE_MAX = 1.25
+"""Beyond these, it may lead so many times the mean."""
 
 
 class QueuePlacement:
@@ -12,11 +23,15 @@ class QueuePlacement:
         self._topology = metadata.topology
         self.recount()
 
-    def choose_shard(self) -> int:
-        """The least loaded shard that this node leads, or else the least loaded of all."""
-        counts = self._queue_counts
-        candidates = [shard for shard in counts if self._host.handles[shard].leads] or list(counts)
-        chosen = min(candidates, key=lambda shard: (counts[shard], shard))
+    def choose_shard(self, vhost: str, name: str) -> int:
+        """A queue that exists keeps its shard, so a repeated declaration counts for nothing."""
+        handles, counts = self._host.handles, self._queue_counts
+        record = self._topology.queue(vhost, name)
+        if record is not None and record.group in counts:
+            return record.group
+        led = [shard for shard in counts if handles[shard].leader]
+        current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
+        chosen = choose(self._host.roster, self._host.node, counts, current or led or list(counts))
         counts[chosen] += 1
         return chosen
 
@@ -24,3 +39,33 @@ class QueuePlacement:
         self._queue_counts = {
             shard: len(self._topology.uids_in(shard)) for shard in self._host.handles if shard
         }
+
+
+def choose(roster: Roster, local: int, counts: dict[int, int], usable: list[int]) -> int:
+    """One of the `usable` shards, for a client of the member `local`. `counts`: the queues of each shard.
+
+    It goes by the wanted leaders, because a queue stays for longer than a leader that stands in for another.
+    """
+    placements = roster.placements
+    led: Counter[int] = Counter()
+    stored: Counter[int] = Counter()
+    for shard, count in counts.items():
+        led[placements[shard].leader] += count
+        for node in placements[shard].voters:
+            stored[node] += count
+    own = [shard for shard in usable if placements[shard].leader == local]
+    if own and led[local] < local_queues_max(roster, led.total()):
+        return min(own, key=lambda shard: (counts[shard], shard))
+
+    def rank(shard: int) -> tuple[int, ...]:
+        voters, leader = placements[shard]
+        return led[leader], sum([stored[node] for node in voters]), counts[shard], shard
+
+    return min(usable, key=rank)
+
+
+def local_queues_max(roster: Roster, queue_count: int) -> float:
+    """From so many queues on, a member leads clearly more than its share of `queue_count`."""
+    members = max(len(roster.ids(State.ACTIVE)), 1)
+    least = LOCAL_QUEUES if members > roster.voter_count else LOCAL_QUEUES_UNRELAYED
+    return max(least, SHARE_MAX * queue_count / members)

@@ -35,6 +35,10 @@ class NoteKind(IntEnum):
 
     FETCH = 1
     RECORDS = 2
+    FLOWS = 3
+    SUBSCRIBE = 4
+    STORED_BYTES = 5
+    USAGE = 6
 
 
 NoteHandler = Callable[[int, int, Sequence[int]], None]

@@ -1,0 +1,143 @@
+"""Feeds the lag control (ADR 43) with the flows of the queues: from this node's replicas, or from their leaders.
+
+A leader tells the gateways that write to a shard about its queues with a backlog, once a tick, on envelopes that leave
+anyway. A gateway whose publishers wait for a queue subscribes to it, and then gets its flow without that delay.
+"""
+
+from collections.abc import Mapping, Sequence
+
+from cluster.host import Host
+from cluster.raft.membership import is_voter
+from cluster.replication.group import Group
+from node.broker.effects import QueueFlow
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.queues.machine import QueueMachine
+from node.relay.endpoint import NoteKind, RelayEndpoint
+from node.relay.postbox import Postbox
+from node.session.flow_control.consumer_lag import IDLE_MS, LagControl
+
+BACKLOG_MS = 2 * IDLE_MS
+"""A queue is reported for so long after messages have last waited in it. By then no gateway watches it any more."""
+RENEW_MS = 250
+SUBSCRIPTION_MS = 3 * RENEW_MS
+PAUSE_MS = 4
+"""Between two envelopes that are sent only for flows. It is short beside the least target delay."""
+
+
+class QueueFlows:
+    """Attributes: is_urgent: publishers wait for a flow, here or at a gateway. Then call `report` in each turn."""
+
+    def __init__(
+        self,
+        host: Host,
+        metadata: MetadataMachine,
+        queues: Mapping[int, QueueMachine],
+        lag_control: LagControl,
+        *,
+        relay: RelayEndpoint,
+        postbox: Postbox,
+    ) -> None:
+        self._host = host
+        self._topology = metadata.topology
+        self._queues = queues
+        self._lag_control = lag_control
+        self._relay = relay
+        self._postbox = postbox
+        self.is_urgent = False
+        # As a leader.
+        self._backlogs: dict[int, int] = {}  # by uid: until when it is reported
+        self._positions: dict[int, dict[int, tuple[int, int]]] = {}  # by shard and gateway: of its stream
+        self._writers: dict[int, list[int]] = {}  # by shard with a backlog: the gateways that wrote lately
+        self._subscribers: dict[int, dict[int, int]] = {}  # by uid and gateway: until when
+        self._awaiting: dict[int, None] = {}  # subscribers for which flows are in the postbox
+        self._sent_ms = 0
+        # As a gateway.
+        self.arrived: list[dict[int, QueueFlow]] = []
+        self._subscribed: tuple[list[int], int] = ([], 0)  # uids, and when
+
+    def tick(self) -> None:
+        """Update which queues are under lag control. This node must not be a lazy follower of their shards."""
+        now_ms, lag_control = self._host.now_ms, self._lag_control
+        if self._backlogs or self._subscribers or self._writers:
+            self._expire(now_ms)
+        self.report()
+        lag_control.tick(now_ms)
+        controlled = lag_control.controlled_uids
+        for machine in self._queues.values():
+            machine.has_throttled_publishers = any(map(machine.has_queue, controlled))
+        if controlled and (controlled != self._subscribed[0] or now_ms - self._subscribed[1] >= RENEW_MS):
+            self._subscribe(controlled, now_ms)
+        self.is_urgent = bool(controlled or self._subscribers)
+
+    def report(self) -> None:
+        """Pass on which queues have had acks, and how deep they are now."""
+        host = self._host
+        for shard, machine in self._queues.items():
+            if flows := machine.take_flows():
+                self._lag_control.observe(flows)
+                group = host.groups.get(shard)
+                if group is not None and group.outboxes and group.leads:
+                    self._post(shard, flows)
+        # Only now, after this turn's confirms: a flow has counted their messages already.
+        arrived, self.arrived = self.arrived, []
+        for flows in arrived:
+            self._lag_control.observe(flows)
+        if self._awaiting and host.now_ms - self._sent_ms >= PAUSE_MS:
+            self._postbox.send(self._awaiting)
+            self._awaiting, self._sent_ms = {}, host.now_ms
+
+    # -- as a leader -----------------------------------------------------------------------------------
+
+    def receive_subscription(self, node: int, _shard: int, uids: Sequence[int]) -> None:
+        for uid in uids:
+            self._subscribers.setdefault(uid, {})[node] = self._host.now_ms + SUBSCRIPTION_MS
+        self.is_urgent = True
+
+    def _post(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
+        for uid, flow in flows.items():
+            if flow.waiting:
+                self._backlogs[uid] = self._host.now_ms + BACKLOG_MS
+            receivers = dict.fromkeys(self._subscribers.get(uid, ()))
+            self._awaiting |= receivers
+            if uid in self._backlogs:
+                if shard not in self._writers:
+                    self._writers[shard] = self._find_writers(self._host.groups[shard])
+                receivers |= dict.fromkeys(self._writers[shard])
+            for node in receivers:
+                self._postbox.extend(node, shard, NoteKind.FLOWS, [uid, *flow])
+
+    def _find_writers(self, group: Group) -> list[int]:
+        """The gateways whose streams have advanced since the last call."""
+        nodes = [node for node in self._host.peers if not is_voter(group.configuration, node)]
+        positions = {node: group.origins.get(node) for node in nodes}
+        previous, self._positions[group.id] = self._positions.get(group.id, positions), positions
+        return [node for node in nodes if positions[node] != previous.get(node)]
+
+    def _expire(self, now_ms: int) -> None:
+        self._writers.clear()
+        self._backlogs = _unexpired(self._backlogs, now_ms)
+        self._subscribers = {
+            uid: left for uid, nodes in self._subscribers.items() if (left := _unexpired(nodes, now_ms))
+        }
+
+    # -- as a gateway ----------------------------------------------------------------------------------
+
+    def receive_flows(self, _node: int, shard: int, numbers: Sequence[int]) -> None:
+        if shard not in self._host.replicas.gateways:
+            return
+        flows: dict[int, QueueFlow] = {}
+        for uid, settled, waiting, is_drained in zip(*[iter(numbers)] * 4, strict=True):
+            earlier = flows[uid].settled if uid in flows else 0
+            flows[uid] = QueueFlow(earlier + settled, waiting, bool(is_drained))
+        self.arrived.append(flows)
+
+    def _subscribe(self, uids: list[int], now_ms: int) -> None:
+        self._subscribed = (uids, now_ms)
+        for uid in uids:
+            record = self._topology.queue_by_uid(uid)
+            if record is not None and (gateway := self._host.replicas.gateways.get(record.group)):
+                self._relay.send_note(gateway.leader, gateway.id, NoteKind.SUBSCRIBE, [uid])
+
+
+def _unexpired(deadlines: Mapping[int, int], now_ms: int) -> dict[int, int]:
+    return {key: until_ms for key, until_ms in deadlines.items() if now_ms < until_ms}

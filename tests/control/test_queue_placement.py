@@ -1,0 +1,51 @@
+"""Which shard a new queue gets."""
+
+from collections import Counter
+from collections.abc import Iterable
+
+from cluster.roster import Roster
+from node.control.queue_placement import QueuePlacement, choose
+from tests.cluster.membership.test_planner import refined
+from tests.rosters import roster_of
+from tests.sim.scenarios.test_cluster import ready_cluster
+
+NINE = refined(roster_of(9, 16))
+
+
+def leaders(roster: Roster, declarers: Iterable[int]) -> list[int]:
+    """The leader of each queue that clients of these members declare, one after the other."""
+    counts = dict.fromkeys(range(1, roster.shard_count + 1), 0)
+    chosen = []
+    for node in declarers:
+        shard = choose(roster, node, counts, list(counts))
+        counts[shard] += 1
+        chosen.append(roster.placements[shard].leader)
+    return chosen
+
+
+def test_queues_of_one_client_spread_over_all_nodes() -> None:
+    assert sorted(Counter(leaders(NINE, [4] * 18)).values()) == [1, 2, 2, 2, 2, 2, 2, 2, 3]
+    many = Counter(leaders(NINE, [4] * 900))
+    assert many.pop(4) == 125 and set(many.values()) == {96, 97}
+
+
+def test_clients_on_all_nodes_keep_their_queues() -> None:
+    few_each = [node for node in NINE.members for _ in range(3)]
+    in_turns = list(NINE.members) * 20
+    assert leaders(NINE, few_each + in_turns) == few_each + in_turns
+
+
+def test_three_nodes_spread_only_many_queues() -> None:
+    chosen = leaders(roster_of(3, 16), [2] * 150)
+    assert set(chosen[:64]) == {2}
+    assert Counter(chosen) == {1: 43, 2: 64, 3: 43}
+
+
+def test_shard_without_a_leader_or_behind_in_version_is_the_last_choice() -> None:
+    core = ready_cluster().cores[1]
+    placement, groups = QueuePlacement(core.host, core.metadata), core.host.groups
+    groups[1].raft.leader = 0
+    groups[2].machine.version -= 1
+    assert {placement.choose_shard("/", f"q{n}") for n in range(9)} == {3}
+    groups[3].raft.leader = 0
+    assert placement.choose_shard("/", "q") == 2

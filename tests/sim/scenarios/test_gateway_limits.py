@@ -1,0 +1,96 @@
+"""Back-pressure and storage quotas hold for clients at nodes without a replica of their queue."""
+
+import pytest
+
+from cluster.replication.envelope import RelayNote
+from node.broker.metadata import changes
+from node.broker.metadata.records import Scope
+from node.relay import payload
+from node.relay.endpoint import NoteKind
+from node.session.flow_control import consumer_lag
+from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.test_backpressure import JOB_MS, MEASURED_MS, Publisher, Worker, connected, set_delay
+from tests.sim.scenarios.test_cluster import step
+
+FLOW_NOTES = (NoteKind.FLOWS, NoteKind.SUBSCRIBE)
+
+
+def placed(nodes: int, shards: int) -> SimCluster:
+    cluster = SimCluster(1, nodes, shards)
+    for _ in range(30):
+        cluster.world.run(until_ms=cluster.world.now_ms + 1000)
+        if cluster.is_placed():
+            return cluster
+    raise AssertionError("the cluster has not settled")
+
+
+def with_queue() -> tuple[SimCluster, int, list[int]]:
+    """A cluster with the queue q; its leader, and its two gateways."""
+    cluster = placed(5, 1)
+    connected(cluster, 1)
+    record = cluster.cores[1].metadata.topology.queue("/", "q")
+    assert record is not None
+    voters, leader = cluster.roster.placements[record.group]
+    return cluster, leader, [node for node in cluster.cores if node not in voters]
+
+
+def flow_receivers(cluster: SimCluster) -> set[int]:
+    """From now on, collects the nodes that get a note about flows."""
+    receivers: set[int] = set()
+    cluster.world.on_turn.append(
+        lambda _, turn: receivers.update(
+            node
+            for node, envelope in turn.envelopes.items()
+            for rare in envelope.rare
+            if isinstance(rare, RelayNote) and payload.unpack(rare.payload)[0][0] in FLOW_NOTES
+        )
+    )
+    return receivers
+
+
+@pytest.mark.parametrize("is_leader_killed", [False, True])
+def test_publisher_at_a_gateway_waits_for_the_workers(
+    monkeypatch: pytest.MonkeyPatch, *, is_leader_killed: bool
+) -> None:
+    monkeypatch.setattr(consumer_lag, "FAST_PER_S", 100)
+    monkeypatch.setattr(consumer_lag, "FREE_PER_S", 100)
+    cluster, leader, (gateway, bystander) = with_queue()
+    set_delay(cluster, 1)
+    worker, publisher = Worker(connected(cluster, gateway)), Publisher(connected(cluster, gateway))
+    step(cluster, publisher.client, 1000)
+    if is_leader_killed:
+        cluster.crash(leader)
+    step(cluster, publisher.client, 9000)
+    before, receivers = worker.count, flow_receivers(cluster)
+    step(cluster, publisher.client, MEASURED_MS)
+    assert (worker.count - before) * JOB_MS > 0.85 * MEASURED_MS
+    assert (publisher.count - worker.count) * JOB_MS < consumer_lag.TARGET_DELAY_MS_MAX
+    assert gateway in receivers and bystander not in receivers
+
+
+def test_single_messages_on_an_idle_queue_cause_no_notes() -> None:
+    cluster, _, gateways = with_queue()
+    worker, client = Worker(connected(cluster, gateways[0])), connected(cluster, gateways[1])
+    receivers = flow_receivers(cluster)
+    for _ in range(10):
+        client.amqp.publish(1, "", "q", b"")
+        step(cluster, client, 100)
+    assert (worker.count, receivers) == (10, set())
+
+
+def test_quota_counts_the_shards_that_a_node_lacks() -> None:
+    cluster, leader, (gateway, _) = with_queue()
+    cluster.cores[leader].submit(0, changes.set_limits(0, Scope.VHOST, "/", {"max-stored-bytes": 1000}))
+    publisher, admin = connected(cluster, gateway), connected(cluster, gateway)
+    publisher.amqp.confirm_select(1)
+    step(cluster, publisher, 2000)
+    for size_bytes in (900, 100, 1, 1):  # the third one blocks its connection
+        publisher.amqp.publish(1, "", "q", bytes(size_bytes))
+        step(cluster, publisher, 1200)
+    assert publisher.amqp.unconfirmed(1) == [4]
+    cluster.crash(leader)
+    step(cluster, admin, 4000)
+    assert publisher.amqp.unconfirmed(1) == [4]
+    admin.amqp.purge(1, "q")
+    step(cluster, admin, 1500)
+    assert publisher.amqp.unconfirmed(1) == []
