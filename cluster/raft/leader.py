@@ -454,7 +454,8 @@ def broadcast_if_stalled(raft: "Raft") -> bool:
     lead = raft.leadership
     if lead is None or not raft.awaits_commit:
         return False
-    if is_stuck(raft):
+    last_index = raft.log.last_index
+    if any(progress.next_index <= last_index for progress in lead.peers) and is_stuck(raft):
         lead.wants_broadcast = True
     return True
 
