@@ -287,12 +287,11 @@ class Group:
             self.compactor.check_idle(self.applied)
             if self.outboxes and raft.leader:
                 self.outboxes.age(self.applied)
-        if self.gateway is not None:
-            self.touch()
-        elif self.stream.has_gathered:
-            self.stream.hurry()
-            self.touch()
-        elif self._barriers.waiting or self._refused or raft.has_ready():
+        stream = self.stream
+        if has_gathered := stream.has_gathered and self.gateway is None:
+            stream.hurry()
+        is_waiting = self.gateway is not None or self._barriers.waiting or self._refused
+        if is_waiting or (has_gathered and stream.can_form) or raft.has_ready():
             self.touch()
         return messages
 
