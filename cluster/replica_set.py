@@ -57,6 +57,12 @@ class ReplicaSet:
         self._template = machines[max(machines)].blank
         self._new_group = new_group
         self._deleting: dict[int, int] = {}  # group -> the turn that deletes it
+        self._deleted_installs = 0
+
+    @property
+    def installs(self) -> int:
+        """Snapshots installed since this process started."""
+        return self._deleted_installs + sum([group.installs for group in self.groups.values()])
 
     @property
     def is_recovering(self) -> bool:
@@ -138,6 +144,7 @@ class ReplicaSet:
         """Give up a replica. Returns the write that empties it, and keeps its term and vote."""
         gid, raft = group.id, group.raft
         del self.groups[gid]
+        self._deleted_installs += group.installs
         self._deleting[gid] = turn
         if group.gateway is None:
             self._use_gateway(group.stream, group.configuration, cursor=group.applied)

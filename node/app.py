@@ -260,7 +260,8 @@ class Node:
         )
         self._status.pid = self._siblings.pid
         self._administration = Administration(core, self._driver.wake)
-        self._cluster_stats = self._status.stats = ClusterStats(local_stats, names, self._network.query)
+        self._cluster_stats = ClusterStats(local_stats, names, self._network.query)
+        self._status.attach(self._cluster_stats)
         managed = ManagedNode(
             core,
             self._status,

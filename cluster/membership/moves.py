@@ -46,6 +46,7 @@ class Moves:
 
     def __init__(self, membership: MembershipManager, groups: Mapping[int, Handle]) -> None:
         self._roster = membership.roster
+        self._voter_count = membership.roster.voter_count
         self._names = membership.names
         self._lifecycle = membership.lifecycle
         self._is_enabled = membership.requests.is_enabled
@@ -137,8 +138,7 @@ class Moves:
 
     def _is_misplanned(self, gid: int) -> bool:
         """Whether the planner has yet to give a shard as many voters as `replicas` asks for."""
-        roster = self._roster
-        return gid != METADATA_GROUP and len(roster.placements[gid].voters) != roster.voter_count
+        return gid != METADATA_GROUP and len(self._roster.placements[gid].voters) != self._voter_count
 
     def _obstacle(self, gids: Collection[int]) -> str:
         """What keeps these groups from getting the voters that they should have."""

@@ -19,13 +19,15 @@ def describe_move(move: Item) -> str:
     text = (
         f"{move['node']} {_ACTIONS.get(move['kind'], move['kind'])}"
         if move["node"]
-        else "votes are being rebalanced"
+        else "replicas are being rebalanced"
     )
     if move["groups_done"] is not None:
         verb = "copied" if move["kind"] == "join" else "done"
         text += f": {move['groups_done']} of {move['groups']} groups {verb}"
     if move["copied_bytes"] is not None:
-        text += f", {move['copied_bytes'] / (1 << 20):.1f} MiB"
+        text += f", {move['copied_bytes'] / (1 << 20):.1f} MiB" + (
+            "" if move["kind"] == "join" else " copied"
+        )
     return f"{text}; waiting because {move['waits_for']}" if move["waits_for"] else text
 
 

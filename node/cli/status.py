@@ -63,6 +63,8 @@ def render(status: Json) -> str:
     ]  # fmt: skip
     if isinstance(count := status["queue_count"], int) and count > len(shown):
         parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
+    if any(queue["ready"] is None for queue in shown):
+        parts.append("?: no replica of the shard responds")
     alarms = _list(status, "alarms")
     parts += (
         ["", "alarms"] + [f"  {alarm['name']}: {alarm['text']}" for alarm in alarms]
@@ -107,7 +109,7 @@ def _shard(shard: Json) -> list[str]:
         *numbers,
         ",".join(lags) or "0",
         f"{shard['queues']}",
-        f"{shard['log_bytes']}" if shard.get("is_local", True) else "-",
+        "?" if shard["log_bytes"] is None else f"{shard['log_bytes']}",
     ]
 
 

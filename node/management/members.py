@@ -16,6 +16,11 @@ class Members:
     def __init__(self, host: Host, log_bytes: Callable[[int], int]) -> None:
         self._host = host
         self._log_bytes = log_bytes
+        self.copied_by_all: Callable[[], int] = lambda: 0  # the sum of `copied_in_moves`; set from outside
+        self._at_rest = (
+            0,
+            set(host.groups),
+        )  # snapshot bytes received, and replicas, when there was last no move
 
     def statuses(self) -> list[MemberStatus]:
         host = self._host
@@ -48,6 +53,8 @@ class Members:
 
     def moves(self) -> list[MoveStatus]:
         moves = Moves(self._host.membership, self._host.handles).in_flight()
+        if not moves:
+            self._at_rest = (self._host.receivers.received_bytes, set(self._host.groups))
         return fold_moves([self._move(move) for move in moves])
 
     def _move(self, move: Move) -> MoveStatus:
@@ -56,7 +63,17 @@ class Members:
         done, groups, copied_bytes = move.groups_done, len(host.handles), None
         if done is None and move.node == host.node:
             (done, copied_bytes), groups = self.copied(), len(host.groups)
+        elif done is not None:
+            copied_bytes = self.copied_by_all() or None
         return MoveStatus(move.kind.value, name, done, groups, move.waits_for, copied_bytes)
+
+    def copied_in_moves(self) -> int | None:
+        """At least so many bytes has this node received for the moves in flight. None: there is no move."""
+        if not self.moves():
+            return None
+        received_bytes, groups = self._at_rest
+        in_logs = sum(map(self._log_bytes, self._host.groups.keys() - groups))
+        return max(in_logs, self._host.receivers.received_bytes - received_bytes)
 
     def copied(self) -> CopyProgress:
         groups = self._host.groups

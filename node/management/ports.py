@@ -59,7 +59,10 @@ class MemberStatus:
 
 @dataclass(slots=True, frozen=True)
 class MoveStatus:
-    """See `cluster.membership.moves.Move`. `node`: None for a rebalance. `copied_bytes`: of a node that joins."""
+    """See `cluster.membership.moves.Move`. `node`: None for a rebalance.
+
+    `copied_bytes`: by the node that joins; for any other move, by all nodes since the cluster was last at rest.
+    """
 
     kind: str
     node: str | None
@@ -87,9 +90,12 @@ class ReplicaStatus:
 
 @dataclass(slots=True, frozen=True)
 class ShardStatus:
-    """A Raft group; group 0 is the metadata. `leader`: None while there is none.
+    """A Raft group; group 0 is the metadata.
 
-    `is_local`: this process has a replica. If not, the numbers are from the leader's last report.
+    Args:
+        leader: None while there is none.
+        commit, applied: without a local replica, both are from the leader's last report.
+        log_bytes: of the local replica, or else of another one. None: none was asked, or none responded.
     """
 
     group: int
@@ -98,9 +104,8 @@ class ShardStatus:
     commit: int
     applied: int
     queues: int
-    log_bytes: int
+    log_bytes: int | None
     replicas: list[ReplicaStatus] = field(default_factory=list)
-    is_local: bool = True
 
 
 @dataclass(slots=True, frozen=True)
@@ -180,7 +185,10 @@ class StatusSource(Protocol):
     """A node's view of itself."""
 
     def status(self) -> NodeStatus:
-        """Everything but the queues."""
+        """Everything but the queues, as far as this node knows it."""
+
+    async def full_status(self) -> NodeStatus:
+        """With what only other nodes know: the sizes of their shards, and how much they have copied."""
 
     async def queues(self, start: int, count: int) -> list[QueueStatus]:
         """At most `count` queues from the `start`-th in the order of vhost and name."""

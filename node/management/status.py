@@ -1,9 +1,10 @@
 """The `StatusSource` of a running node. Every value is read on demand, from this node's replicas and gateways."""
 
+import asyncio
 import os
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 import node
@@ -22,7 +23,7 @@ from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.health import ClusterHealth
 from node.management.members import Members
 from node.management.membership_alarms import MembershipAlarms
-from node.management.metrics.core import core_metrics
+from node.management.metrics.core import CoreMetrics
 from node.management.ports import (
     AlarmStatus,
     Metric,
@@ -41,9 +42,7 @@ from node.system.cooperative import map_cooperatively
 
 
 class CoreStatus:
-    """Implements `node.management.ports.StatusSource`. The owner sets `stats`, through which it reads queues."""
-
-    stats: ClusterStats
+    """Implements `node.management.ports.StatusSource`."""
 
     def __init__(
         self,
@@ -67,7 +66,7 @@ class CoreStatus:
         self._login = login
         self._log_bytes = log_bytes
         self._refusals = refusals
-        self._flushes_ms = flushes_ms
+        self._metrics = CoreMetrics(core, flushes_ms)
         self._started_s = time.monotonic()
         self._names = core.names
         self._members = Members(core.host, log_bytes)
@@ -78,6 +77,23 @@ class CoreStatus:
         self.pid = os.getpid()
         self.unready_siblings: Callable[[], str | None] = lambda: None
         self.clients_of_siblings: Callable[[], tuple[int, int]] = lambda: (0, 0)  # connections and channels
+
+    def attach(self, stats: ClusterStats) -> None:
+        """Ask other nodes through `stats`, and answer them. Call this before the first request."""
+        self._stats = stats
+        stats.local.log_bytes, stats.local.copied_bytes = self._log_bytes, self._members.copied_in_moves
+        self._members.copied_by_all = lambda: stats.copied_bytes
+
+    async def full_status(self) -> NodeStatus:
+        relayed = self._core.host.handles.keys() - self._core.host.groups.keys()
+        sizes, _ = await asyncio.gather(
+            self._stats.query_shards(relayed, lambda _: {"about": "sizes"}), self._stats.update_copied()
+        )
+        status, log_bytes = self.status(), dict(sizes.rows)
+        shards = [
+            replace(each, log_bytes=log_bytes.get(each.group, each.log_bytes)) for each in status.shards
+        ]
+        return replace(status, shards=shards)
 
     def status(self) -> NodeStatus:
         core, (connections, channels) = self._core, self.clients_of_siblings()
@@ -111,9 +127,8 @@ class CoreStatus:
             commit=handle.raft.commit if isinstance(handle, Group) else handle.applied,
             applied=handle.applied,
             queues=queues,
-            log_bytes=self._log_bytes(handle.id) if handle.id in self._core.host.groups else 0,
+            log_bytes=self._log_bytes(handle.id) if handle.id in self._core.host.groups else None,
             replicas=fold_replicas(self._replicas(handle)),
-            is_local=handle.id in self._core.host.groups,
         )
 
     def _replicas(self, handle: Handle) -> list[ReplicaStatus]:
@@ -153,7 +168,7 @@ class CoreStatus:
         alarms = [asdict(alarm) for alarm in self.alarms()]
         row: dict[str, Any] = {"alarms": alarms, "behind": behind, "partitions": self._health.partitions()}
         if self._state() is State.JOINING:
-            row["copied"] = self._members.copied()._asdict()
+            row["copied"] = self._members.copied()._asdict() | {"of": len(self._core.host.groups)}
         return row | {"being_drained": self._state() is State.LEAVING}
 
     def _state(self) -> State:
@@ -164,7 +179,7 @@ class CoreStatus:
         all_queues = list(self._core.metadata.topology.queues())
         window = slice(start, start + count)
         records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), window)
-        reader = QueueReader(self.stats)
+        reader = QueueReader(self._stats)
         await reader.load(records)
         return await map_cooperatively(lambda record: self._queue(record, reader.facts(record)), records)
 
@@ -197,7 +212,7 @@ class CoreStatus:
         return self._health.unstoppable_reason()
 
     def metrics(self) -> list[Metric]:
-        return core_metrics(self._core, self._flushes_ms)
+        return self._metrics.collect()
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
         identity = await self._login(user, password, address)

@@ -59,6 +59,7 @@ class RelayEndpoint:
         self._host = host
         self._on_records = on_records
         self.cache = RecordCache()
+        self.sent_bytes = self.received_bytes = self.fetches = 0  # for the metrics
         self.handlers: dict[int, NoteHandler] = {NoteKind.FETCH: self._receive_fetch}
         # By group and first span: the leader that was asked, when to ask again, and how long the last wait was.
         self._fetches: dict[tuple[int, Span], tuple[int, int, int]] = {}
@@ -80,6 +81,7 @@ class RelayEndpoint:
         except _MALFORMED as error:
             raise PeerProtocolError(f"a malformed note on group {note.group}: {error!r}") from error
         if excerpts:
+            self.received_bytes += len(note.payload)
             self._fetches.pop((note.group, excerpts[0][0]), None)
             self.cache.add(note.group, note.payload, excerpts, self._host.now_ms)
             self._on_records()
@@ -89,10 +91,14 @@ class RelayEndpoint:
     def pack(self, group: int, items: list[Item], *, with_data: bool) -> bytes:
         numbers, slices = effect_codec.encode(items)
         if not (slices and with_data):
-            return payload.pack(numbers)
+            return self._count(payload.pack(numbers))
         # The consumers of a fanout get the same messages.
         spans = dict.fromkeys([Span._make(piece[:4]) for piece in slices])
-        return payload.pack(numbers, self._excerpts(group, spans))
+        return self._count(payload.pack(numbers, self._excerpts(group, spans)))
+
+    def _count(self, packed: bytes) -> bytes:
+        self.sent_bytes += len(packed)
+        return packed
 
     def _receive_fetch(self, node: int, group: int, numbers: Sequence[int]) -> None:
         spans = [Span._make(each) for each in zip(*[iter(numbers)] * len(Span._fields), strict=True)]
@@ -101,7 +107,7 @@ class RelayEndpoint:
         if replica is None or max([span.index for span in spans]) > replica.applied:
             return
         if excerpts := list(self._excerpts(group, spans)):
-            self._host.relay.send_note(node, group, payload.pack([NoteKind.RECORDS], excerpts))
+            self._host.relay.send_note(node, group, self._count(payload.pack([NoteKind.RECORDS], excerpts)))
 
     def _excerpts(self, group: int, spans: Iterable[Span]) -> Iterator[tuple[Span, memoryview]]:
         size = 0
@@ -123,6 +129,7 @@ class RelayEndpoint:
     # -- as a gateway ----------------------------------------------------------------------------------
 
     def unpack(self, group: int, packed: bytes, after: int) -> list[Any]:
+        self.received_bytes += len(packed)
         try:
             numbers, excerpts = payload.unpack(packed)
             effects = effect_codec.decode(iter(numbers), after)
@@ -153,4 +160,5 @@ class RelayEndpoint:
         for span, _ in zip(spans, range(FETCH_SPANS_MAX - 1), strict=False):
             if not self.cache.has(group, span):
                 numbers += span
+        self.fetches += 1
         self.send_note(leader, group, NoteKind.FETCH, numbers)

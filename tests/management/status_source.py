@@ -50,6 +50,9 @@ class FakeStatusSource:
     def status(self) -> NodeStatus:
         return STATUS
 
+    async def full_status(self) -> NodeStatus:
+        return self.status()
+
     async def queues(self, start: int, count: int) -> list[QueueStatus]:
         return QUEUES[start : start + count]
 

@@ -16,6 +16,7 @@ _COLUMNS = {
     "OUT/S": "message_stats.deliver_get_details.rate",
     "POLICY": "policy",
     "STATE": "state",
+    "LEADER": "leader",
 }
 
 

@@ -91,6 +91,10 @@ def render(overview: Item, queues: Sequence[Item], key: str) -> list[str]:
     ready, unacked = (
         cell(find(overview, f"queue_totals.messages_{name}")) for name in ("ready", "unacknowledged")
     )
+    if shards := overview.get("unreachable_shards"):
+        unacked += f" unacked, without the unreachable shards {cell(shards)}"
+    else:
+        unacked += " unacked"
     order = ", ".join(
         f"[{each}] {name}" if each == key else f"{each} {name}" for each, (name, _) in SORTS.items()
     )
@@ -99,7 +103,7 @@ def render(overview: Item, queues: Sequence[Item], key: str) -> list[str]:
             f"{overview.get('cluster_name')}: "
             + ", ".join(f"{count} {name}" for name, count in totals.items())
         ),
-        f"messages: {ready} ready, {unacked} unacked; a second: "
+        f"messages: {ready} ready, {unacked}; a second: "
         + ", ".join(f"{rate} {name}" for name, rate in rates.items()),
         f"sorted by {order}; q ends",
         "",

@@ -233,7 +233,7 @@ class _Resources:
             return web.Response(status=400, text="start and queues are numbers\n")
         if start < 0 or not 0 <= count <= QUEUES_MAX:
             return web.Response(status=400, text=f"start is not negative, queues is at most {QUEUES_MAX}\n")
-        status, vhosts = self._source.status(), VISIBLE_VHOSTS.get()
+        status, vhosts = await self._source.full_status(), VISIBLE_VHOSTS.get()
         if vhosts is None:
             queues = await self._source.queues(start, count)
         else:

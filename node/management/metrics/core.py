@@ -8,13 +8,50 @@ from node.core import NodeCore
 from node.management.ports import Metric
 
 
-def core_metrics(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
-    host, groups = core.host, core.host.groups
-    applied = [({"group": str(gid)}, float(group.applied)) for gid, group in groups.items()]
-    installs = float(sum(group.installs for group in groups.values()))
-    led = sum(1 for gid, group in groups.items() if gid != METADATA_GROUP and group.leads)
+class CoreMetrics:
+    def __init__(self, core: NodeCore, flushes_ms: Histogram) -> None:
+        self._core = core
+        self._flushes_ms = flushes_ms
+        self._confirms, self._commits = _Cumulative(), _Cumulative()
+
+    def collect(self) -> list[Metric]:
+        return [*_node(self._core), *_replication(self._core), *_relay(self._core), *self._latencies()]
+
+    def _latencies(self) -> list[Metric]:
+        host = self._core.host
+        confirms = self._confirms.sum(
+            [handle.answers.histogram for gid, handle in host.handles.items() if gid != METADATA_GROUP]
+        )
+        commits = self._commits.sum(
+            [group.latencies.commits.histogram for gid, group in host.groups.items() if gid != METADATA_GROUP]
+        )
+        histograms = (
+            ("confirm_seconds", "Latency from a publish on this node to its confirm.", confirms),
+            ("commit_seconds", "Latency from append to commit, in the shards that this node leads.", commits),
+            ("flush_seconds", "Latency of writing and syncing a WAL record.", self._flushes_ms),
+        )
+        return [Metric(name, text, "histogram", [], histogram) for name, text, histogram in histograms]
+
+
+class _Cumulative:
+    """Sums the histograms of replicas and gateways, which come and go. If it fell, Prometheus would see a restart."""
+
+    def __init__(self) -> None:
+        self._gone = Histogram(LATENCIES_MS)
+        self._last: set[Histogram] = set()
+
+    def sum(self, histograms: list[Histogram]) -> Histogram:
+        for histogram in self._last.difference(histograms):
+            self._gone.join(histogram)
+        self._last = set(histograms)
+        total = Histogram(LATENCIES_MS)
+        for histogram in (self._gone, *histograms):
+            total.join(histogram)
+        return total
+
+
+def _node(core: NodeCore) -> list[Metric]:
     return [
-        Metric("entries_applied", "Log entries applied, by group.", "counter", applied),
         _gauge(
             "memory_blocks",
             "Blocks allocated by Python; growth over hours indicates a leak.",
@@ -35,32 +72,49 @@ def core_metrics(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
             "Connections paused because partially received messages fill the input budget.",
             core.frontend.waiting_count,
         ),
-        _gauge("shards_led", "Shards that this node leads.", led),
-        Metric("snapshots_installed", "Snapshots installed from other nodes.", "counter", [({}, installs)]),
-        Metric(
-            "snapshot_received_bytes",
-            "Snapshot data received.",
-            "counter",
-            [({}, host.receivers.received_bytes)],
-        ),
-        Metric("snapshot_sent_bytes", "Snapshot data sent.", "counter", [({}, host.senders.sent_bytes)]),
-        *_latencies(core, flushes_ms),
     ]
+
+
+def _replication(core: NodeCore) -> list[Metric]:
+    host, groups = core.host, core.host.groups
+    applied = [({"group": str(gid)}, float(group.applied)) for gid, group in groups.items()]
+    shards = [group for gid, group in groups.items() if gid != METADATA_GROUP]
+    return [
+        Metric("entries_applied", "Log entries applied, by group.", "counter", applied),
+        _gauge("shards", "Shards of the cluster.", host.roster.shard_count),
+        _gauge("shards_held", "Shards of which this node has a replica.", len(shards)),
+        _gauge("shards_led", "Shards that this node leads.", sum([group.leads for group in shards])),
+        _counter("snapshots_installed", "Snapshots installed from other nodes.", host.replicas.installs),
+        _counter("snapshot_received_bytes", "Snapshot data received.", host.receivers.received_bytes),
+        _counter("snapshot_sent_bytes", "Snapshot data sent.", host.senders.sent_bytes),
+    ]
+
+
+def _relay(core: NodeCore) -> list[Metric]:
+    relay = core.relay
+    return [
+        _counter(
+            "relay_sent_bytes", "Deliveries and replies sent to nodes without a replica.", relay.sent_bytes
+        ),
+        _counter(
+            "relay_received_bytes",
+            "Deliveries and replies received from other nodes' shards.",
+            relay.received_bytes,
+        ),
+        _counter(
+            "relay_fetches", "Requests for messages that had not come with their deliveries.", relay.fetches
+        ),
+        _gauge(
+            "relay_cache_bytes",
+            "Relayed messages that wait for this node's consumers.",
+            relay.cache.size_bytes,
+        ),
+    ]
+
+
+def _counter(name: str, text: str, value: int) -> Metric:
+    return Metric(name, text, "counter", [({}, float(value))])
 
 
 def _gauge(name: str, text: str, value: int) -> Metric:
     return Metric(name, text, "gauge", [({}, float(value))])
-
-
-def _latencies(core: NodeCore, flushes_ms: Histogram) -> list[Metric]:
-    groups = [group for gid, group in core.host.groups.items() if gid != METADATA_GROUP]
-    confirms, commits = Histogram(LATENCIES_MS), Histogram(LATENCIES_MS)
-    for group in groups:
-        confirms.join(group.latencies.answers.histogram)
-        commits.join(group.latencies.commits.histogram)
-    histograms = (
-        ("confirm_seconds", "Latency from a publish on this node to its confirm.", confirms),
-        ("commit_seconds", "Latency from append to commit, in the shards that this node leads.", commits),
-        ("flush_seconds", "Latency of writing and syncing a WAL record.", flushes_ms),
-    )
-    return [Metric(name, text, "histogram", [], histogram) for name, text, histogram in histograms]

@@ -94,6 +94,7 @@ class ClusterStats:
         self._query_peer = query_peer
         self._peers: dict[int, _Peer] = {}
         self._traffic: dict[bool, tuple[float, asyncio.Task[ClusterTraffic]]] = {}  # by has_queues
+        self.copied_bytes = 0  # by all nodes for the moves in flight, as of `update_copied`
 
     async def clients(self, kind: Kind, connection: str | None = None) -> Reported:
         """Connections, channels or consumers, optionally of one connection. Older releases ignore that filter."""
@@ -106,6 +107,14 @@ class ClusterStats:
 
     async def nodes(self) -> Reported:
         return await self.query({"about": "node"})
+
+    async def update_copied(self) -> None:
+        """While the cluster is at rest, this asks nobody."""
+        host, responses = self.local.core.host, []
+        if self.local.copied_bytes() is not None:
+            nodes = [host.node, *host.failure_detector.contacts]
+            responses = await asyncio.gather(*[self._query_node(node, {"about": "copied"}) for node in nodes])
+        self.copied_bytes = sum([rows[0] for rows in responses if rows])
 
     async def close(self, connection: str, reason: str, user: str) -> bool:
         """Close a connection by name; False if no reachable node has it.

@@ -36,6 +36,7 @@ class LocalStats:
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
         sampled_groups: those that it had at the last round of sampling.
+        copied_bytes: for the moves in flight; None while there is none.
         scrape: the metrics of this process, for the first process of its node.
         search: serves the search of a node that has no replica of the queue.
     """
@@ -50,6 +51,8 @@ class LocalStats:
     history: History = field(default_factory=History)
     samples: Samples = field(default_factory=Samples)
     sampled_groups: list[int] = field(default_factory=list)
+    log_bytes: Callable[[int], int] = lambda _group: 0
+    copied_bytes: Callable[[], int | None] = lambda: None
     scrape: Callable[[Row], AsyncIterator[bytes]] = field(init=False)
     search: Callable[[NodeCore, Row], AsyncIterator[list[Any]]] = field(init=False)
 
@@ -90,6 +93,11 @@ class LocalStats:
     def _rows(self, query: dict[str, Any]) -> Iterator[Any]:
         """None stands for a skipped item, so that the caller can yield."""
         match query:
+            case {"about": "sizes", "shards": list(gids)}:
+                held = [gid for gid in gids if gid in self.core.shards]
+                return iter([held, *[(gid, self.log_bytes(gid)) for gid in held]])
+            case {"about": "copied"}:
+                return iter([self.copied_bytes()])
             case {"shards": list(gids)}:
                 replicas = Replicas(self.core, self.samples, gids)
                 return chain([list(replicas.machines)], replicas.rows(query))

@@ -37,6 +37,7 @@ async def _record_totals(stats: ClusterStats) -> None:
         history.add(
             Row(round(time.time(), 1), tuple([round(sum(column), 2) for column in zip(*totals, strict=True)]))
         )
+        await stats.update_copied()  # the alarm about stuck moves goes by it
         await asyncio.sleep(STEP_S)
 
 

@@ -198,5 +198,5 @@ class ApiDriver:
             refusals=dict,
             flushes_ms=Histogram(LATENCIES_MS),
         )
-        status.stats = self.node.stats
+        status.attach(self.node.stats)
         self.node = replace(self.node, status=status)

@@ -36,12 +36,11 @@ class SimulatedApi(ApiDriver):
         self.here = LocalStats(f"n{node}", core, lambda _: None, str, wake, process.row, LogBuffer())
         self.here.search = answer_search
         status = status_of(cluster, node, {})
-        status.stats = ClusterStats(self.here, core.names, self._query)
+        stats = ClusterStats(self.here, core.names, self._query)
+        status.attach(stats)
         backups = Backups(core.host.backups, wake, cluster_id="c1", cluster_name="warren")
         changes = Administration(core, wake)
-        self.node = ManagedNode(
-            core, status, changes, core.names, cast("Any", None), [], status.stats, backups
-        )
+        self.node = ManagedNode(core, status, changes, core.names, cast("Any", None), [], stats, backups)
 
     async def _query(self, node: int, query: bytes) -> list[bytes] | None:
         self.queries.append(node)

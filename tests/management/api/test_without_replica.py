@@ -4,10 +4,12 @@ import asyncio
 import json
 import re
 import time
+from functools import partial
 from typing import Any
 
 import pytest
 
+from cluster.membership import roster_changes
 from node.broker.metadata import changes
 from node.management.api.resources.messages import remote_search, search
 from node.management.stats import queue_reader
@@ -113,7 +115,7 @@ def test_the_numbers_are_the_true_ones(unchanged: Cluster) -> None:
     ]
     shard = status["shards"][unchanged.shard]
     assert [each["node"] for each in shard["replicas"]] == queue["members"]
-    assert (shard["leader"], shard["is_local"], status["moves"]) == (queue["leader"], False, [])
+    assert (shard["leader"], shard["log_bytes"], status["moves"]) == (queue["leader"], 0, [])
 
 
 def test_sums_of_metrics_over_all_nodes_count_each_message_once(unchanged: Cluster) -> None:
@@ -192,6 +194,40 @@ def test_the_last_replica_answers_and_then_the_queue_is_down() -> None:
     assert cluster.shard in far("GET", "overview").json["unreachable_shards"]
     assert far("GET", "queues?sort=messages").status == 200
     assert json.loads(asyncio.run(far.read("/status")))["queues"][-1]["ready"] is None
+
+
+def test_a_replica_that_arrives_has_not_grown_and_one_that_leaves_lowers_no_counter() -> None:
+    cluster, now_s = Cluster(), int(time.time()) // 5 * 5
+    cluster.sample(now_s - 15)
+
+    def confirms() -> float:
+        text = asyncio.run(cluster.apis[1].read("/metrics"))
+        return float(re.findall(r"^warren_confirm_seconds_count (.*)", text, re.MULTILINE)[0])
+
+    before = confirms()
+    cluster.sim.request(1, partial(roster_changes.set_replicas, replicas=5))
+    cluster.run(3_000)
+    assert cluster.shard in cluster.far.core.shards
+    cluster.sample(now_s - 10)
+    assert cluster.far("GET", QUEUE).json["messages_details"]["rate"] == 0
+    assert cluster.far("GET", "overview").json["queue_totals"]["messages_details"]["rate"] == 0
+    cluster.sim.request(1, partial(roster_changes.set_replicas, replicas=1))
+    cluster.run(3_000)
+    assert cluster.apis[1].core.relayed
+    assert confirms() >= before > 0
+
+
+def test_every_node_sees_what_has_been_copied_for_a_move() -> None:
+    cluster = Cluster()
+    assert all(api("GET", "cluster").json["moves"] == [] for api in cluster.apis.values())
+    stopped = next(node for node in cluster.apis if node not in (*cluster.holders, cluster.far.core.node_id))
+    cluster.sim.world.crash(stopped)  # so that the move stays in flight
+    cluster.sim.request(1, partial(roster_changes.set_replicas, replicas=5))
+    cluster.run(2_000)
+    cluster.far.here.copied_bytes = lambda: 1 << 30
+    (move,) = cluster.near("GET", "cluster").json["moves"]
+    assert move["kind"] == "rebalance"
+    assert move["copied_bytes"] >= 1 << 30
 
 
 def test_three_nodes_ask_nobody_for_their_queues() -> None:

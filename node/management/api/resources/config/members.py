@@ -162,6 +162,7 @@ async def _change(request: ApiRequest, text: str, change: Change) -> Roster:
 
 
 async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[str, Any]:
+    await request.node.stats.update_copied()
     is_current = await request.node.changes.read_barrier()
     request.node.changes.watch_drain(draining)
     host = request.node.core.host
@@ -196,7 +197,12 @@ async def _with_copy_progress(request: ApiRequest, moves: list[MoveStatus]) -> l
         return moves
     copied = {row["name"]: row.get("copied") for row in (await request.node.stats.nodes()).rows}
     return [
-        replace(move, groups_done=progress["groups"], copied_bytes=progress["bytes"])
+        replace(
+            move,
+            groups_done=progress["groups"],
+            groups=progress.get("of", move.groups),
+            copied_bytes=progress["bytes"],
+        )
         if move.kind == MoveKind.JOIN and (progress := copied.get(move.node))
         else move
         for move in moves

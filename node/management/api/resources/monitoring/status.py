@@ -12,4 +12,4 @@ class ClusterStatus(Resource, path="status", read_tag=Tag.MONITORING):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get members, shards with their leaders and replicas, and alarms: `/status` without the queues."""
-        return asdict(request.node.status.status())
+        return asdict(await request.node.status.full_status())
