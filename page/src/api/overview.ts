@@ -12,6 +12,8 @@ export interface Overview {
   object_totals: { connections: number; channels: number; exchanges: number; queues: number; consumers: number };
   queue_totals: { messages: number; messages_ready: number; messages_unacknowledged: number };
   message_stats: MessageStats;
+  /** Those whose messages and consumers are missing in the totals. */
+  unreachable_shards?: number[];
 }
 
 /** A node that does not run has only its name. */
@@ -40,6 +42,7 @@ export interface Shard {
   group: number;
   leader: string | null;
   queues: number;
+  replicas: { node: string; role: "leader" | "voter" | "learner" }[];
 }
 
 export interface Status {
@@ -75,7 +78,7 @@ export async function loadOverview(signal: AbortSignal): Promise<ClusterOverview
   const { message_stats: stats, queue_totals: totals } = overview;
   history.add([
     rate(stats, "publish"), rate(stats, "deliver_get"), rate(stats, "ack"),
-    totals.messages_ready, totals.messages_unacknowledged,
+    ...(overview.unreachable_shards ? [null, null] : [totals.messages_ready, totals.messages_unacknowledged]),
   ]);
   return { ...overview, nodes, status, cluster };
 }

@@ -10,20 +10,22 @@ export interface Queue {
   durable: boolean;
   auto_delete: boolean;
   exclusive: boolean;
-  /** "running", or "paused": consumers get no messages. */
+  /** "running"; "paused": consumers get no messages; "down": no replica responds, so the numbers are absent. */
   state: string;
   /** Who has paused the consumers, and when, in ms since 1970. Absent: nobody. */
   pause?: { by: string; since_ms: number };
   arguments: Record<string, unknown>;
   /** The effective settings and their sources. Absent in lists. */
   settings: Record<string, QueueSetting>;
-  messages: number;
-  messages_ready: number;
-  messages_unacknowledged: number;
+  messages?: number;
+  messages_ready?: number;
+  messages_unacknowledged?: number;
   /** When the oldest ready message was enqueued, in seconds since 1970. */
   head_message_timestamp?: number | null;
-  consumers: number;
+  consumers?: number;
   message_stats: MessageStats;
+  /** null: the queue is exclusive. */
+  shard: number | null;
   leader: string | null;
   online: string[];
   members: string[];
@@ -51,7 +53,7 @@ export interface Consumer {
 
 export const QUEUES = listOf<Queue>("queues", [
   "name", "vhost", "state", "messages_ready", "messages_unacknowledged", "head_message_timestamp", "consumers", "leader",
-  "exclusive", "message_stats.publish_details.rate", "message_stats.deliver_get_details.rate",
+  "shard", "exclusive", "message_stats.publish_details.rate", "message_stats.deliver_get_details.rate",
 ]);
 
 export function loadQueue(vhost: string, name: string, signal: AbortSignal): Promise<Queue> {

@@ -7,9 +7,11 @@ export interface Vhost {
   description: string;
   queues: number;
   messages: number;
+  /** Those whose messages are missing in `messages`. */
+  unreachable_shards?: number[];
 }
 
-export const VHOSTS = listOf<Vhost>("vhosts", ["name", "description", "queues", "messages"]);
+export const VHOSTS = listOf<Vhost>("vhosts", ["name", "description", "queues", "messages", "unreachable_shards"]);
 
 export async function loadVhostNames(signal: AbortSignal): Promise<string[]> {
   return (await request<Vhost[]>(["vhosts"], { query: { columns: "name" }, signal })).map(({ name }) => name);
@@ -26,4 +28,9 @@ export function putVhost(name: string, description: string): Promise<void> {
 
 export function deleteVhost(name: string): Promise<void> {
   return request(["vhosts", name], { method: "DELETE" });
+}
+
+/** Undefined if a part of them is out of reach. */
+export function messagesOf(vhost: Vhost): number | undefined {
+  return vhost.unreachable_shards ? undefined : vhost.messages;
 }

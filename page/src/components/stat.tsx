@@ -1,7 +1,7 @@
 /** A labelled figure inside `<dl class="numbers">`, optionally a link. */
 import { count } from "../i18n/format";
 
-export function Stat({ name, value, href }: { name: string; value: number; href?: string }) {
+export function Stat({ name, value, href }: { name: string; value: number | undefined; href?: string }) {
   return (
     <div>
       <dt>{name}</dt>

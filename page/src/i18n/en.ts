@@ -97,8 +97,9 @@ export const en = {
     shards: (n: string) => `${n} shards`,
   },
   shards: {
-    title: "Shard leaders",
-    about: "Each queue belongs to a shard. One node is the shard's leader, and the others hold replicas.",
+    title: "Shards",
+    about: "Each queue belongs to a shard. Below its leader are the other nodes with a replica; one in parentheses is arriving or leaving.",
+    unreachable: (shards: string) => `No replica of these shards responds: ${shards}. Their messages and consumers are missing below.`,
     name: (n: string) => `Shard ${n}`,
     metadata: "Metadata",
     none: "no leader",
@@ -115,6 +116,7 @@ export const en = {
   queues: {
     search: "Search by name",
     none: "No queues found.",
+    down: "down",
     columns: {
       name: "Name",
       ready: "Ready",
@@ -123,6 +125,7 @@ export const en = {
       published: "Published /s",
       delivered: "Delivered /s",
       consumers: "Consumers",
+      shard: "Shard",
       leader: "Leader",
     },
     new: { title: "New queue", name: "Name", vhost: "Virtual host", make: "Add queue" },
@@ -133,6 +136,8 @@ export const en = {
     durable: "Durable.",
     nonDurable: "Declared non-durable, but replicated like a durable queue.",
     exclusive: "Exclusive: deleted when its connection closes.",
+    down: (nodes: string) => `No replica of this queue responds. Start the nodes that have them: ${nodes}.`,
+    shard: (n: string, nodes: string) => `In shard ${n}, on ${nodes}.`,
     where: (leader: string, nodes: string) => `Leader: ${leader}. Replicas online: ${nodes}.`,
     sources: {
       argument: "queue argument",
@@ -241,7 +246,7 @@ export const en = {
     nodeDown: (node: string) => `Node ${node} is unreachable.`,
     /** What to do, by the name of the alarm. */
     advice: {
-      no_leader: "Start the nodes that are down. A majority of the nodes must be up.",
+      no_leader: "Start the nodes that are down. A majority of the replicas of each shard must be up.",
       no_majority: "Start the nodes that are down, or repair the network. Clients use other nodes meanwhile.",
       cut_off: "If this node does not catch up, repair its links. Clients use other nodes meanwhile.",
       partition: "Check firewalls and DNS between these nodes. Queues keep working, but do not stop another node until then.",

@@ -4,8 +4,9 @@ import { language, t } from ".";
 
 const SIZES = ["B", "KiB", "MiB", "GiB", "TiB"];
 
-export function count(value: number): string {
-  return value.toLocaleString(language.value);
+/** A number that the node could not find out is "?". */
+export function count(value: number | undefined): string {
+  return value === undefined ? "?" : value.toLocaleString(language.value);
 }
 
 /** Messages a second: small rates have a decimal. */

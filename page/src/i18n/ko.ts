@@ -95,8 +95,9 @@ export const ko: Texts = {
     shards: (n) => `샤드 ${n}개`,
   },
   shards: {
-    title: "샤드 리더",
-    about: "모든 큐는 하나의 샤드에 속합니다. 한 노드가 샤드의 리더이고, 다른 노드는 복제본을 가집니다.",
+    title: "샤드",
+    about: "모든 큐는 하나의 샤드에 속합니다. 리더 아래는 복제본을 가진 다른 노드이며, 괄호 안의 노드는 복제본을 받거나 내보내는 중입니다.",
+    unreachable: (shards) => `다음 샤드의 복제본이 응답하지 않습니다: ${shards}. 해당 메시지와 소비자는 아래 합계에서 빠져 있습니다.`,
     name: (n) => `샤드 ${n}`,
     metadata: "메타데이터",
     none: "리더 없음",
@@ -113,6 +114,7 @@ export const ko: Texts = {
   queues: {
     search: "이름으로 검색",
     none: "이름이 일치하는 큐가 없습니다.",
+    down: "응답 없음",
     columns: {
       name: "이름",
       ready: "대기 중",
@@ -121,6 +123,7 @@ export const ko: Texts = {
       published: "초당 발행",
       delivered: "초당 전달",
       consumers: "소비자",
+      shard: "샤드",
       leader: "리더",
     },
     new: { title: "새 큐", name: "이름", vhost: "가상 호스트", make: "큐 추가" },
@@ -131,6 +134,8 @@ export const ko: Texts = {
     durable: "영구(durable) 큐입니다.",
     nonDurable: "non-durable로 선언되었지만 영구 큐와 똑같이 복제됩니다.",
     exclusive: "전용(exclusive) 큐: 연결이 닫히면 삭제됩니다.",
+    down: (nodes) => `이 큐의 복제본이 응답하지 않습니다. 복제본을 가진 노드를 시작하십시오: ${nodes}.`,
+    shard: (n, nodes) => `샤드 ${n}, 노드: ${nodes}.`,
     where: (leader, nodes) => `리더: ${leader}. 온라인 복제본: ${nodes}.`,
     sources: {
       argument: "큐 인수",
@@ -238,7 +243,7 @@ export const ko: Texts = {
   alarms: {
     nodeDown: (node) => `${node} 노드가 응답하지 않습니다.`,
     advice: {
-      no_leader: "멈춘 노드를 시작하십시오. 과반수의 노드가 실행되어야 합니다.",
+      no_leader: "멈춘 노드를 시작하십시오. 각 샤드에서 과반수의 복제본이 실행되어야 합니다.",
       no_majority: "멈춘 노드를 시작하거나 네트워크를 복구하십시오. 그동안 클라이언트는 다른 노드를 사용합니다.",
       cut_off: "이 노드가 따라잡지 못하면 연결을 복구하십시오. 그동안 클라이언트는 다른 노드를 사용합니다.",
       partition: "이 노드들 사이의 방화벽과 DNS를 확인하십시오. 큐는 계속 작동하지만, 그때까지 다른 노드를 중지하지 마십시오.",

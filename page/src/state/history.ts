@@ -14,7 +14,7 @@ export class History {
   /** The first column has the times, as uPlot wants them. */
   readonly columns = signal<(number | null)[][]>([]);
 
-  add(values: readonly number[], atMs = Date.now()): void {
+  add(values: Row, atMs = Date.now()): void {
     const at = atMs / 1000;
     const last = this.columns.value[0]?.at(-1);
     const gap: Row[] = last != null && this.isOld(atMs) ? [[last + 1, ...values.map(() => null)]] : [];

@@ -20,6 +20,7 @@ export function OverviewPage({ overview }: { overview: ClusterOverview | null })
     <>
       <h1>{t.value.pages.overview}</h1>
       {nodes !== null && <Alarms nodes={nodes.filter(({ name, running }) => running || isExpected(name))} />}
+      {overview.unreachable_shards && <p class="alarms" role="status">{t.value.shards.unreachable(overview.unreachable_shards.join(", "))}</p>}
       <dl class="numbers card">
         <Stat name={texts.ready} value={messages.messages_ready} />
         <Stat name={texts.unacked} value={messages.messages_unacknowledged} />

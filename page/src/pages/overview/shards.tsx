@@ -1,4 +1,4 @@
-/** The leader of each shard, recent leader changes and replication lag. */
+/** The leader and the replicas of each shard, recent leader changes and replication lag. */
 import type { NodeRow, Shard } from "../../api/overview";
 import { leaderChanges } from "../../state/leader-changes";
 import { t } from "../../i18n";
@@ -18,6 +18,7 @@ export function Shards({ shards, nodes }: { shards: readonly Shard[]; nodes: rea
             <li key={shard.group} class={shard.leader === null ? "bad" : change !== undefined ? "moved" : undefined}>
               <span>{shard.group === 0 ? texts.metadata : texts.name(count(shard.group))}</span>
               <strong>{shard.leader ?? texts.none}</strong>
+              <small>{others(shard)}</small>
               <small>{shard.group > 0 && texts.queues(count(shard.queues))}</small>
               {change !== undefined && <small>{texts.before(change.from, timestamp(change.atMs))}</small>}
               {behind.filter(({ group }) => group === shard.group).map(({ node, lag }) => (
@@ -29,6 +30,12 @@ export function Shards({ shards, nodes }: { shards: readonly Shard[]; nodes: rea
       </ul>
     </section>
   );
+}
+
+/** The followers. A replica that is arriving or leaving is in parentheses; of the metadata, every node has one. */
+function others({ group, replicas }: Shard): string {
+  const of = (wanted: string) => replicas.filter(({ role }) => role === wanted).map(({ node }) => node);
+  return [...of("voter"), ...(group > 0 ? of("learner").map((node) => `(${node})`) : [])].join(", ");
 }
 
 /** Under load a follower always lags by some entries. */

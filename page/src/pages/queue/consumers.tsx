@@ -15,7 +15,7 @@ export function Consumers({ queue, children }: { queue: Queue; children?: Compon
     <section class="card" aria-labelledby="consumers">
       <h2 id="consumers">{texts.title}</h2>
       {queue.consumers === 0 && <p class="hint">{texts.none}</p>}
-      {!isMonitor() && queue.consumers > consumers.length && <p class="hint">{texts.onlyOwn}</p>}
+      {!isMonitor() && (queue.consumers ?? 0) > consumers.length && <p class="hint">{texts.onlyOwn}</p>}
       <ul class="plain consumers">
         {consumers.map((consumer) => (
           <li key={`${consumer.channel_details.connection_name} ${consumer.consumer_tag}`}>

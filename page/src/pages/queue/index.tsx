@@ -45,6 +45,7 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
               <Pause queue={queue} onChange={live.reload} />
             </div>
           )}
+          {queue.state === "down" && <p class="alarms" role="status">{t.value.queue.down(queue.members.join(", "))}</p>}
           <dl class="numbers card">
             <Stat name={texts.ready} value={queue.messages_ready} />
             <Stat name={texts.unacked} value={queue.messages_unacknowledged} />
@@ -64,7 +65,7 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
   );
 }
 
-function valuesOf({ message_stats: stats, ...queue }: Queue): number[] {
+function valuesOf({ message_stats: stats, ...queue }: Queue): (number | null)[] {
   const rates = [rate(stats, "publish"), rate(stats, "deliver_get"), rate(stats, "ack")];
-  return [...rates, queue.messages_ready, queue.messages_unacknowledged];
+  return [...rates, queue.messages_ready ?? null, queue.messages_unacknowledged ?? null];
 }

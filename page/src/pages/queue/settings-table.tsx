@@ -2,6 +2,7 @@
 import type { Queue, QueueSetting } from "../../api/queues";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
+import { count } from "../../i18n/format";
 import { humanized } from "../admin/policies/settings";
 import { isAdministrator, isPolicymaker } from "../../state/session";
 
@@ -11,7 +12,9 @@ export function Settings({ queue }: { queue: Queue }) {
     <section class="card" aria-labelledby="settings">
       <h2 id="settings">{texts.settings}</h2>
       <p class="hint">
-        {queue.exclusive ? texts.exclusive : queue.durable ? texts.durable : texts.nonDurable} {texts.where(queue.leader ?? "–", queue.online.join(", "))}
+        {queue.exclusive ? texts.exclusive : queue.durable ? texts.durable : texts.nonDurable}
+        {queue.shard !== null && ` ${texts.shard(count(queue.shard), queue.members.join(", "))}`}
+        {" "}{texts.where(queue.leader ?? "–", queue.online.join(", ") || "–")}
       </p>
       <div class="wide" tabIndex={0} role="group" aria-labelledby="settings">
         <table class="settings">

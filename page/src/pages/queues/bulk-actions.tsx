@@ -14,7 +14,9 @@ export function QueueBulkActions({ queues, access, onDone }: { queues: readonly 
     <BulkActions number={queues.length}>
       {DESTRUCTIVE.map((action) => {
         const allowed = queues.filter((queue) => mayPerform(access, action, queue));
-        const lost = count(allowed.reduce((sum, queue) => sum + queue.messages_ready + (action === "delete" ? queue.messages_unacknowledged : 0), 0));
+        const lost = count(allowed.some(({ state }) => state === "down") ? undefined : allowed.reduce(
+          (sum, { messages_ready: ready = 0, messages_unacknowledged: unacked = 0 }) => sum + ready + (action === "delete" ? unacked : 0), 0,
+        ));
         const [first] = allowed;
         return first !== undefined && (
           <ConfirmButton

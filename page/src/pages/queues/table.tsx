@@ -23,6 +23,7 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
             { name: columns.published, column: "message_stats.publish_details.rate" },
             { name: columns.delivered, column: "message_stats.deliver_get_details.rate" },
             { name: columns.consumers, column: "consumers" },
+            { name: columns.shard, column: "shard" },
             { name: columns.leader, column: "leader", isText: true },
           ]}
         >
@@ -36,6 +37,7 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
                 <a href={linkTo(["queues", queue.vhost, queue.name])}>{queue.name}</a>
                 {queue.vhost !== "/" && <small> {queue.vhost}</small>}
                 {queue.state === "paused" && <small class="error"> {t.value.pause.state}</small>}
+                {queue.state === "down" && <small class="error"> {texts.down}</small>}
               </th>
               <td class="n">{count(queue.messages_ready)}</td>
               <td class="n">{count(queue.messages_unacknowledged)}</td>
@@ -43,6 +45,7 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
               <td class="n">{formatRate(rate(queue.message_stats, "publish"))}</td>
               <td class="n">{formatRate(rate(queue.message_stats, "deliver_get"))}</td>
               <td class="n">{count(queue.consumers)}</td>
+              <td class="n">{queue.shard ?? "–"}</td>
               <td>{queue.leader ?? "–"}</td>
             </tr>
           ))}

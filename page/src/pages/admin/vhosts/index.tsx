@@ -1,5 +1,5 @@
 /** All virtual hosts. */
-import { VHOSTS } from "../../../api/vhosts";
+import { messagesOf, VHOSTS } from "../../../api/vhosts";
 import { ListPage, useList } from "../../../components/list-page";
 import { Table } from "../../../components/table";
 import { linkTo } from "../../../state/router";
@@ -29,7 +29,7 @@ export function VhostsPage() {
               <th scope="row"><a href={linkTo(["admin", "vhosts", vhost.name])}>{vhost.name}</a></th>
               <td class="names">{vhost.description}</td>
               <td class="n">{count(vhost.queues)}</td>
-              <td class="n">{count(vhost.messages)}</td>
+              <td class="n">{count(messagesOf(vhost))}</td>
             </tr>
           )}
         </Table>

@@ -1,6 +1,6 @@
 /** One vhost: totals, permissions, description, limits and deletion. */
 import { loadPermissions } from "../../../api/users";
-import { deleteVhost, loadVhost, putVhost } from "../../../api/vhosts";
+import { deleteVhost, loadVhost, messagesOf, putVhost } from "../../../api/vhosts";
 import { ConfirmButton } from "../../../components/confirm-button";
 import { Copy } from "../../../components/copy";
 import { Field } from "../../../components/field";
@@ -23,8 +23,8 @@ export function VhostPage({ name }: { name: string }) {
 
   /** Reloads, so that the confirmation quotes current numbers. */
   async function question() {
-    const { queues, messages } = await loadVhost(name);
-    return texts.question(name, count(queues), count(messages));
+    const current = await loadVhost(name);
+    return texts.question(name, count(current.queues), count(messagesOf(current)));
   }
 
   return (
@@ -35,7 +35,7 @@ export function VhostPage({ name }: { name: string }) {
         <>
           <dl class="numbers card">
             <Stat name={texts.columns.queues} value={vhost.queues} />
-            <Stat name={texts.columns.messages} value={vhost.messages} />
+            <Stat name={texts.columns.messages} value={messagesOf(vhost)} />
           </dl>
           <section class="card" aria-labelledby="permissions">
             <h2 id="permissions">{permissions.title}</h2>
