@@ -50,6 +50,9 @@ class BootstrapStatus:
             uptime_s=int(time.monotonic() - self._started_s),
         )
 
+    async def full_status(self) -> NodeStatus:
+        return self.status()
+
     async def queues(self, _start: int, _count: int) -> list[QueueStatus]:
         return []
 
