@@ -30,6 +30,7 @@ from node.control.leader_tasks import LeaderTaskRunner
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
+from node.control.usage_reports import UsageReports
 from node.relay.endpoint import NoteKind, RelayEndpoint
 from node.relay.postbox import Postbox
 from node.session.context import SessionOptions
@@ -93,13 +94,15 @@ class NodeCore:
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
 
     def _open_reports(self) -> None:
-        """What leaders tell the nodes without a replica, beside the effects."""
+        """What nodes tell each other about their replicas, beside the effects."""
         host, handlers = self.host, self.relay.handlers
         postbox = self._postbox = Postbox(host, self.relay)
         self._quotas = StorageQuotas(host, self.metadata, self.queues, postbox)
         self._flows = QueueFlows(
             host, self.metadata, self.queues, self.frontend.lag_control, relay=self.relay, postbox=postbox
         )
+        self.usage_reports = UsageReports(host, self.shards, postbox)
+        handlers[NoteKind.USAGE] = self.usage_reports.receive
         handlers[NoteKind.STORED_BYTES] = self._quotas.receive
         handlers[NoteKind.FLOWS] = self._flows.receive_flows
         handlers[NoteKind.SUBSCRIBE] = self._flows.receive_subscription
@@ -222,6 +225,7 @@ class NodeCore:
             self.frontend.set_full(self._quotas.check())
         if self._ticks % RECONCILE_TICKS == 0:
             self._placement.recount()
+            self.usage_reports.report()
             self._reconciler.start_pass()
         self._reconciler.sync_queues()
 

@@ -10,6 +10,8 @@ from dataclasses import replace
 from cluster.membership import planner, roster_changes
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.peer import Peer
+from cluster.membership.trades import Trader
+from cluster.membership.usage import Usage
 from cluster.raft.membership import is_voter
 from cluster.replication import version
 from cluster.replication.envelope import Health
@@ -19,10 +21,16 @@ from cluster.types import METADATA_GROUP
 
 SILENT_SHARE_MAX = 3
 """If more than one member in so many is silent, the cause is likely the network or a mistake, and none is replaced."""
+REVIEW_MS = 5_000
+"""Between two looks at the load and the disks."""
 
 
 class Lifecycle:
-    """Args: dead_node_ms: a member that is silent for so long is replaced; 0: never."""
+    """Args: dead_node_ms: a member that is silent for so long is replaced; 0: never.
+
+    Attributes:
+        usage: filled in from outside, on every node.
+    """
 
     def __init__(
         self,
@@ -39,6 +47,9 @@ class Lifecycle:
         self.dead_node_ms = dead_node_ms
         self._last_fences: dict[int, int] = {}  # by leaving member: see `_remove`
         self._planned: object = None  # the input of the last plan that changed nothing
+        self.usage = Usage()
+        self._trader = Trader()
+        self._reviewed_ms = 0
 
     def next_roster(self, roster: Roster, now_ms: int) -> Roster:
         """What the roster should be now, at the same revision."""
@@ -53,14 +64,32 @@ class Lifecycle:
             voting = {
                 gid: tuple(sorted({*each, *roster.placements[gid].voters})) for gid, each in voting.items()
             }
-        if self._planned == (roster, available, voting):
+        is_review_due = now_ms - self._reviewed_ms >= REVIEW_MS
+        if self._planned == (roster, available, voting) and not is_review_due:
             return roster
-        planned = replace(roster, placements=planner.plan(roster, available, voting))
-        if not unfit and self._groups[METADATA_GROUP].version >= version.RELAY:
-            planned = planner.refine(planned, voting)
+        planned = replace(roster, placements=planner.plan(roster, available, voting, self.usage))
+        may_refine = not unfit and self._groups[METADATA_GROUP].version >= version.RELAY
+        if may_refine:
+            planned = planner.refine(planned, voting, self.usage)
         if planned == roster:
             self._planned = (roster, available, voting)
+        if is_review_due:
+            is_calm = may_refine and planned == roster and self._is_placed(roster)
+            # After a gap, another node has led the metadata.
+            if not is_calm or now_ms - self._reviewed_ms > 2 * REVIEW_MS:
+                self._trader.reset()
+            self._reviewed_ms = now_ms
+            if is_calm:
+                return self._trader.check(roster, self.usage, now_ms)
         return planned
+
+    def _is_placed(self, roster: Roster) -> bool:
+        """Whether no member joins or leaves, and each shard has its wanted voters and leader."""
+        return len(roster.ids(State.ACTIVE)) == len(roster.members) and all(
+            (group.configuration.voters, group.leader) == roster.placements[gid]
+            for gid, group in self._groups.items()
+            if gid != METADATA_GROUP
+        )
 
     def _advance(self, roster: Roster, member: Member, now_ms: int) -> Roster:
         node = member.id
@@ -92,6 +121,8 @@ class Lifecycle:
         return roster_changes.set_state(roster, member.id, State.LEAVING, departure)
 
     def _has_caught_up(self, node: int) -> bool:
+        if node not in self.usage.free and self._groups[METADATA_GROUP].version >= version.RELAY:
+            return False  # the planner must know its room
         reports = self._detector.reports_health
         return reports(node, Health.LEASED) and not reports(node, Health.RECOVERING)
 

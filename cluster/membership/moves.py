@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from cluster.membership.manager import MembershipManager
+from cluster.membership.usage import Room
 from cluster.raft.membership import is_voter
 from cluster.replication import version
 from cluster.replication.group import Handle
@@ -18,6 +19,7 @@ from cluster.types import METADATA_GROUP
 GROUPS_NAMED_MAX = 8
 COPYING = "is still copying data"
 """As `Lifecycle.unfit` says it."""
+NO_ROOM = "has too little disk space for a replica"
 
 
 class MoveKind(StrEnum):
@@ -53,6 +55,8 @@ class Moves:
         self._leaving_last = membership.member if membership.leaves_last else None
         self._groups = groups
         self._unfit = membership.lifecycle.unfit()
+        voting = {gid: group.configuration.voters for gid, group in groups.items()}
+        self._room = Room(self._roster, membership.lifecycle.usage, voting)
 
     def in_flight(self) -> list[Move]:
         members = self._roster.members.values()
@@ -145,7 +149,7 @@ class Moves:
         if obstacle := self._cluster_obstacle() or self._leaderless(gids):
             return obstacle
         blocking = sorted({node for gid in gids for node in self._blocking(gid)})
-        return ", ".join([f"{self._names[node]} {self._problem(node)}" for node in blocking])
+        return ", ".join([f"{self._names[node]} {self._problem(node) or NO_ROOM}" for node in blocking])
 
     def _blocking(self, gid: int) -> list[int]:
         """The members that a group needs as voters, and that cannot vote now."""
@@ -155,7 +159,8 @@ class Moves:
             staying = [n for n, m in roster.members.items() if m.state is not State.LEAVING]
             taken = roster.nodes_of([node for node in wanted if node in staying])
             spare = [node for node in staying if roster.members[node].profile.node_name not in taken]
-            return spare if all(map(self._problem, spare)) else []
+            cramped = self._room.cramped(gid, is_needed=True)
+            return spare if all(node in cramped or self._problem(node) for node in spare) else []
         unable = [node for node in wanted if self._problem(node)]
         return unable if 2 * len(unable) >= len(wanted) else [node for node in unable if node not in voters]
 

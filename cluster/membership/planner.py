@@ -3,8 +3,9 @@
 It is a pure function of the roster, and moves as little as it can. No two voters of a group are processes of one node.
 In the order of their weight, its other aims are: enough voters, none on a member that leaves; different hosts;
 different zones; equal shares of votes; equal shares of leaderships. The metadata counts for no share, since every
-member keeps it. The planner never gives a new vote to a member that is unavailable, and takes none away because a
-member is down: that is decided in lifecycle.py. Its result is a fixed point, so a cluster at rest stays at rest.
+member keeps it. The planner never gives a new vote to a member that is unavailable or lacks the room, and takes none
+away because a member is down: that is decided in lifecycle.py. Its result is a fixed point, so a cluster at rest
+stays at rest.
 """
 
 from collections import Counter, defaultdict, deque
@@ -13,6 +14,7 @@ from dataclasses import replace
 
 from cluster.membership.copysets import gather
 from cluster.membership.placement import METADATA_VOTERS_MAX
+from cluster.membership.usage import Room, Usage
 from cluster.roster import Placement, Roster, State
 from cluster.types import METADATA_GROUP
 
@@ -25,7 +27,10 @@ FORMED_MEMBERS = 3
 
 
 def plan(
-    roster: Roster, available: Collection[int], voting: Mapping[int, Collection[int]]
+    roster: Roster,
+    available: Collection[int],
+    voting: Mapping[int, Collection[int]],
+    usage: Usage | None = None,
 ) -> tuple[Placement, ...]:
     """The placements that the roster should have.
 
@@ -33,14 +38,14 @@ def plan(
         available: the members that could take a vote now.
         voting: the actual voters of each group.
     """
-    return _with_leaders(roster, _VoterPlanner(roster, available, voting).plan())
+    room = Room(roster, usage or Usage(), voting)
+    return _with_leaders(roster, _VoterPlanner(roster, available, voting, room).plan())
 
 
-def refine(roster: Roster, voting: Mapping[int, Collection[int]], large: Collection[int] = ()) -> Roster:
+def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) -> Roster:
     """A planned roster with as many shards as its members can keep busy, on few copysets. All must be available.
 
-    Args:
-        large: the shards whose replicas are not worth copying for the sake of fewer copysets.
+    Only small shards are copied for the sake of fewer copysets.
     """
     active = roster.ids(State.ACTIVE)
     if len(active) <= FORMED_MEMBERS or len(active) < len(roster.members):
@@ -49,7 +54,8 @@ def refine(roster: Roster, voting: Mapping[int, Collection[int]], large: Collect
     per_member = min(SHARDS_PER_MEMBER, -(-roster.formation.shards // FORMED_SHARE))
     if missing := range(known, per_member * len(active) + 1):
         roster = replace(roster, placements=roster.placements + (Placement((), 0),) * len(missing))
-        roster = replace(roster, placements=plan(roster, active, {**voting, **dict.fromkeys(missing, ())}))
+        voting = {**voting, **dict.fromkeys(missing, ())}
+        roster = replace(roster, placements=plan(roster, active, voting, usage))
 
     def may_replace(voters: Collection[int], old: int, new: int) -> bool:
         changed = [new if node == old else node for node in voters]
@@ -57,7 +63,11 @@ def refine(roster: Roster, voting: Mapping[int, Collection[int]], large: Collect
         return is_apart and crowding(roster, changed) <= crowding(roster, voters)
 
     shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid != METADATA_GROUP}
-    gathered = gather(shards, {gid: voting[gid] for gid in large}, may_replace)
+    room = Room(roster, usage, voting)
+    dear = [gid for gid in range(1, known) if not room.is_cheap(gid)]
+    # A vote that has yet to be granted can go to another member at no cost, if there is room on all of them.
+    pinned = {gid: shards[gid] if room.cramped(gid) else voting[gid] for gid in dear}
+    gathered = gather(shards, pinned, may_replace)
     placements = _with_leaders(roster, [roster.placements[METADATA_GROUP].voters, *gathered.values()])
     added = tuple([placement.voters for placement in placements[known:]])
     return replace(roster, placements=placements, added_shards=roster.added_shards + added)
@@ -77,7 +87,7 @@ def _pairs(counts: Mapping[str, int]) -> int:
 
 class _VoterPlanner:
     def __init__(
-        self, roster: Roster, available: Collection[int], voting: Mapping[int, Collection[int]]
+        self, roster: Roster, available: Collection[int], voting: Mapping[int, Collection[int]], room: Room
     ) -> None:
         self._roster = roster
         self._active = roster.ids(State.ACTIVE)
@@ -88,11 +98,13 @@ class _VoterPlanner:
         arriving = roster.nodes_of([node for node in roster.ids(State.JOINING) if node in available])
         self._awaits_third = bool(arriving - self._nodes) and len(self._nodes) == 2 and roster.replicas > 2
         self._voting = voting
-        self._fits: dict[frozenset[int], list[int]] = {}
+        self._room = room
+        self._fits: dict[tuple[frozenset[int], frozenset[int]], list[int]] = {}
         self._voters: list[list[int]] = [[] for _ in roster.placements]
         self._load = dict.fromkeys(roster.members, 0)
         for gid, placement in enumerate(roster.placements):
             for node in placement.voters:
+                room.release(gid, node)
                 if self._keeps(gid, node) and self._is_apart(node, self._voters[gid]):
                     self._add(gid, node)
 
@@ -129,7 +141,7 @@ class _VoterPlanner:
         voting = self._voting[gid]
         while len(voters) < count:
             # Without a candidate, the vote stays where it is, even on a member that leaves.
-            spare = self._best_fits(voters) or self._least_crowding(
+            spare = self._best_fits(voters, self._room.cramped(gid, is_needed=True)) or self._least_crowding(
                 voters, [node for node in voting if node in roster.members]
             )
             if not spare:
@@ -150,11 +162,11 @@ class _VoterPlanner:
     def _improve(self, gid: int) -> bool:
         """Make the best swap that spreads the group better, or as well and with more equal shares."""
         voters, roster, load = self._voters[gid], self._roster, self._load
-        swaps = []
+        swaps, cramped = [], self._room.cramped(gid).difference(voters)
         for old in voters:
             if old in self._candidates:
                 rest = [node for node in voters if node != old]
-                fits = self._best_fits(rest)
+                fits = self._best_fits(rest, cramped)
                 new = min(fits, key=load.__getitem__)
                 if old not in fits or (gid != METADATA_GROUP and load[old] - load[new] > 1):
                     is_leader = old == roster.placements[gid].leader
@@ -165,10 +177,10 @@ class _VoterPlanner:
             self._add(gid, new)
         return bool(swaps)
 
-    def _best_fits(self, voters: list[int]) -> list[int]:
-        key = frozenset(voters)
+    def _best_fits(self, voters: list[int], cramped: frozenset[int]) -> list[int]:
+        key = (frozenset(voters), cramped)
         if key not in self._fits:
-            self._fits[key] = self._least_crowding(voters, self._candidates)
+            self._fits[key] = self._least_crowding(voters, [n for n in self._candidates if n not in cramped])
         return self._fits[key]
 
     def _least_crowding(self, voters: list[int], members: Iterable[int]) -> list[int]:
@@ -192,10 +204,12 @@ class _VoterPlanner:
 
     def _add(self, gid: int, node: int) -> None:
         self._voters[gid].append(node)
+        self._room.reserve(gid, node)
         self._load[node] += gid != METADATA_GROUP
 
     def _remove(self, gid: int, node: int) -> None:
         self._voters[gid].remove(node)
+        self._room.release(gid, node)
         self._load[node] -= gid != METADATA_GROUP
 
 

@@ -27,6 +27,12 @@ def log_roster_change(old: Roster, new: Roster) -> None:
             logger.info("node %s %s, and is no member any more", member.name, cause)
     if new.replicas != old.replicas:
         logger.info("the shards have %d replicas from now on, not %d", new.replicas, old.replicas)
+    if new.shard_count > old.shard_count:
+        logger.info("the cluster has %d shards from now on, not %d", new.shard_count, old.shard_count)
+    if changed := [
+        str(gid) for gid, each in enumerate(old.placements) if (each,) != new.placements[gid : gid + 1]
+    ]:
+        logger.info("these groups get other voters or another leader: %s", ", ".join(changed))
 
 
 def _events(old: Member | None, new: Member) -> Iterator[str]:

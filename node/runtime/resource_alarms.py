@@ -45,6 +45,11 @@ class ResourceAlarms:
         if self._timer is not None:
             self._timer.cancel()
 
+    def spare_bytes(self) -> int:
+        """How far the disk alarm was at the last measurement; negative while it is on."""
+        space = self._environment.space
+        return space.free_bytes - max(self._free_bytes_min, space.low_bytes)
+
     def reclaim_if_low_on_disk(self) -> None:
         """Also for a peer: a full node may wait for a snapshot of this one that omits the removed messages."""
         of_peers = self._host.failure_detector.shortages().values()

@@ -30,7 +30,7 @@ RETRIED_RUNS_MAX = 100_000
 
 
 class Engine:
-    """What the handlers work on. All but `effects` and `settled` can be derived from `queues` and `expired`.
+    """What the handlers work on. All but `effects` and two counters can be derived from `queues` and `expired`.
 
     Attributes:
         expired: uids of queues that ended by themselves, and are still in the metadata.
@@ -41,6 +41,7 @@ class Engine:
         starved: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
+        enqueued: the new messages since `QueueMachine.take_enqueued`, once for each queue.
     """
 
     def __init__(self, effects: EffectBuffer, queues: dict[int, Queue], expired: Iterable[int]) -> None:
@@ -65,6 +66,7 @@ class Engine:
         self.starved: dict[int, None] = {}
         self.unsaved_runs = 0
         self.settled: dict[int, int] = {}
+        self.enqueued = 0
         self.version = 0
         self._now = 0
         self._slices_left = 0

@@ -301,6 +301,11 @@ class QueueMachine:
         queue = self._queues.get(uid)
         return browse(queue, state, start) if queue is not None else iter(())
 
+    def take_enqueued(self) -> int:
+        """Return how many messages have come into the queues since the last call."""
+        count, self._engine.enqueued = self._engine.enqueued, 0
+        return count
+
     def take_flows(self) -> dict[int, QueueFlow]:
         """Return by uid the flow of the queues whose consumers have acked messages since the last call.
 

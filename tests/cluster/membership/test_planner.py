@@ -2,7 +2,6 @@
 
 import random
 from collections import Counter
-from collections.abc import Collection
 from dataclasses import replace
 from itertools import combinations
 
@@ -10,6 +9,7 @@ import pytest
 
 from cluster.membership.planner import crowding, plan, refine
 from cluster.membership.roster_changes import admit, set_profile, set_replicas, set_state
+from cluster.membership.usage import Usage
 from cluster.roster import Departure, Profile, Roster, State
 from tests.rosters import roster_of, with_active
 
@@ -22,9 +22,9 @@ def planned(roster: Roster, down: tuple[int, ...] = ()) -> Roster:
     return replace(roster, placements=plan(roster, [n for n in roster.members if n not in down], voting))
 
 
-def refined(roster: Roster, large: Collection[int] = ()) -> Roster:
+def refined(roster: Roster, size_bytes: int = 0) -> Roster:
     voting = {gid: placement.voters for gid, placement in enumerate(roster.placements)}
-    return refine(planned(roster), voting, large)
+    return refine(planned(roster), voting, Usage(stored=dict.fromkeys(voting, size_bytes)))
 
 
 def grown(roster: Roster, state: State = State.ACTIVE, zone: str = "", host: str = "") -> Roster:
@@ -171,7 +171,7 @@ def test_grown_cluster_gets_three_shards_a_member_on_disjoint_copysets(roster: R
 def test_large_shards_are_not_copied_for_fewer_copysets() -> None:
     before = planned(roster_of(6, 18))
     assert moved_votes(before, refined(before)) > 0
-    assert refined(before, large=range(1, 19)) == before
+    assert refined(before, size_bytes=1 << 30) == before
 
 
 @pytest.mark.parametrize("seed", range(40))

@@ -23,7 +23,9 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
         sizes = sizes_for(queues, data, command_offset)
         run = (index, command_offset, 0, count, 0, 0, PLAIN)
-        live[index] = live.get(index, 0) + count * len(queues)
+        copies = count * len(queues)
+        live[index] = live.get(index, 0) + copies
+        engine.enqueued += copies
         touch = engine.dirty.touch
         for queue in queues:
             touch(queue.uid)
@@ -49,6 +51,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     if queues:
         index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
         sizes = sizes_for(queues, data, command_offset)
+        engine.enqueued += count * len(queues)
         for queue in queues:
             engine.dirty.touch(queue.uid)
             for first, last in _new_ranges(engine, queue, options, count):

@@ -1,0 +1,86 @@
+"""How busy and how large the shards are, and how much room the nodes have for them.
+
+The figures are not replicated. Each node has what the others reported last (node/control/usage_reports.py).
+"""
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, field
+
+from cluster.roster import Roster
+
+SPARE_SHARE = 0.2
+"""A move that could wait leaves this share of a node's space free."""
+SMALL_BYTES_MAX = 64 << 20
+"""A shard up to this size is cheap to copy."""
+
+
+@dataclass(slots=True)
+class Usage:
+    """What is missing is unknown.
+
+    Args:
+        load: by shard: messages a second, in which an entry counts as several; smoothed.
+        stored: by shard: the bytes of one replica.
+        free: by member: the bytes that it can store before its disk alarm.
+    """
+
+    load: dict[int, int] = field(default_factory=dict)
+    stored: dict[int, int] = field(default_factory=dict)
+    free: dict[int, int] = field(default_factory=dict)
+
+
+class Room:
+    """The space of each node, less that for the replicas which it has yet to copy. Its processes share one disk.
+
+    Args:
+        voting: the actual voters of each group.
+
+    Attributes:
+        capacity: by node, for replicas. A node that has not reported is missing, and has room for everything.
+    """
+
+    def __init__(self, roster: Roster, usage: Usage, voting: Mapping[int, Collection[int]]) -> None:
+        self._stored = usage.stored
+        self._voting = voting
+        self._node_of = {n: each.profile.node_name for n, each in roster.members.items() if n in usage.free}
+        self._free: dict[str, int] = {}
+        for node, name in self._node_of.items():
+            self._free[name] = min(usage.free[node], self._free.get(name, usage.free[node]))
+        self.capacity = dict(self._free)
+        for gid, voters in voting.items():
+            for node in voters:
+                if node in self._node_of:
+                    self.capacity[self._node_of[node]] += usage.stored.get(gid, 0)
+        for gid, placement in enumerate(roster.placements):
+            for node in placement.voters:
+                self.reserve(gid, node)
+
+    def fits(self, gid: int, node: int, *, is_needed: bool = False) -> bool:
+        """Whether a member can take a replica. `is_needed`: otherwise the shard lacks one, or a drain waits."""
+        if not (size_bytes := self._to_copy(gid, node)):
+            return True
+        name = self._node_of[node]
+        return size_bytes <= self._free[name] - (0 if is_needed else SPARE_SHARE * self.capacity[name])
+
+    def cramped(self, gid: int, *, is_needed: bool = False) -> frozenset[int]:
+        """The members on which a replica does not fit."""
+        members = self._node_of if self._stored.get(gid) else ()
+        return frozenset([node for node in members if not self.fits(gid, node, is_needed=is_needed)])
+
+    def is_cheap(self, gid: int) -> bool:
+        """Whether a shard is known to be small, and fits everywhere."""
+        return gid in self._stored and self._stored[gid] <= SMALL_BYTES_MAX and not self.cramped(gid)
+
+    def reserve(self, gid: int, node: int) -> None:
+        if size_bytes := self._to_copy(gid, node):
+            self._free[self._node_of[node]] -= size_bytes
+
+    def release(self, gid: int, node: int) -> None:
+        """Undo `reserve`. The space of a replica that exists is free only after its move."""
+        if size_bytes := self._to_copy(gid, node):
+            self._free[self._node_of[node]] += size_bytes
+
+    def _to_copy(self, gid: int, node: int) -> int:
+        return (
+            self._stored.get(gid, 0) if node in self._node_of and node not in self._voting.get(gid, ()) else 0
+        )

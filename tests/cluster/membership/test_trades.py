@@ -1,0 +1,144 @@
+"""Load and disk balance by trades, come to rest, and respect the room of each node."""
+
+import random
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from cluster.membership.planner import plan, refine
+from cluster.membership.roster_changes import set_state
+from cluster.membership.trades import PATIENCE_MS, Trader, trade
+from cluster.membership.usage import Usage
+from cluster.roster import Departure, Roster, State
+from tests.cluster.membership.test_planner import NINE, grown, moved_votes, refined
+from tests.rosters import roster_of
+
+GIB = 1 << 30
+BUSY = 20_000
+SIX = refined(roster_of(6, 16))
+
+
+def usage_of(
+    roster: Roster,
+    load: dict[int, int] | None = None,
+    stored: dict[int, int] | None = None,
+    disks: dict[int, int] | None = None,
+) -> Usage:
+    """Shards that are not named are idle and empty, and disks that are not named have 100 GiB."""
+    nothing = dict.fromkeys(range(1, roster.shard_count + 1), 0)
+    usage = Usage(nothing | (load or {}), nothing | (stored or {}))
+    held = borne(roster, usage.stored)
+    usage.free = {node: (disks or {}).get(node, 100 * GIB) - held[node] for node in roster.members}
+    return usage
+
+
+def borne(roster: Roster, amounts: dict[int, int]) -> Counter[int]:
+    total: Counter[int] = Counter()
+    for gid, amount in amounts.items():
+        total.update(dict.fromkeys(roster.placements[gid].voters, amount))
+    return total
+
+
+def voting_of(roster: Roster) -> dict[int, tuple[int, ...]]:
+    return {gid: placement.voters for gid, placement in enumerate(roster.placements)}
+
+
+def shards_of(roster: Roster, node: int) -> list[int]:
+    return [gid for gid, placement in enumerate(roster.placements) if gid and node in placement.voters]
+
+
+def test_busy_shards_of_one_leader_get_other_leaders_and_copy_nothing() -> None:
+    roster = refined(NINE)
+    busy = [gid for gid, each in enumerate(roster.placements) if gid and each.leader in (1, 4, 5)]
+    assert len({roster.placements[gid].voters for gid in busy}) == 3
+    traded = trade(roster, usage_of(roster, dict.fromkeys(busy, BUSY)))
+    assert len({traded.placements[gid].leader for gid in busy}) == 7
+    assert moved_votes(roster, traded) == 0
+
+
+def test_busy_shards_of_one_copyset_spread_over_all() -> None:
+    load = dict.fromkeys(shards_of(SIX, 1)[:6], BUSY)
+    roster = SIX
+    for _ in range(3):
+        roster = trade(roster, usage_of(roster, load))
+    assert set(borne(roster, load).values()) == {3 * BUSY}
+
+
+def test_large_shards_spread_by_the_size_of_the_disks() -> None:
+    stored = dict.fromkeys(shards_of(SIX, 1)[:4], 5 * GIB)
+    assert set(borne(trade(SIX, usage_of(SIX, stored=stored)), stored).values()) == {10 * GIB}
+    uneven = trade(SIX, usage_of(SIX, stored=stored, disks={1: 21 * GIB}))
+    assert borne(uneven, stored)[1] == 5 * GIB
+
+
+@pytest.mark.parametrize(
+    ("roster", "load"),
+    [
+        (SIX, {1: 100 * BUSY}),
+        (SIX, dict.fromkeys(shards_of(SIX, 1), 100)),
+        (SIX, {gid: BUSY + gid * 100 for gid in range(1, 19)}),
+        (roster_of(3, 16), dict.fromkeys((3, 6, 9), BUSY)),
+    ],
+    ids=["one busy shard", "little load", "nearly even", "three nodes"],
+)
+def test_nothing_moves_for_little_gain(roster: Roster, load: dict[int, int]) -> None:
+    assert trade(roster, usage_of(roster, load)) == roster
+
+
+def test_nothing_moves_while_a_figure_is_unknown() -> None:
+    usage = usage_of(SIX, dict.fromkeys(shards_of(SIX, 1), BUSY))
+    del usage.free[6]
+    assert trade(SIX, usage) == SIX
+
+
+def test_imbalance_must_last_and_longer_for_large_shards() -> None:
+    load = dict.fromkeys(shards_of(SIX, 1), BUSY)
+    busy, trader = usage_of(SIX, load), Trader()
+    for now_ms, usage in ((0, busy), (PATIENCE_MS - 1, usage_of(SIX)), (PATIENCE_MS, busy)):
+        assert trader.check(SIX, usage, now_ms) == SIX
+    large = usage_of(SIX, load, dict.fromkeys(range(1, 19), GIB))
+    assert trader.check(SIX, large, 2 * PATIENCE_MS) == SIX != trader.check(SIX, busy, 2 * PATIENCE_MS)
+
+
+def test_new_node_takes_only_what_fits() -> None:
+    roster = grown(roster_of(3, 16))
+    usage = usage_of(roster, stored=dict.fromkeys(range(1, 17), GIB), disks={4: 6 * GIB})
+    planned = replace(roster, placements=plan(roster, roster.members, voting_of(roster), usage))
+    assert len(shards_of(planned, 4)) == 4
+    assert plan(planned, roster.members, voting_of(roster), usage) == planned.placements
+
+
+def test_drain_fills_a_node_up_to_its_alarm_and_then_waits() -> None:
+    roster = set_state(grown(roster_of(3, 16)), 1, State.LEAVING, Departure.DRAINED)
+    usage = usage_of(roster, stored=dict.fromkeys(range(1, 17), GIB), disks={4: 6 * GIB})
+    planned = replace(roster, placements=plan(roster, roster.members, voting_of(roster), usage))
+    assert (len(shards_of(planned, 4)), len(shards_of(planned, 1))) == (6, 10)
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_steady_load_comes_to_rest_and_no_disk_overflows(seed: int) -> None:
+    """The figures jitter by 2 %, and the planner has its say between the trades."""
+    rng = random.Random(seed)
+    roster = refined(roster_of(rng.randint(4, 12), 16))
+    shards = range(1, roster.shard_count + 1)
+    load = {gid: rng.choice((0, 0, rng.randrange(BUSY), BUSY)) for gid in shards}
+    stored = {gid: rng.choice((1, rng.randrange(8 * GIB))) for gid in shards}
+    disks = {node: size + rng.choice((1, 10, 100)) * GIB for node, size in borne(roster, stored).items()}
+    history = []
+    for _ in range(25):
+        jittered = {gid: int(each * rng.uniform(0.98, 1.02)) for gid, each in load.items()}
+        usage, voting = usage_of(roster, jittered, stored, disks), voting_of(roster)
+        assert (
+            refine(replace(roster, placements=plan(roster, roster.members, voting, usage)), voting, usage)
+            == roster
+        )
+        traded = trade(roster, usage)
+        for node in roster.members:
+            incoming = {*shards_of(traded, node)} - {*shards_of(roster, node)}
+            assert sum(stored[gid] for gid in incoming) <= usage.free[node]
+        if traded != roster:
+            assert traded.placements not in history
+            history.append(roster.placements)
+        roster = traded
+    assert len(history) < 8

@@ -1,0 +1,72 @@
+"""Whole nodes measure their shards, and balance them without disturbing a client."""
+
+from functools import partial
+
+import pytest
+
+from cluster.membership import lifecycle, roster_changes, trades
+from cluster.membership.moves import Moves
+from node.broker.metadata import changes
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_gateway_limits import placed
+
+GIB = 1 << 30
+
+
+@pytest.fixture(autouse=True)
+def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lifecycle, "REVIEW_MS", 1_000)
+    monkeypatch.setattr(trades, "PATIENCE_MS", 3_000)
+    monkeypatch.setattr(trades, "FAIR_LOAD_MIN", 10)
+
+
+def test_busy_shards_move_apart_and_then_rest() -> None:
+    cluster = placed(4, 8)
+    placements = cluster.roster.placements
+    busy = [gid for gid in range(1, 9) if placements[gid].leader == 1]
+    client = SimClient(cluster, 2)
+    step(cluster, client)
+    client.amqp.open_channel(1)
+    client.amqp.confirm_select(1)
+    for gid in busy:
+        flags = {"durable": True, "exclusive": False, "auto_delete": False, "server_named": False}
+        cluster.cores[2].submit(
+            0, changes.declare_queue(0, "/", f"q{gid}", arguments={}, group=gid, session=0, **flags)
+        )
+    step(cluster, client)
+
+    def publish_for(seconds: int) -> None:
+        for _ in range(4 * seconds):
+            for gid in busy:
+                client.amqp.publish(1, "", f"q{gid}", b"")
+            step(cluster, client, 250)
+
+    publish_for(16)
+    balanced = cluster.roster
+    assert len({cluster.cores[2].host.handles[gid].leader for gid in busy}) == len(busy) == 2
+    publish_for(8)
+    step(cluster, client, 5_000)
+    assert cluster.roster == balanced and cluster.is_placed()
+    assert client.is_open and not client.amqp.unconfirmed(1)
+
+
+def test_drain_waits_for_room_and_says_so() -> None:
+    cluster = placed(4, 4)
+    set_disks(cluster, GIB // 2)
+    cluster.request(1, partial(roster_changes.drain, names=["n4"], unfit={}))
+    cluster.world.run(until_ms=cluster.world.now_ms + 4_000)
+    host = cluster.cores[2].host
+    (move,) = Moves(host.membership, host.handles).in_flight()
+    assert move.waits_for.startswith("n1 has too little disk space for a replica, n2 ")
+    set_disks(cluster, 2 * GIB)
+    cluster.world.run(until_ms=cluster.world.now_ms + 6_000)
+    assert 4 not in cluster.roster.members
+
+
+def set_disks(cluster: SimCluster, free_bytes: int) -> None:
+    """Each shard has 1 GiB. Returns once all nodes know."""
+    for core in cluster.cores.values():
+        core.usage_reports.stored_bytes = lambda _: GIB
+        core.usage_reports.free_bytes = lambda: free_bytes
+    cluster.world.run(until_ms=cluster.world.now_ms + 7_000)
