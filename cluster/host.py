@@ -185,13 +185,14 @@ class Host:
             store,
             self.clock,
             handles=self.handles,
+            roster=lambda: self.roster,
             repair=self.repair,
             **callbacks,
         )
         shared: Any = {"bytes_per_s_max": self.options.copy_bytes_per_s_max, "envelope": self._envelope}
         self.senders = SnapshotSenders(self.groups, store, clock, entry=self.repair.entry, **shared)
         self.receivers = SnapshotReceivers(self.groups, store, clock, dispatch=self._dispatch, **shared)
-        for part in (self.consistency_check, self.repair, self.senders, self.receivers, self.backups.freezer):
+        for part in (self.consistency_check, self.repair, self.senders, self.receivers, self.backups):
             self._handlers.update(part.handlers())
 
     def _open_relay(self) -> None:
@@ -639,7 +640,7 @@ class Host:
             origins = self.groups[METADATA_GROUP].origins
             for link in self.links.values():
                 self._follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
-        if self.backups.running is not None:
+        if self.backups.running is not None or self.backups.served:
             self.backups.collect()
         if self.transient.dirty:
             self.active[self.transient.id] = self.transient

@@ -1,21 +1,22 @@
-"""Finds a consistent cut: a moment at which this node's replicas have applied exactly what was committed.
+"""Finds a consistent cut: replicas of all groups, on any nodes, that hold exactly what was committed at one instant.
 
-A round notes how far each replica has applied its log, at one instant T, and then asks each group for a ReadIndex. The
-answer is at least what the group had committed at T. If no replica has to apply more to reach its answer, the replicas
-hold exactly what the cluster had committed at T, as after a loss of power at T. That cut is consistent: a command is
-submitted after its cause in another group was committed, so the cause of every entry in the cut is in the cut, too.
+Each round asks every group for a ReadIndex, and notes how far its replica has applied once it has reached the answer.
+Take an instant T between two rounds. The earlier round's indexes were committed at T, and the later round's are at
+least what was committed at T. If they are equal, the replicas hold exactly what the cluster had committed at T, as
+after a loss of power at T. That cut is consistent: a command is submitted after its cause in another group was
+committed, so the cause of every entry in the cut is in the cut, too.
 
 On a busy cluster no round succeeds by luck, so the leaders are asked to freeze (freeze.py). The proof needs no freeze.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from enum import Enum, auto
 
-from cluster.backup.stream import BackupFailed
+from cluster.backup.export import Pause
+from cluster.backup.hold import AnyHold, Step, positions_in
+from cluster.backup.stream import BackupFailed, Position
 from cluster.cluster_time import Clock
 from cluster.replication.envelope import FREEZE_MS_MAX, Freeze
-from cluster.replication.group import Group
-from cluster.replication.read_barriers import Barrier
 
 FIRST_FREEZE_MS = 200
 """A freeze ends at the first tick after its time, so this one pauses publishers for at most 250 ms."""
@@ -27,89 +28,85 @@ SEARCH_MS_MAX = 30_000
 
 
 class Phase(Enum):
-    """saving -> catching up -> frozen -> backing off -> saving ... A round may succeed in the second or third."""
+    """choosing -> saving -> catching up -> frozen -> backing off -> choosing ..."""
 
-    SAVING = auto()  # one group after the other saves its changed rows, so that few are left for the freeze
-    CATCHING_UP = (
-        auto()
-    )  # a round without a freeze: nobody is paused while a leader is missing or a replica lags
+    CHOOSING = auto()  # until every group has a holder
+    SAVING = auto()
+    CATCHING_UP = auto()  # without a freeze: nobody is paused while a leader is missing or a replica lags
     FROZEN = auto()
     BACKING_OFF = auto()
 
 
 class Round:
-    """One check whether the replicas hold exactly what is committed."""
+    """One step of all holds. `before`: the positions of the round that has just ended."""
 
-    def __init__(self, groups: Mapping[int, Group]) -> None:
-        self._probes: list[tuple[Group, int, Barrier]] = [
-            (group, group.applied, group.read_index()) for group in groups.values()
-        ]
+    def __init__(self, holds: Sequence[AnyHold], step: Step, before: Mapping[int, Position]) -> None:
+        self.positions: dict[int, Position] = {}
+        self.waiting = list(holds)
+        self._before = before
+        for hold in holds:
+            hold.ask(step, [before[gid].index for gid in hold.gids] if before else ())
 
-    def unanswered(self) -> list[int]:
-        """The groups whose replica has no ReadIndex yet, or has not applied up to it."""
-        return [
-            group.id
-            for group, _, barrier in self._probes
-            if group.installing or not 0 < barrier.index <= group.applied
-        ]
-
-    @property
-    def is_abandoned(self) -> bool:
-        """Whether a group has dropped its barrier, as it does when this node's epoch ends."""
-        return any(not barrier.index and not group.awaits(barrier) for group, _, barrier in self._probes)
+    def poll(self) -> bool:
+        """Whether all holds have answered."""
+        for hold in list(self.waiting):
+            if not isinstance(answer := hold.poll(), Pause):
+                self.positions |= positions_in(hold, answer)
+                self.waiting.remove(hold)
+        return not self.waiting
 
     @property
     def is_at_rest(self) -> bool:
-        return all(group.applied == applied for group, applied, _ in self._probes)
-
-    def cancel(self) -> None:
-        for group, _, barrier in self._probes:
-            group.cancel(barrier)
+        return all(self.positions[gid].index == position.index for gid, position in self._before.items())
 
 
 class CutSearch:
-    """Repeats rounds and freezes until one round succeeds. `pause_ms`: how long the last freeze lasted."""
+    """Repeats rounds and freezes until one round succeeds. `pause_ms`: how long the last freeze lasted.
+
+    Args:
+        holds: the search keeps its holds in this list. The owner releases those that are left.
+        choose: see `choose_holders`.
+        open_hold: makes a hold on a node for some groups.
+        broadcast: sends to all nodes, also to this one.
+    """
 
     def __init__(
-        self, groups: Mapping[int, Group], clock: Clock, broadcast: Callable[[Freeze], None]
+        self,
+        holds: list[AnyHold],
+        clock: Clock,
+        *,
+        choose: Callable[[], dict[int, int]],
+        open_hold: Callable[[int, list[int]], AnyHold],
+        broadcast: Callable[[Freeze], None],
     ) -> None:
-        """Args: broadcast: sends to all nodes, also to this one."""
-        self._groups = groups
+        self._holds = holds
         self._clock = clock
+        self._choose = choose
+        self._open_hold = open_hold
         self._broadcast = broadcast
         self._deadline_ms = clock.now_ms + SEARCH_MS_MAX
-        self._phase, self._since_ms = Phase.SAVING, clock.now_ms
-        self._unsaved = list(groups.values())
-        self._round: Round | None = None
+        self._phase, self._since_ms = Phase.CHOOSING, clock.now_ms
+        self._holders: dict[int, int] = {}
+        self._round = Round((), Step.SAVE, {})
         self._attempts = 0
+        self._failure = ""  # that has ended the last attempt
         self.pause_ms = 0
 
-    def step(self) -> bool:
-        """Go on. True: the replicas are a consistent cut now, until one applies an entry. Raises BackupFailed."""
-        if self._round is not None and not self._round.unanswered() and self._round.is_at_rest:
-            self.close()
-            return True
+    def step(self) -> list[Position] | None:
+        """Go on. Returns the cut by group, once the holds have pinned it. Raises BackupFailed."""
+        try:
+            if self._advance():
+                self.close()
+                return [self._round.positions[gid] for gid in range(len(self._holders))]
+        except BackupFailed as error:
+            self._failure = str(error)
+            self._back_off()
         if self._clock.now_ms >= self._deadline_ms:
             raise BackupFailed(self._why_not())
-        elapsed_ms = self._clock.now_ms - self._since_ms
-        match self._phase:
-            case Phase.SAVING:
-                self._save_next()
-            case Phase.FROZEN if elapsed_ms >= self._freeze_ms:
-                self.close()
-                self._attempts += 1
-            case Phase.CATCHING_UP | Phase.FROZEN:
-                self._continue_rounds()
-            case Phase.BACKING_OFF if elapsed_ms >= BACKOFF_MS:
-                self._unsaved, self.pause_ms = list(self._groups.values()), 0
-                self._enter(Phase.SAVING)
-        return False
+        return None
 
     def close(self) -> None:
-        """End the round and the freeze."""
-        if self._round is not None:
-            self._round.cancel()
-            self._round = None
+        """End the freeze."""
         if self._phase is Phase.FROZEN:
             self.pause_ms = self._clock.now_ms - self._since_ms
             self._broadcast(Freeze(0))
@@ -122,29 +119,73 @@ class CutSearch:
     def _enter(self, phase: Phase) -> None:
         self._phase, self._since_ms = phase, self._clock.now_ms
 
-    def _save_next(self) -> None:
-        if self._unsaved:
-            self._unsaved.pop().compactor.gather()
-        else:
-            self._enter(Phase.CATCHING_UP)
-            self._round = Round(self._groups)
+    def _advance(self) -> bool:
+        elapsed_ms = self._clock.now_ms - self._since_ms
+        if self._phase is Phase.BACKING_OFF and elapsed_ms < BACKOFF_MS:
+            return False
+        if self._phase in (Phase.BACKING_OFF, Phase.CHOOSING):
+            self._begin_attempt()
+        elif self._round.poll():
+            return self._end_round()
+        elif self._phase is Phase.FROZEN:
+            self._limit_freeze()
+        elif elapsed_ms >= BACKOFF_MS and self._choose() != self._holders:
+            self._begin_attempt()  # a holder may be out of reach
+        return False
 
-    def _continue_rounds(self) -> None:
-        assert self._round is not None
-        is_answered = not self._round.unanswered()
-        if is_answered and self._phase is Phase.CATCHING_UP:
+    def _begin_attempt(self) -> None:
+        self._release()
+        self._holders, self.pause_ms = self._choose(), 0
+        if not all(self._holders.values()):
+            self._phase, self._failure = Phase.CHOOSING, ""
+        else:
+            for node in dict.fromkeys(self._holders.values()):
+                gids = [gid for gid, holder in self._holders.items() if holder == node]
+                self._holds.append(self._open_hold(node, gids))
+            self._enter(Phase.SAVING)
+            self._round = Round(self._holds, Step.SAVE, {})
+            self._round.poll()
+
+    def _end_round(self) -> bool:
+        if self._phase is Phase.SAVING:
+            self._enter(Phase.CATCHING_UP)
+        elif self._round.is_at_rest:
+            # This node's roster is at least as new as that of the cut, so no shard of the cut is overlooked.
+            if self._choose().keys() != self._holders.keys():
+                raise BackupFailed("shards were added during the backup: try again")
+            return True
+        elif self._phase is Phase.CATCHING_UP:
+            self._failure = ""
             self._enter(Phase.FROZEN)
             self._broadcast(Freeze(self._freeze_ms))
-        if is_answered or self._round.is_abandoned:
-            self._round.cancel()
-            self._round = Round(self._groups)
+        self._round = Round(self._holds, Step.PROBE, self._round.positions)
+        if self._phase is Phase.FROZEN:
+            self._limit_freeze()
+        return False
+
+    def _limit_freeze(self) -> None:
+        if self._clock.now_ms - self._since_ms >= self._freeze_ms:
+            self._back_off()
+            self._attempts += 1
+
+    def _back_off(self) -> None:
+        self.close()
+        self._release()
+
+    def _release(self) -> None:
+        while self._holds:
+            self._holds.pop().release()
 
     def _why_not(self) -> str:
         failure = f"no consistent cut within {SEARCH_MS_MAX // 1000} s"
-        if self._round is not None and self._phase is Phase.CATCHING_UP and not self._attempts:
-            groups = ", ".join(map(str, self._round.unanswered()))
+        if self._failure and self._clock.now_ms - self._since_ms <= BACKOFF_MS:
+            return f"{failure}: {self._failure}"
+        missing = [gid for gid, node in self._holders.items() if not node]
+        if self._phase in (Phase.SAVING, Phase.CATCHING_UP) and not self._attempts:
+            missing = sorted([gid for hold in self._round.waiting for gid in hold.unanswered()])
+        if missing:
             return (
-                f"{failure}: this node reaches no leader of, or lags behind in, groups {groups}; "
-                "see `warren status`, or use another node"
+                f"{failure}: this node reaches no leader of, or lags behind in, groups "
+                f"{', '.join(map(str, missing))}; see `warren status`, or use another node"
             )
         return f"{failure}: the groups did not come to rest in {self._attempts} pauses; try again under less load"

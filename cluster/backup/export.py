@@ -5,12 +5,11 @@ checkpoint until its rows are read, and its log grows meanwhile. That is why all
 only keep the entries up to the cut, which costs at most the disk space that they had at the cut.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from itertools import islice
-from typing import NamedTuple
 
-from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Position, Record, Rows
+from cluster.backup.stream import BackupFailed, End, Entries, Header, Live, Lost, Position, Record, Rows
 from cluster.cluster_time import Clock
 from cluster.ports import DamagedRow, LogStore, RepairPending
 from cluster.repair.entry_repair import EntryRepair
@@ -34,12 +33,8 @@ class Pause(Enum):
     WAIT = auto()  # ask again after a tick
 
 
-class Base(NamedTuple):
-    """The backup on which an increment builds: `lineage` and `time_ms` of its header, and each group's index."""
-
-    lineage: str
-    time_ms: int
-    indexes: Mapping[int, int]
+def position_of(group: Group) -> Position:
+    return Position(group.applied, group.applied_term, group.last_ts, group.machine.version)
 
 
 class GroupCut:
@@ -47,13 +42,13 @@ class GroupCut:
 
     def __init__(self, group: Group, store: LogStore) -> None:
         self.group = group
-        self.position = Position(group.applied, group.applied_term, group.last_ts, group.machine.version)
+        self.position = position_of(group)
         self.live = group.machine.live_snapshot()
         self._store = store
         self._changed = dict(group.compactor.gather())
         self._installs = group.installs
         self._applied_bytes = group.compactor.applied_bytes
-        group.compactor.hold(group.applied)
+        group.compactor.hold(self, group.applied)
 
     @property
     def is_replaced(self) -> bool:
@@ -64,7 +59,7 @@ class GroupCut:
     def pinned_bytes(self) -> int:
         """By how much the log has grown, and cannot be compacted because the rows are not read yet."""
         compactor = self.group.compactor
-        return compactor.applied_bytes - self._applied_bytes if compactor.is_checkpoint_held else 0
+        return compactor.applied_bytes - self._applied_bytes if self in compactor.checkpoint_holds else 0
 
     def rows(self) -> Iterator[list[tuple[bytes, bytes]]]:
         """The rows in key order, in pages. Once they are read, the group may write checkpoints again."""
@@ -78,11 +73,11 @@ class GroupCut:
             yield from _paginate(sorted(page.items()))
         yield from _paginate(reversed(changed))
         self._changed = {}
-        self.group.compactor.release_checkpoint()
+        self.group.compactor.release_checkpoint(self)
 
     def release(self) -> None:
-        self.group.compactor.release_checkpoint()
-        self.group.compactor.release_entries()
+        self.group.compactor.release_checkpoint(self)
+        self.group.compactor.release_entries(self)
 
 
 def _paginate(rows: Iterable[tuple[bytes, bytes | None]]) -> Iterator[list[tuple[bytes, bytes]]]:
@@ -101,51 +96,43 @@ def _paginate(rows: Iterable[tuple[bytes, bytes | None]]) -> Iterator[list[tuple
 
 
 class Export:
-    """The cut of all groups. Make it at the moment at which `CutSearch.step` has found one."""
+    """The cut of some replicas of this node. `where` is what failures call the node."""
 
     def __init__(
-        self, groups: Mapping[int, Group], store: LogStore, repair: EntryRepair, clock: Clock
+        self, groups: Sequence[Group], store: LogStore, repair: EntryRepair, clock: Clock, where: str
     ) -> None:
-        self.cuts = [GroupCut(groups[gid], store) for gid in sorted(groups)]
-        self.time_ms = max(clock.ts, *[cut.position.ts for cut in self.cuts])
+        self.cuts = [GroupCut(group, store) for group in groups]
         self._store = store
         self._repair = repair
         self._clock = clock
+        self._where = where
 
-    def release(self) -> None:
-        for cut in self.cuts:
-            cut.release()
+    def records(self, since: Mapping[int, int], time_ms: int) -> Iterator[Record | End | Pause]:
+        """The counts, the state of the groups, an `End`, their entries above `since`, and an `End`.
 
-    def records(self, header: Header, base: Base | None) -> Iterator[Record | Pause]:
-        """The whole stream but its end. `header` lacks what only the cut knows. Raises BackupFailed."""
-        since = base.indexes if base is not None and self._may_extend(base, header.lineage) else {}
+        The header says whether the entries up to `since` are those of a backup at `time_ms`. Raises BackupFailed.
+        """
         positions: list[Position] = []
+        fits = True
         for cut in self.cuts:
             live = old = newest_old = messages = 0
             for indexes in _chunks(cut.live.indexes()):
-                kept = [index for index in indexes if index <= since.get(cut.group.id, 0)]
+                kept = [index for index in indexes if index <= since[cut.group.id]]
                 live, old, newest_old = live + len(indexes), old + len(kept), max([newest_old, *kept[-1:]])
                 yield Pause.YIELD
             for uses in _chunks(cut.live.uses()):
                 messages += sum(uses)
                 yield Pause.YIELD
             positions.append(cut.position._replace(live=live, entries=live - old, messages=messages))
-            if base is not None and newest_old and not self._existed(cut.group.id, newest_old, base.time_ms):
-                yield from self.records(header, None)
-                return
-        yield header._replace(time_ms=self.time_ms, is_incremental=bool(since), groups=tuple(positions))
+            fits = fits and (not newest_old or self._existed(cut.group.id, newest_old, time_ms))
+        yield Header.of(positions)._replace(is_incremental=fits)
         for cut in self.cuts:
             yield from self._state(cut)
+        yield End()
         for cut in self.cuts:
-            yield from self._entries(cut, since.get(cut.group.id, 0))
+            yield from self._entries(cut, since[cut.group.id])
             cut.release()
-
-    def _may_extend(self, base: Base, lineage: str) -> bool:
-        return (
-            base.lineage == lineage
-            and sorted(base.indexes) == [cut.group.id for cut in self.cuts]
-            and all(base.indexes[cut.group.id] <= cut.position.index for cut in self.cuts)
-        )
+        yield End()
 
     def _existed(self, gid: int, index: int, time_ms: int) -> bool:
         """Whether an entry was there at that time. If all disks were rolled back since, its index has a new entry."""
@@ -161,7 +148,7 @@ class Export:
                 yield Rows(gid, rows)
         except DamagedRow as error:
             raise BackupFailed(
-                f"this node's checkpoint of group {gid} is damaged: use another node"
+                f"the checkpoint of group {gid} is damaged on {self._where}: use another node"
             ) from error
         for indexes in _chunks(cut.live.indexes()):
             yield Live(gid, indexes)
@@ -189,7 +176,7 @@ class Export:
 
     def _read(self, gid: int, index: int, missed_ms: int) -> Entry | Lost | None:
         """None: the row is damaged, and the entry is on its way from another node."""
-        damage = f"entry {index} of group {gid} is damaged on this node"
+        damage = f"entry {index} of group {gid} is damaged on {self._where}"
         try:
             return self._repair.entry(gid, index)
         except RepairPending:

@@ -1,30 +1,31 @@
-"""The backups of one node: it serves one at a time, and ends one that would hold the disk for too long."""
+"""The backups of one node. It serves one at a time, and holds its replicas for those that other nodes serve."""
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from cluster.backup import merge
 from cluster.backup.cut import CutSearch
-from cluster.backup.export import Base, Export, Pause
+from cluster.backup.export import Pause
 from cluster.backup.freeze import Freezer
-from cluster.backup.stream import BackupFailed, Header, Record
+from cluster.backup.hold import AnyHold, Hold, Replicas, low_on_disk
+from cluster.backup.holders import choose_holders
+from cluster.backup.merge import Base
+from cluster.backup.remote import HoldServer, RemoteHold
+from cluster.backup.stream import BackupFailed, Header, Position, Record
 from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
 from cluster.ports import LogStore
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication import version
-from cluster.replication.envelope import Envelope, Freeze
+from cluster.replication.envelope import BackupReply, BackupRequest, Envelope, Freeze, Handler
 from cluster.replication.group import Group, Handle
 from cluster.replication.turn import GroupOutput
+from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
 STALLED_MS_MAX = 120_000
 """A backup ends if its client reads nothing for this long."""
-PINNED_BYTES_MAX = 1 << 30
-"""A backup ends if the logs grow by this much before its client has read the rows."""
-LOW_ON_DISK = (
-    "this node is low on disk, and a backup keeps it from freeing space: use another node, or add space"
-)
-NOT_ALL_SHARDS = "this node has no replica of some shards, so it cannot serve a backup"
+HERE = "this node"
 
 
 class BackupBusy(BackupFailed):
@@ -33,20 +34,28 @@ class BackupBusy(BackupFailed):
 
 @dataclass(slots=True)
 class Backup:
-    """One backup. It has a `search`, then an `export` with its `records`, and neither once it has ended."""
+    """One backup. It has a `search`, then `records`, and neither once it has ended.
+
+    Args:
+        generation: of the roster. Each recovery may give log indexes to other entries.
+        on_progress: called when `read` may have more than `Pause.WAIT`.
+    """
 
     cluster_id: str
     cluster_name: str
     base: Base | None
+    generation: int
     read_ms: int
-    groups: Mapping[int, Group]
-    search: CutSearch | None
-    export: Export | None = None
+    holds: list[AnyHold] = field(default_factory=list)
+    search: CutSearch | None = None
     records: Iterator[Record | Pause] | None = None
     failure: str = ""
+    on_progress: Callable[[], None] = lambda: None
 
 
 class BackupManager:
+    """`served`: the holds for other nodes. `collect` has no work without them, unless a backup is `running`."""
+
     def __init__(
         self,
         node: int,
@@ -56,6 +65,7 @@ class BackupManager:
         clock: Clock,
         *,
         handles: Mapping[int, Handle],
+        roster: Callable[[], Roster],
         repair: EntryRepair,
         envelope: Callable[[int], Envelope],
         dispatch: Callable[[Group, GroupOutput], None],
@@ -65,30 +75,43 @@ class BackupManager:
         self._groups = groups
         self._handles = handles
         self._peers = peers
-        self._store = store
         self._clock = clock
-        self._repair = repair
+        self._roster = roster
         self._envelope = envelope
-        self._is_low_on_disk = False
-        self.freezer = Freezer(groups, clock, dispatch)
+        self._replicas = Replicas(groups, store, repair, clock)
+        self._server = HoldServer(self._replicas, peers, where=lambda: self._name(node), send=self._send)
+        self._freezer = Freezer(groups, clock, dispatch)
+        self._hold_count = 0
+        self.served = self._server.served
         self.running: Backup | None = None
+
+    def handlers(self) -> Mapping[type, Handler]:
+        own: dict[type, Handler] = {BackupRequest: self._receive_request, BackupReply: self._receive_reply}
+        return {**self._freezer.handlers(), **own}
 
     def begin(self, *, cluster_id: str, cluster_name: str, base: Base | None = None) -> Backup:
         """Begin to search for a cut. The caller must `end` the backup. Raises BackupFailed."""
         if self.running is not None:
             raise BackupBusy("this node is serving another backup: wait for its end, or use another node")
-        if any(group.machine.version < version.ROSTER for group in self._groups.values()):
+        if self._groups[METADATA_GROUP].version < version.ROSTER:
             raise BackupFailed("a backup needs all nodes to have run the newest release: finish the upgrade")
-        if self._is_low_on_disk:
-            raise BackupFailed(LOW_ON_DISK)
-        if self._handles != self._groups:
-            raise BackupFailed(NOT_ALL_SHARDS)
-        search = CutSearch(self._groups, self._clock, self._broadcast)
-        self.running = Backup(cluster_id, cluster_name, base, self._clock.now_ms, dict(self._groups), search)
-        return self.running
+        if self._replicas.is_low_on_disk:
+            raise BackupFailed(low_on_disk(HERE))
+        backup = self.running = Backup(
+            cluster_id, cluster_name, base, self._roster().generation, self._clock.now_ms
+        )
+        backup.search = CutSearch(
+            backup.holds,
+            self._clock,
+            choose=self._choose,
+            open_hold=self._open_hold,
+            broadcast=self._broadcast,
+        )
+        self._request_turn()
+        return backup
 
     def read(self, backup: Backup) -> Record | Pause | None:
-        """The next record, or None after the last one. Not during a turn. Raises BackupFailed."""
+        """The next record, or None after the last one. Not during a turn, but one must follow. Raises BackupFailed."""
         self._check(backup)
         if backup.failure:
             raise BackupFailed(backup.failure)
@@ -101,61 +124,100 @@ class BackupManager:
             return
         if backup.search is not None:
             backup.search.close()
-        if backup.export is not None:
-            backup.export.release()
-        backup.search = backup.export = backup.records = self.running = None
+        while backup.holds:
+            backup.holds.pop().release()
+        backup.search = backup.records = self.running = None
         backup.failure = failure
 
     def tick(self, *, is_low_on_disk: bool) -> None:
-        self._is_low_on_disk = is_low_on_disk
-        self.freezer.tick()
+        self._replicas.is_low_on_disk = is_low_on_disk
+        self._freezer.tick()
+        self._server.tick()
         if self.running is not None:
             self._check(self.running)
-        if self.running is not None and self.running.search is not None:
-            self._groups[METADATA_GROUP].touch()  # the search goes on in turns
+        for hold in self._remote_holds():
+            hold.tick()
+        if self._server.is_working or (self.running is not None and self.running.search is not None):
+            self._request_turn()
 
     def collect(self) -> None:
         """Do the share of a turn, after the groups have done theirs."""
+        if self._server.collect():
+            self._request_turn()
         backup = self.running
-        if backup is not None:
-            self._check(backup)
         if backup is None or backup.search is None:
             return
         try:
-            if not backup.search.step():
-                return
+            positions = backup.search.step()
         except BackupFailed as error:
             self.end(backup, str(error))
             return
-        lineage = f"{backup.cluster_id}/{self._generation()}"
-        header = Header(lineage, backup.cluster_name, 0, backup.search.pause_ms, False, ())
-        backup.search, backup.export = None, Export(self._groups, self._store, self._repair, self._clock)
-        backup.records = backup.export.records(header, backup.base)
+        if positions is not None:
+            header = self._header(backup, positions, backup.search.pause_ms)
+            backup.search, backup.records = None, merge.records(backup.holds, header, backup.base)
+            backup.on_progress()
 
-    def _generation(self) -> int:
-        """How many recoveries the cut has behind it. Each may have given log indexes to other entries."""
-        roster = self._groups[METADATA_GROUP].register.roster
-        return 0 if roster is None else roster.generation
+    def _header(self, backup: Backup, positions: list[Position], pause_ms: int) -> Header:
+        lineage = f"{backup.cluster_id}/{backup.generation}"
+        time_ms = max(self._clock.ts, *[position.ts for position in positions])
+        return Header(lineage, backup.cluster_name, time_ms, pause_ms, False, tuple(positions))
 
     def _check(self, backup: Backup) -> None:
-        cuts = backup.export.cuts if backup.export is not None else []
-        if self._is_low_on_disk:
-            self.end(backup, LOW_ON_DISK)
-        elif backup.groups != self._handles:
-            self.end(backup, "a shard was added, or has left this node: try again")
-        elif self._clock.now_ms - backup.read_ms > STALLED_MS_MAX:
-            self.end(backup, f"the client has read nothing for {STALLED_MS_MAX // 1000} s")
-        elif any(cut.is_replaced for cut in cuts):
-            self.end(backup, "this node fell behind, and got a snapshot in the place of the cut: try again")
-        elif sum(cut.pinned_bytes for cut in cuts) > PINNED_BYTES_MAX:
-            self.end(
-                backup,
-                f"the logs grew by {PINNED_BYTES_MAX >> 20} MiB before the client had read the state of the "
-                "queues: use a faster link or target, or try again under less load",
-            )
+        try:
+            if self._replicas.is_low_on_disk:
+                raise BackupFailed(low_on_disk(HERE))
+            if self._clock.now_ms - backup.read_ms > STALLED_MS_MAX:
+                raise BackupFailed(f"the client has read nothing for {STALLED_MS_MAX // 1000} s")
+            if self._roster().generation != backup.generation:
+                raise BackupFailed("the cluster was recovered during the backup: try again")
+            for hold in backup.holds if backup.search is None else ():  # a search chooses other holders
+                hold.check()
+        except BackupFailed as error:
+            self.end(backup, str(error))
+
+    def _choose(self) -> dict[int, int]:
+        return choose_holders(self._node, self._roster(), self._handles, self._peers)
+
+    def _open_hold(self, node: int, gids: list[int]) -> AnyHold:
+        if node == self._node:
+            return Hold(self._replicas, gids, HERE)
+        self._hold_count += 1
+        return RemoteHold(
+            self._hold_count,
+            gids,
+            self._peers[node],
+            self._clock,
+            where=self._name(node),
+            send=lambda request: self._send(node, request),
+        )
+
+    def _remote_holds(self) -> list[RemoteHold]:
+        holds = self.running.holds if self.running is not None else []
+        return [hold for hold in holds if isinstance(hold, RemoteHold)]
+
+    def _receive_request(self, node: int, request: BackupRequest) -> None:
+        self._server.receive(node, request)
+        self._request_turn()
+
+    def _receive_reply(self, _node: int, reply: BackupReply) -> None:
+        for hold in self._remote_holds():
+            if hold.number == reply.hold and self.running is not None:
+                hold.receive(reply)
+                self.running.on_progress()
+                self._request_turn()
+
+    def _request_turn(self) -> None:
+        self._groups[METADATA_GROUP].touch()
+
+    def _name(self, node: int) -> str:
+        member = self._roster().members.get(node)
+        return f"node {member.profile.node_name}" if member is not None else "a removed node"
+
+    def _send(self, node: int, message: BackupRequest | BackupReply | Freeze) -> None:
+        self._envelope(node).rare.append(message)
 
     def _broadcast(self, freeze: Freeze) -> None:
         for node, peer in self._peers.items():
             if peer.up:
-                self._envelope(node).rare.append(freeze)
-        self.freezer.receive(self._node, freeze)
+                self._send(node, freeze)
+        self._freezer.receive(self._node, freeze)

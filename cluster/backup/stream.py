@@ -7,7 +7,7 @@ record is one frame: its kind, the size and the CRC-32 of its body, and the body
 import json
 import struct
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum
 from typing import NamedTuple
 
@@ -22,6 +22,7 @@ _GROUP = struct.Struct(">I")
 _ROW = struct.Struct(">II")
 _ENTRY = struct.Struct(">QQBQI")
 _INDEX = struct.Struct(">Q")
+_DAMAGED = "the backup was damaged on its way from the node: try again"
 
 
 class BackupFailed(Exception):
@@ -62,6 +63,10 @@ class Header(NamedTuple):
     pause_ms: int
     is_incremental: bool
     groups: tuple[Position, ...]
+
+    @classmethod
+    def of(cls, positions: Iterable[Position]) -> "Header":
+        return cls("", "", 0, 0, False, tuple(positions))
 
 
 class Rows(NamedTuple):
@@ -151,13 +156,28 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[Record]:
     """
     while True:
         kind, size, checksum = _FRAME.unpack(_read_exactly(read, _FRAME.size))
-        if size > BODY_BYTES_MAX or zlib.crc32(body := _read_exactly(read, size), kind) != checksum:
-            raise BackupFailed("the backup was damaged on its way from the node: try again")
-        if kind == _Kind.END:
+        if size > BODY_BYTES_MAX:
+            raise BackupFailed(_DAMAGED)
+        if isinstance(record := _decode_frame(kind, checksum, _read_exactly(read, size)), End):
             return
-        if kind == _Kind.ABORTED:
-            raise BackupFailed(body.decode(errors="replace"))
-        yield _decode_body(kind, body)
+        yield record
+
+
+def decode(frame: bytes) -> Record | End:
+    """Read what `encode` made. Raises BackupFailed, also for `Aborted`."""
+    try:
+        kind, _, checksum = _FRAME.unpack_from(frame)
+        return _decode_frame(kind, checksum, frame[_FRAME.size :])
+    except (struct.error, ValueError, LookupError, TypeError) as error:
+        raise BackupFailed(_DAMAGED) from error
+
+
+def _decode_frame(kind: int, checksum: int, body: bytes) -> Record | End:
+    if zlib.crc32(body, kind) != checksum:
+        raise BackupFailed(_DAMAGED)
+    if kind == _Kind.ABORTED:
+        raise BackupFailed(body.decode(errors="replace"))
+    return End() if kind == _Kind.END else _decode_body(kind, body)
 
 
 def _read_exactly(read: Callable[[int], bytes], size: int) -> bytes:

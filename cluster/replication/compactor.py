@@ -35,7 +35,7 @@ class Compactor:
         checkpoint: the position of the newest checkpoint.
         applied_bytes: the group adds the size of each entry that it applies.
         is_pinned: a follower gets the checkpoint as a snapshot, or waits for it. Nothing may change under it.
-        is_checkpoint_held: a backup reads the rows of the checkpoint. This is independent of `is_pinned`.
+        checkpoint_holds: the backups that read the rows of the checkpoint. This is independent of `is_pinned`.
         is_writing: a checkpoint is on its way to the disk.
     """
 
@@ -56,12 +56,14 @@ class Compactor:
         self._touch = touch
         self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
-        self.is_pinned = self.is_checkpoint_held = self.is_writing = False
+        self.is_pinned = self.is_writing = False
+        self.checkpoint_holds: set[object] = set()
         self._is_requested = self._is_idle = False
         self._applied_before = 0  # at the last `check_idle`
         self._trims: list[int] = []
         self._gathered: dict[bytes, bytes | None] = {}  # changed rows that the state has handed over already
-        self._held_index = 0  # a backup reads entries up to here, so their trims wait in `_held_trims`
+        # Each backup reads entries up to an index, so their trims wait in `_held_trims`.
+        self._held_indexes: dict[object, int] = {}
         self._held_trims = array("Q")
 
     def restore(self, meta: SnapshotMeta) -> None:
@@ -93,16 +95,17 @@ class Compactor:
         self._touch()
         return self._gathered
 
-    def hold(self, index: int) -> None:
+    def hold(self, backup: object, index: int) -> None:
         """For a backup: write no checkpoint, and trim no entry up to `index`, until each is released."""
-        self.is_checkpoint_held, self._held_index = True, index
+        self.checkpoint_holds.add(backup)
+        self._held_indexes[backup] = index
 
-    def release_checkpoint(self) -> None:
-        self.is_checkpoint_held = False
+    def release_checkpoint(self, backup: object) -> None:
+        self.checkpoint_holds.discard(backup)
         self._touch()
 
-    def release_entries(self) -> None:
-        self._held_index = 0
+    def release_entries(self, backup: object) -> None:
+        self._held_indexes.pop(backup, None)
         self._touch()
 
     def check_idle(self, applied: int) -> None:
@@ -118,7 +121,7 @@ class Compactor:
 
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
-        if self.is_pinned or self.is_checkpoint_held or self.is_writing:
+        if self.is_pinned or self.checkpoint_holds or self.is_writing:
             return
         if (
             self._is_requested
@@ -129,7 +132,7 @@ class Compactor:
         elif self._is_idle or self._gathered or (self._machine.is_save_due and not self._trims):
             self._write_checkpoint(applied, term, ts, output)
             self._find_trims(self._first_index() - 1)
-        elif self._trims or (self._held_trims and not self._held_index):
+        elif self._trims or (self._held_trims and not self._held_indexes):
             self._trim(output)
 
     def on_persisted(self) -> None:
@@ -143,7 +146,7 @@ class Compactor:
         if not self._trims:  # a few at a time: a backup may have held millions
             self._trims = sorted(set(self._held_trims[-TRIMS_MAX:]))
             del self._held_trims[-TRIMS_MAX:]
-        held = bisect_right(self._trims, self._held_index)
+        held = bisect_right(self._trims, max(self._held_indexes.values(), default=0))
         self._held_trims.extend(self._trims[:held])
         if trims := self._trims[held : held + TRIMS_MAX]:
             output.open_write(self._group).trims = trims

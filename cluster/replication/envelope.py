@@ -181,6 +181,25 @@ class Freeze(NamedTuple):
     duration_ms: int
 
 
+class BackupRequest(NamedTuple):
+    """A step of a hold: the receiver's share of a backup that the sender serves (backup/remote.py)."""
+
+    hold: int
+    seq: int
+    step: int
+    groups: tuple[int, ...] = ()
+    indexes: tuple[int, ...] = ()
+    time_ms: int = 0
+
+
+class BackupReply(NamedTuple):
+    """`payload` is a frame of backup/stream.py. With `seq` 0 it says why the hold has failed, or is empty."""
+
+    hold: int
+    seq: int
+    payload: bytes
+
+
 class Health(IntFlag):
     LOW_ON_DISK = 1
     LOW_ON_MEMORY = 2
@@ -216,6 +235,8 @@ Rare = (
     | ResyncVote
     | RosterProposal
     | Freeze
+    | BackupRequest
+    | BackupReply
     | HealthReport
     | RelayStatus
     | RelayRequest

@@ -9,6 +9,8 @@ from typing import Any
 from cluster.raft import rpc
 from cluster.replication.checksums import ChecksumReport
 from cluster.replication.envelope import (
+    BackupReply,
+    BackupRequest,
     Batch,
     Envelope,
     Expect,
@@ -130,6 +132,11 @@ def _write_rare(out: pb.Rare, item: Rare, data: list[bytes]) -> None:
     elif isinstance(item, RelayNote):
         out.relay_note.group = item.group
         data.append(item.payload)
+    elif isinstance(item, BackupRequest):
+        out.backup_request.CopyFrom(pb.BackupRequest(**item._asdict()))
+    elif isinstance(item, BackupReply):
+        out.backup_reply.hold, out.backup_reply.seq, payload = item
+        data.append(payload)
     elif isinstance(item, RelayStatus):
         status = out.relay_status
         status.group, meta, status.revision, status.epoch, status.sent = item
@@ -199,6 +206,10 @@ _RARE_READERS: dict[str, Callable[[Any, NextPayload], Rare]] = {
     "relay_frame": lambda m, payload: RelayFrame(
         m.group, m.epoch, m.after, m.upto, m.seq, m.is_over, payload()
     ),
+    "backup_request": lambda m, _: BackupRequest(
+        m.hold, m.seq, m.step, tuple(m.groups), tuple(m.indexes), m.time_ms
+    ),
+    "backup_reply": lambda m, payload: BackupReply(m.hold, m.seq, payload()),
     "relay_note": lambda m, payload: RelayNote(m.group, payload()),
 }
 

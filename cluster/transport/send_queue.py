@@ -11,7 +11,14 @@ from collections import deque
 from typing import NamedTuple
 
 from cluster.raft.rpc import AppendEntries
-from cluster.replication.envelope import Envelope, RelayFrame, RelayNote, RepairReply, SnapshotPart
+from cluster.replication.envelope import (
+    BackupReply,
+    Envelope,
+    RelayFrame,
+    RelayNote,
+    RepairReply,
+    SnapshotPart,
+)
 
 LANE_BYTES_MAX = 64 << 20
 """Bytes that may wait for one peer. Further envelopes are dropped: Raft and the origin streams send them again."""
@@ -22,7 +29,7 @@ PIGGYBACK_BYTES_MAX = 256 << 10
 ITEM_BYTES = 64
 """How much each item of an envelope counts, in addition to its payload."""
 
-Bulky = RelayFrame | RelayNote | SnapshotPart | RepairReply
+Bulky = RelayFrame | RelayNote | BackupReply | SnapshotPart | RepairReply
 
 
 class LaneSplit(NamedTuple):
@@ -81,7 +88,7 @@ def merge(target: Envelope, more: Envelope) -> None:
 
 
 def _size_bytes(rare: Bulky) -> int:
-    if isinstance(rare, RelayFrame | RelayNote):
+    if isinstance(rare, RelayFrame | RelayNote | BackupReply):
         return ITEM_BYTES + len(rare.payload)
     size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in rare.entries])
     if isinstance(rare, SnapshotPart):

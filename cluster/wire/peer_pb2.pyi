@@ -155,7 +155,7 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class Rare(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
@@ -170,6 +170,8 @@ class Rare(_message.Message):
     RELAY_REQUEST_FIELD_NUMBER: _ClassVar[int]
     RELAY_FRAME_FIELD_NUMBER: _ClassVar[int]
     RELAY_NOTE_FIELD_NUMBER: _ClassVar[int]
+    BACKUP_REQUEST_FIELD_NUMBER: _ClassVar[int]
+    BACKUP_REPLY_FIELD_NUMBER: _ClassVar[int]
     offer: SnapshotOffer
     accept: SnapshotAccept
     part: SnapshotPart
@@ -184,7 +186,9 @@ class Rare(_message.Message):
     relay_request: RelayRequest
     relay_frame: RelayFrame
     relay_note: RelayNote
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ...) -> None: ...
+    backup_request: BackupRequest
+    backup_reply: BackupReply
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ...) -> None: ...
 
 class RelayStatus(_message.Message):
     __slots__ = ("group", "meta", "revision", "epoch", "sent")
@@ -237,6 +241,30 @@ class Freeze(_message.Message):
     DURATION_MS_FIELD_NUMBER: _ClassVar[int]
     duration_ms: int
     def __init__(self, duration_ms: _Optional[int] = ...) -> None: ...
+
+class BackupRequest(_message.Message):
+    __slots__ = ("hold", "seq", "step", "groups", "indexes", "time_ms")
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    SEQ_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    INDEXES_FIELD_NUMBER: _ClassVar[int]
+    TIME_MS_FIELD_NUMBER: _ClassVar[int]
+    hold: int
+    seq: int
+    step: int
+    groups: _containers.RepeatedScalarFieldContainer[int]
+    indexes: _containers.RepeatedScalarFieldContainer[int]
+    time_ms: int
+    def __init__(self, hold: _Optional[int] = ..., seq: _Optional[int] = ..., step: _Optional[int] = ..., groups: _Optional[_Iterable[int]] = ..., indexes: _Optional[_Iterable[int]] = ..., time_ms: _Optional[int] = ...) -> None: ...
+
+class BackupReply(_message.Message):
+    __slots__ = ("hold", "seq")
+    HOLD_FIELD_NUMBER: _ClassVar[int]
+    SEQ_FIELD_NUMBER: _ClassVar[int]
+    hold: int
+    seq: int
+    def __init__(self, hold: _Optional[int] = ..., seq: _Optional[int] = ...) -> None: ...
 
 class RosterProposal(_message.Message):
     __slots__ = ("roster",)

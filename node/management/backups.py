@@ -3,9 +3,11 @@
 import asyncio
 import logging
 from collections.abc import AsyncGenerator, Callable
+from contextlib import suppress
 
-from cluster.backup.export import Base, Pause
+from cluster.backup.export import Pause
 from cluster.backup.manager import Backup, BackupManager
+from cluster.backup.merge import Base
 from cluster.backup.stream import Aborted, BackupFailed, End, Header, Lost, Record, encode
 from cluster.cluster_time import TICK_MS
 from node.system.cooperative import yield_if_due
@@ -31,9 +33,11 @@ class Backups:
             BackupFailed: only before the first frame. A later failure is the last frame.
         """
         backup = self._manager.begin(cluster_id=self.cluster_id, cluster_name=self._cluster_name, base=base)
+        progress = asyncio.Event()
+        backup.on_progress = progress.set
         sent_bytes, failure = 0, "its client has gone, or has stopped reading"
         try:
-            while (record := await self._read(backup)) is not None:
+            while (record := await self._read(backup, progress)) is not None:
                 _log(user, record)
                 frame = encode(record)
                 sent_bytes += len(frame)
@@ -52,15 +56,19 @@ class Backups:
                 logger.info("the backup of user %r is sent: %d bytes", user, sent_bytes)
         yield encode(Aborted(failure) if failure else End())
 
-    async def _read(self, backup: Backup) -> Record | None:
+    async def _read(self, backup: Backup, progress: asyncio.Event) -> Record | None:
         while True:
             await yield_if_due()
+            progress.clear()
             record = self._manager.read(backup)
+            if record is Pause.YIELD:
+                continue
+            self._wake()
             if not isinstance(record, Pause):
                 return record
-            if record is Pause.WAIT:
-                self._wake()
-                await asyncio.sleep(TICK_MS / 1000)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(TICK_MS / 1000):
+                    await progress.wait()
 
 
 def _log(user: str, record: Record) -> None:

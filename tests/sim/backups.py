@@ -9,8 +9,9 @@ import sys
 from collections import Counter
 from dataclasses import dataclass, field
 
-from cluster.backup.export import Base, Pause
+from cluster.backup.export import Pause
 from cluster.backup.manager import Backup
+from cluster.backup.merge import Base
 from cluster.backup.restore import FOUNDER, first_rows, first_snapshot
 from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Record, Rows
 from cluster.replication import checkpoint
@@ -42,6 +43,7 @@ class Taken:
     header: Header = field(init=False)
     rows: dict[int, list[tuple[bytes, bytes]]] = field(default_factory=dict)
     live: dict[int, list[int]] = field(default_factory=dict)
+    sent: list[tuple[int, int]] = field(default_factory=list)  # the keys of the entries in its own stream
     lost: set[tuple[int, int]] = field(default_factory=set)
     confirmed: set[Message] = field(default_factory=set)  # before it began
 
@@ -57,6 +59,7 @@ class Taken:
                 self.live.setdefault(group, []).extend(indexes)
             case Entries(group, entries):
                 self.entries |= {(group, entry.index): entry for entry in entries}
+                self.sent += [(group, entry.index) for entry in entries]
             case Lost(group, index):
                 self.lost.add((group, index))
 
@@ -199,10 +202,12 @@ class BackupRun(Run):
         compactors = [
             group.compactor for core in self.cluster.cores.values() for group in core.host.groups.values()
         ]
-        return not any(each.is_checkpoint_held or each._held_index or each._held_trims for each in compactors)
+        return not any(each.checkpoint_holds or each._held_indexes or each._held_trims for each in compactors)
 
     def check(self, taken: Taken, begun_step: int) -> None:
         self._check_instant(taken.header, begun_step)
+        groups = {group for (group, _), (step, _) in self._committed.items() if step < begun_step}
+        require(groups <= set(taken.rows), "backup is not the cut", f"of {groups} it has {set(taken.rows)}")
         for group, position in enumerate(taken.header.groups):
             machine = QueueMachine(1) if group else MetadataMachine(1)
             machine.version = position.version

@@ -101,10 +101,13 @@ def recover(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
     return await_service(cluster, node)
 
 
-def depths(cluster: SimCluster, node: int) -> dict[int, int]:
-    """The messages in a node's shards, by the uid of their queue."""
-    shards = cluster.cores[node].shards.values()
-    return {uid: shard.counts(uid)[0] for shard in shards for uid in shard.queue_uids()}
+def depths(cluster: SimCluster, *nodes: int) -> dict[int, int]:
+    """The most messages that a replica on these nodes, or on any running one, has of each queue, by its uid."""
+    found: dict[int, int] = {}
+    for node in nodes or cluster.running():
+        for shard in cluster.cores[node].shards.values():
+            found |= {uid: max(shard.counts(uid)[0], found.get(uid, 0)) for uid in shard.queue_uids()}
+    return found
 
 
 class Story:

@@ -6,6 +6,8 @@ from typing import get_args
 from cluster.raft import rpc
 from cluster.replication.checksums import ChecksumReport
 from cluster.replication.envelope import (
+    BackupReply,
+    BackupRequest,
     Batch,
     Envelope,
     Expect,
@@ -53,6 +55,10 @@ RARE: list[Rare] = [
     SnapshotPartReply(4, 5, 6, 7, ok=True, transfer=8),
     ChecksumReport(4, 5, 6, 7, 8, (1 << 64) - 1, b"state"),
     RepairRequest(4, 5),
+    BackupRequest(3, 2, 1, (1, 4), (7, 1 << 40), 9),
+    BackupRequest(0, 0, 0),
+    BackupReply(3, 2, b"frame"),
+    BackupReply(3, 0, b""),
     Freeze(200),
     Freeze(0),
     RelayStatus(4, META, 5, 6, 7),

@@ -4,9 +4,11 @@ from typing import Any
 
 import pytest
 
-from cluster.backup import restore
+from cluster.backup import manager, restore
 from cluster.backup.cut import Round
 from cluster.backup.export import GroupCut
+from cluster.backup.hold import Hold, Step
+from cluster.backup.remote import HoldServer
 from cluster.replication import group, origin
 from cluster.replication.compactor import Compactor
 
@@ -15,27 +17,49 @@ Patch = pytest.MonkeyPatch
 
 def groups_are_cut_independently(patch: Patch) -> None:
     """Each replica is current, but they are not of one instant."""
+    patch.setattr(Hold, "is_at", lambda hold, indexes: True)
     patch.setattr(Round, "is_at_rest", True)
 
 
 def a_cut_trusts_the_freeze(patch: Patch) -> None:
     """No ReadIndex proves that nothing more was committed."""
-    patch.setattr(Round, "unanswered", lambda round_: [])
+    patch.setattr(Hold, "unanswered", lambda hold: [])
+
+
+def a_cut_has_only_the_shards_of_the_first_roster(patch: Patch) -> None:
+    original = manager.choose_holders
+
+    def choose(node: int, roster: Any, *others: Any) -> dict[int, int]:
+        holders = original(node, roster, *others)
+        return {gid: holders[gid] for gid in range(roster.formation.shards + 1)}
+
+    patch.setattr(manager, "choose_holders", choose)
+
+
+def a_repeated_request_reads_the_next_record(patch: Patch) -> None:
+    original = HoldServer.receive
+
+    def receive(server: HoldServer, node: int, request: Any) -> None:
+        if request.step == Step.READ and node in server.served:
+            server.served[node].seq = 0
+        original(server, node, request)
+
+    patch.setattr(HoldServer, "receive", receive)
 
 
 def a_checkpoint_changes_under_a_backup(patch: Patch) -> None:
     original = Compactor.hold
 
-    def hold(compactor: Compactor, index: int) -> None:
-        original(compactor, index)
-        compactor.release_checkpoint()
+    def hold(compactor: Compactor, backup: object, index: int) -> None:
+        original(compactor, backup, index)
+        compactor.release_checkpoint(backup)
 
     patch.setattr(Compactor, "hold", hold)
 
 
 def entries_are_trimmed_under_a_backup(patch: Patch) -> None:
     original = Compactor.hold
-    patch.setattr(Compactor, "hold", lambda compactor, index: original(compactor, 0))
+    patch.setattr(Compactor, "hold", lambda compactor, backup, index: original(compactor, backup, 0))
 
 
 def gathered_rows_miss_the_next_checkpoint(patch: Patch) -> None:
@@ -70,6 +94,8 @@ def a_restore_keeps_the_old_roster(patch: Patch) -> None:
 MUTANTS = [
     (groups_are_cut_independently, 1),
     (a_cut_trusts_the_freeze, 1),
+    (a_cut_has_only_the_shards_of_the_first_roster, 1),
+    (a_repeated_request_reads_the_next_record, 1),
     (a_checkpoint_changes_under_a_backup, 2),
     (entries_are_trimmed_under_a_backup, 6),
     (gathered_rows_miss_the_next_checkpoint, 1),

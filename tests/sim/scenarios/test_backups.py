@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from cluster.backup import manager
+from cluster.backup import hold
 from cluster.backup.cut import SEARCH_MS_MAX
 from cluster.backup.export import Pause
 from cluster.backup.manager import STALLED_MS_MAX, Backup
@@ -61,12 +61,13 @@ def run_until(cluster: SimCluster, holds: Callable[[], object]) -> None:
     raise AssertionError("it never happened")
 
 
-def finish(cluster: SimCluster, node: int, backup: Backup) -> Taken:
-    taken, backups_ = Taken(), cluster.cores[node].host.backups
+def finish(cluster: SimCluster, node: int, backup: Backup, taken: Taken | None = None) -> Taken:
+    taken, backups_ = taken or Taken(), cluster.cores[node].host.backups
     try:
         while (record := backups_.read(backup)) is not None:
+            cluster.world.wake(cluster.world.nodes[node])
             if record is Pause.WAIT:
-                wait(cluster, 50)
+                wait(cluster, 10)
             elif record is not Pause.YIELD:
                 taken.add(record)
     finally:
@@ -76,7 +77,7 @@ def finish(cluster: SimCluster, node: int, backup: Backup) -> Taken:
 
 def holds_nothing(cluster: SimCluster, node: int) -> bool:
     compactors = [group.compactor for group in cluster.cores[node].host.groups.values()]
-    return not any(each.is_checkpoint_held or each._held_index for each in compactors)
+    return not any(each.checkpoint_holds or each._held_indexes for each in compactors)
 
 
 def with_messages(count: int, nodes: int = 3) -> SimCluster:
@@ -113,8 +114,8 @@ def test_freeze_ends_by_itself_when_its_requester_is_cut_off() -> None:
     assert group.leads
     while group._frozen is None:  # a cut may succeed without a freeze
         backup = begin(cluster, 2)
-        run_until(cluster, lambda backup=backup: backup.export or group._frozen is not None)
-        if backup.export:
+        run_until(cluster, lambda backup=backup: backup.records or group._frozen is not None)
+        if backup.records:
             cluster.cores[2].host.backups.end(backup)
     cut(cluster, (2, 1), (2, 3))
     wait(cluster, 600)
@@ -154,12 +155,12 @@ def test_cluster_in_an_upgrade_refuses() -> None:
 def test_backup_that_would_hold_the_disk_is_ended(reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = with_messages(1, nodes=1)
     backup = begin(cluster, 1)
-    run_until(cluster, lambda: backup.export)
+    run_until(cluster, lambda: backup.records)
     assert not holds_nothing(cluster, 1)
     if reason == "low on disk":
         cluster.cores[1].host.shortage = Health.LOW_ON_DISK
     elif reason == "logs grew":
-        monkeypatch.setattr(manager, "PINNED_BYTES_MAX", 100)
+        monkeypatch.setattr(hold, "PINNED_BYTES_MAX", 100)
         publish(cluster, client_of(cluster, 1), "q", 20)
     wait(cluster, 100 + STALLED_MS_MAX * (reason == "read nothing"))
     assert holds_nothing(cluster, 1)
@@ -227,10 +228,3 @@ def test_entries_that_are_consumed_during_a_backup_go_once_it_ends() -> None:
     assert list(finish(cluster, 1, backup).entries) == [(gid, index)]
     wait(cluster, 100)
     assert index not in image.log
-
-
-def test_node_without_all_shards_refuses() -> None:
-    cluster = started(5)
-    assert cluster.cores[2].host.replicas.gateways
-    with pytest.raises(BackupFailed, match="no replica of some shards"):
-        begin(cluster, 2)

@@ -4,8 +4,8 @@ from typing import Any
 
 from pydantic import Field
 
-from cluster.backup.export import Base
 from cluster.backup.manager import STALLED_MS_MAX, BackupBusy
+from cluster.backup.merge import Base
 from cluster.backup.stream import BackupFailed
 from cluster.cluster_time import CLOSE_MS
 from node.broker.metadata.last_backup import last_backup_ms, set_last_backup

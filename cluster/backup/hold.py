@@ -1,0 +1,167 @@
+"""A hold: one node's share of a backup. It pins some of the node's replicas at the cut, and reads them.
+
+The node that serves the backup asks for one step after the other, and polls for the answer. It uses its own hold
+directly, and those of other nodes through remote.py.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Protocol
+
+from cluster.backup.export import Export, Pause, position_of
+from cluster.backup.stream import BackupFailed, End, Header, Position, Record
+from cluster.cluster_time import Clock
+from cluster.ports import LogStore
+from cluster.repair.entry_repair import EntryRepair
+from cluster.replication.group import Group
+from cluster.replication.read_barriers import Barrier
+
+PINNED_BYTES_MAX = 1 << 30
+"""A backup ends if the logs of a node grow by this much before the client has read the rows."""
+
+Answer = Record | End
+
+
+class Step(IntEnum):
+    """The first three are answered with a `Header` that has only the positions of the hold's groups."""
+
+    SAVE = 1  # save the changed rows, so that few are left for the freeze
+    PROBE = 2  # catch up to a ReadIndex; pin the replicas if they are at the given indexes then
+    COUNT = 3  # count the live entries, and check the base that has the given indexes and time
+    READ = 4  # the next record. An `End` follows the state of all groups, and another one their entries.
+    KEEP = 5  # between nodes: the backup goes on
+    RELEASE = 6  # between nodes: it needs the hold no more
+
+
+class AnyHold(Protocol):
+    gids: Sequence[int]
+
+    def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
+        """Begin a step, once the last one is answered. `indexes` are in the order of `gids`."""
+
+    def poll(self) -> Answer | Pause:
+        """The answer to the step, once. Raises BackupFailed."""
+
+    def unanswered(self) -> Sequence[int]:
+        """The groups for which the step waits."""
+
+    def check(self) -> None:
+        """Raises BackupFailed if the backup cannot go on with this hold."""
+
+    def release(self) -> None:
+        """Give up all that is held. This may be repeated."""
+
+
+@dataclass(slots=True)
+class Replicas:
+    """What holds need of their node."""
+
+    groups: Mapping[int, Group]
+    store: LogStore
+    repair: EntryRepair
+    clock: Clock
+    is_low_on_disk: bool = False
+
+
+class Hold:
+    """Implements `AnyHold` on this node. `where` is what failures call the node."""
+
+    def __init__(self, replicas: Replicas, gids: Sequence[int], where: str) -> None:
+        self.gids = gids
+        self._replicas = replicas
+        self._where = where
+        self._groups = [replicas.groups[gid] for gid in gids if gid in replicas.groups]
+        self._barriers: dict[Group, Barrier] = {}
+        self._export: Export | None = None
+        self._work: Iterator[Answer | Pause] = iter(())
+
+    def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
+        self.check()
+        if step is Step.SAVE:
+            self._work = self._save()
+        elif step is Step.PROBE:
+            self._barriers = {group: group.read_index() for group in self._groups}
+            self._work = self._probe(list(indexes))
+        elif step is Step.COUNT and self._export is not None:
+            self._work = self._export.records(dict(zip(self.gids, indexes, strict=True)), time_ms)
+
+    def poll(self) -> Answer | Pause:
+        self.check()
+        if (answer := next(self._work, None)) is None:
+            raise BackupFailed(f"{self._where} does not hold the cut: try again")
+        return answer
+
+    def unanswered(self) -> list[int]:
+        return [
+            group.id
+            for group, barrier in self._barriers.items()
+            if group.installing or not 0 < barrier.index <= group.applied
+        ]
+
+    def is_at(self, indexes: list[int]) -> bool:
+        return [group.applied for group in self._groups] == indexes
+
+    def check(self) -> None:
+        where, cuts = self._where, self._export.cuts if self._export is not None else []
+        if moved := set(self.gids) - {group.id for group in self._groups if self._exists(group)}:
+            raise BackupFailed(f"shard {min(moved)} has moved away from {where} during the backup: try again")
+        if self._replicas.is_low_on_disk:
+            raise BackupFailed(low_on_disk(where))
+        if any(cut.is_replaced for cut in cuts):
+            raise BackupFailed(f"{where} fell behind, and got a snapshot in the place of the cut: try again")
+        if sum(cut.pinned_bytes for cut in cuts) > PINNED_BYTES_MAX:
+            raise BackupFailed(
+                f"the logs grew by {PINNED_BYTES_MAX >> 20} MiB on {where} before the client had read the state "
+                "of the queues: use a faster link or target, or try again under less load"
+            )
+
+    def release(self) -> None:
+        for group, barrier in self._barriers.items():
+            group.cancel(barrier)
+        self._unpin()
+        self._barriers, self._work = {}, iter(())
+
+    def _exists(self, group: Group) -> bool:
+        """A deleted replica must not be touched: it would take part in a turn again."""
+        return self._replicas.groups.get(group.id) is group
+
+    def _unpin(self) -> None:
+        for cut in self._export.cuts if self._export is not None else ():
+            if self._exists(cut.group):
+                cut.release()
+        self._export = None
+
+    def _save(self) -> Iterator[Answer | Pause]:
+        for group in self._groups:
+            group.compactor.gather()
+            yield Pause.YIELD
+        yield self._positions()
+
+    def _probe(self, expected: list[int]) -> Iterator[Answer | Pause]:
+        while self.unanswered():
+            for group, barrier in self._barriers.items():
+                if not barrier.index and not group.awaits(barrier):  # dropped, as when this node's epoch ends
+                    self._barriers[group] = group.read_index()
+            yield Pause.WAIT
+        if not self.is_at(expected):
+            self._unpin()
+        elif self._export is None:
+            self._export = Export(
+                self._groups, self._replicas.store, self._replicas.repair, self._replicas.clock, self._where
+            )
+        yield self._positions()
+
+    def _positions(self) -> Header:
+        return Header.of([position_of(group) for group in self._groups])
+
+
+def positions_in(hold: AnyHold, answer: Answer) -> dict[int, Position]:
+    """By group. Raises BackupFailed."""
+    if not isinstance(answer, Header) or len(answer.groups) != len(hold.gids):
+        raise BackupFailed(f"another node has sent no positions of groups {list(hold.gids)}: try again")
+    return dict(zip(hold.gids, answer.groups, strict=True))
+
+
+def low_on_disk(where: str) -> str:
+    return f"{where} is low on disk, and a backup keeps it from freeing space: use another node, or add space"

@@ -1,0 +1,220 @@
+"""The holds of a backup on other nodes.
+
+A hold has one numbered request in flight, which is repeated until it is answered. The holder keeps its last reply, so
+it takes each step once, and neither node has more than one record of a hold in memory. Each end gives the hold up when
+the other one falls silent.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from cluster.backup.export import Pause
+from cluster.backup.hold import Answer, Hold, Replicas, Step
+from cluster.backup.stream import Aborted, BackupFailed, decode, encode
+from cluster.cluster_time import Clock
+from cluster.membership.peer import Peer
+from cluster.replication.envelope import BackupReply, BackupRequest, PeerProtocolError
+
+RESEND_MS = 100
+"""Doubles with each repetition up to `RESEND_MS_MAX`, because the reply may be large and on its way."""
+RESEND_MS_MAX = 3_200
+KEEP_MS = 1_000
+SILENT_MS_MAX = 15_000
+
+
+class RemoteHold:
+    """Implements `AnyHold` for the replicas of a peer.
+
+    Args:
+        number: greater than that of every earlier hold of this process.
+        where: what failures call the peer.
+    """
+
+    def __init__(
+        self,
+        number: int,
+        gids: Sequence[int],
+        peer: Peer,
+        clock: Clock,
+        *,
+        where: str,
+        send: Callable[[BackupRequest], None],
+    ) -> None:
+        self.gids = gids
+        self.number = number
+        self._peer, self._boot = peer, peer.boot
+        self._clock = clock
+        self._where = where
+        self._send = send
+        self._request = BackupRequest(number, 0, Step.KEEP)
+        self._is_waiting = self._is_released = False
+        self._reply = b""
+        self._failure = ""
+        self._heard_ms = self._kept_ms = self._sent_ms = clock.now_ms
+        self._resend_ms = RESEND_MS
+
+    def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
+        gids = tuple(self.gids) if step is Step.SAVE else ()
+        self._request = BackupRequest(self.number, self._request.seq + 1, step, gids, tuple(indexes), time_ms)
+        self._is_waiting, self._sent_ms, self._resend_ms = True, self._clock.now_ms, RESEND_MS
+        self._send(self._request)
+
+    def poll(self) -> Answer | Pause:
+        self.check()
+        if not self._reply:
+            return Pause.WAIT
+        frame, self._reply = self._reply, b""
+        return decode(frame)
+
+    def unanswered(self) -> Sequence[int]:
+        return self.gids if self._is_waiting else ()
+
+    def check(self) -> None:
+        if self._failure:
+            raise BackupFailed(self._failure)
+        has_ended = self._peer.ended or self._peer.boot != self._boot
+        if has_ended or self._clock.now_ms - self._heard_ms > SILENT_MS_MAX:
+            what = "has stopped" if has_ended else "does not answer"
+            raise BackupFailed(f"{self._where} {what}, and the backup was reading shards from it: try again")
+
+    def release(self) -> None:
+        if not self._is_released:
+            self._is_released = True
+            self._send(BackupRequest(self.number, 0, Step.RELEASE))
+
+    def tick(self) -> None:
+        now_ms = self._clock.now_ms
+        if self._is_released:
+            return
+        if self._is_waiting and now_ms - self._sent_ms >= self._resend_ms:
+            self._sent_ms, self._resend_ms = now_ms, min(2 * self._resend_ms, RESEND_MS_MAX)
+            self._send(self._request)
+        if now_ms - self._kept_ms >= KEEP_MS:
+            self._kept_ms = now_ms
+            self._send(BackupRequest(self.number, 0, Step.KEEP))
+
+    def receive(self, reply: BackupReply) -> None:
+        self._heard_ms = self._clock.now_ms
+        if self._is_waiting and reply.seq == self._request.seq:
+            self._is_waiting, self._reply = False, reply.payload
+        elif not reply.seq and reply.payload:
+            try:
+                decode(reply.payload)
+            except BackupFailed as error:
+                self._failure = str(error)
+
+
+@dataclass(slots=True)
+class _Served:
+    """A hold for the process `boot` of a peer. `reply` answers the step `seq`; it is empty until that is done."""
+
+    number: int
+    boot: int
+    hold: Hold
+    heard_ms: int
+    seq: int = 0
+    reply: bytes = b""
+    failure: str = ""
+
+
+class HoldServer:
+    """The holds of this node for the backups that its peers serve. `served` has at most one for each peer."""
+
+    def __init__(
+        self,
+        replicas: Replicas,
+        peers: Mapping[int, Peer],
+        *,
+        where: Callable[[], str],
+        send: Callable[[int, BackupReply], None],
+    ) -> None:
+        self.served: dict[int, _Served] = {}
+        self._replicas = replicas
+        self._peers = peers
+        self._where = where
+        self._send = send
+
+    @property
+    def is_working(self) -> bool:
+        return any(not (served.reply or served.failure) for served in self.served.values())
+
+    def receive(self, node: int, request: BackupRequest) -> None:
+        """Raises PeerProtocolError."""
+        if request.step not in list(Step):
+            raise PeerProtocolError(f"a backup has no step {request.step}")
+        served = self._find(node, request)
+        if served is None:
+            if request.step != Step.RELEASE:
+                gone = Aborted(f"{self._where()} does not hold the cut any more: try again")
+                self._send(node, BackupReply(request.hold, 0, encode(gone)))
+            return
+        served.heard_ms = self._replicas.clock.now_ms
+        if request.step == Step.RELEASE:
+            self.served.pop(node).hold.release()
+        elif served.failure:
+            self._fail(node, served, served.failure)
+        elif request.step == Step.KEEP:
+            self._send(node, BackupReply(served.number, 0, b""))
+        elif request.seq > served.seq:
+            self._begin(node, served, request)
+        elif request.seq == served.seq and served.reply:
+            self._send(node, BackupReply(served.number, served.seq, served.reply))
+
+    def _find(self, node: int, request: BackupRequest) -> _Served | None:
+        self._expire()
+        served = self.served.get(node)
+        if request.step == Step.SAVE and (served is None or served.number < request.hold):
+            if served is not None:
+                served.hold.release()
+            hold = Hold(self._replicas, request.groups, self._where())
+            served = self.served[node] = _Served(request.hold, self._peers[node].boot, hold, 0)
+        return served if served is not None and served.number == request.hold else None
+
+    def _begin(self, node: int, served: _Served, request: BackupRequest) -> None:
+        if request.step in (Step.PROBE, Step.COUNT) and len(request.indexes) != len(served.hold.gids):
+            raise PeerProtocolError("a step of a backup without an index for each group")
+        served.seq, served.reply = request.seq, b""
+        try:
+            served.hold.ask(Step(request.step), request.indexes, request.time_ms)
+        except BackupFailed as error:
+            self._fail(node, served, str(error))
+
+    def tick(self) -> None:
+        self._expire()
+        for node, served in self._alive():
+            try:
+                served.hold.check()
+            except BackupFailed as error:
+                self._fail(node, served, str(error))
+
+    def collect(self) -> bool:
+        """Do a little of each step. Returns whether another turn should follow at once."""
+        self._expire()
+        goes_on = False
+        for node, served in self._alive():
+            try:
+                answer = Pause.WAIT if served.reply else served.hold.poll()
+            except BackupFailed as error:
+                self._fail(node, served, str(error))
+                continue
+            if isinstance(answer, Pause):
+                goes_on |= answer is Pause.YIELD
+            else:
+                served.reply = encode(answer)
+                self._send(node, BackupReply(served.number, served.seq, served.reply))
+        return goes_on
+
+    def _alive(self) -> Iterator[tuple[int, _Served]]:
+        return ((node, served) for node, served in self.served.items() if not served.failure)
+
+    def _fail(self, node: int, served: _Served, failure: str) -> None:
+        served.hold.release()
+        served.failure, served.reply = failure, b""
+        self._send(node, BackupReply(served.number, 0, encode(Aborted(failure))))
+
+    def _expire(self) -> None:
+        for node, served in list(self.served.items()):
+            peer = self._peers.get(node)
+            is_silent = self._replicas.clock.now_ms - served.heard_ms > SILENT_MS_MAX
+            if peer is None or peer.ended or peer.boot != served.boot or is_silent:
+                self.served.pop(node).hold.release()

@@ -1,0 +1,197 @@
+"""Backups of clusters in which no node has every shard."""
+
+from functools import partial
+
+import pytest
+
+from cluster.backup import export
+from cluster.backup.manager import Backup
+from cluster.backup.remote import SILENT_MS_MAX
+from cluster.backup.stream import BackupFailed
+from cluster.membership.roster_changes import set_replicas
+from cluster.replication.envelope import BackupReply, BackupRequest, Envelope, Health
+from tests.sim.backups import RestoredCluster, Taken
+from tests.sim.cluster import SimCluster
+from tests.sim.recovery import depths
+from tests.sim.scenarios.test_backups import Load, begin, finish, holds_nothing, run_until
+from tests.sim.scenarios.test_membership import settle
+from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+from tests.sim.world import SimNode
+
+
+def fill(cluster: SimCluster, prefix: str = "q") -> int:
+    """Put messages into a new queue for each shard. Returns how many."""
+    clients = {node: client_of(cluster, node) for node in cluster.running()}
+    shards = set()
+    for gid, placement in enumerate(cluster.roster.placements[1:], start=1):
+        client, name = clients[placement.leader], f"{prefix}{gid}"
+        declare(cluster, client, name, durable=True)
+        assert publish(cluster, client, name, 2) == [True] * 2
+        shards.add(cluster.cores[client.node].metadata.topology.queue("/", name).group)
+    assert max(shards) == cluster.roster.shard_count
+    return 2 * cluster.roster.shard_count
+
+
+def spread() -> tuple[SimCluster, int]:
+    cluster = started(5)
+    run_until(cluster, cluster.is_placed)
+    assert all(core.host.replicas.gateways for core in cluster.cores.values())
+    return cluster, fill(cluster)
+
+
+def messages_in(taken: Taken) -> int:
+    assert set(taken.entries) >= {(gid, index) for gid, live in taken.live.items() for index in live}
+    return sum(position.messages for position in taken.header.groups)
+
+
+def holders(cluster: SimCluster) -> list[int]:
+    return [node for node, core in cluster.cores.items() if core.host.backups.served]
+
+
+def cut_at(cluster: SimCluster, node: int) -> tuple[Backup, int]:
+    """A backup that has its cut, and another node that holds a part of it."""
+    backup = begin(cluster, node)
+    run_until(cluster, lambda: backup.records)
+    return backup, holders(cluster)[0]
+
+
+def is_released(cluster: SimCluster) -> bool:
+    return all(
+        holds_nothing(cluster, node) and not cluster.cores[node].host.backups.served
+        for node in cluster.running()
+    )
+
+
+def test_all_nodes_serve_whole_backups_at_once() -> None:
+    cluster, count = spread()
+    running = {node: begin(cluster, node) for node in cluster.running()}
+    run_until(cluster, lambda: all(backup.records for backup in running.values()))
+    taken = [finish(cluster, node, backup) for node, backup in running.items()]
+    assert [messages_in(each) for each in taken] == [count] * 5
+    assert all(each.entries == taken[0].entries for each in taken)
+    wait(cluster, 100)
+    assert is_released(cluster)
+
+
+def test_backup_under_load_has_all_that_was_confirmed_and_pauses_briefly() -> None:
+    cluster, count = spread()
+    loads = [Load(cluster, node) for node in (2, 3, 4)]
+    wait(cluster, 100)
+    confirmed = sum(len(load.confirmed_ms) for load in loads)
+    backup = begin(cluster, 1)
+    run_until(cluster, lambda: backup.records)
+    wait(cluster, 100)
+    assert max(load.gap_ms_max for load in loads) < 100
+    assert messages_in(finish(cluster, 1, backup)) >= count + confirmed > count
+
+
+def test_lost_requests_and_replies_lose_and_repeat_no_record(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, _ = spread()
+    monkeypatch.setattr(export, "ENTRIES_MAX", 1)
+    whole = finish(cluster, 1, begin(cluster, 1))
+
+    def disturb(_sim: SimNode, envelope: Envelope) -> None:
+        for rare in [each for each in envelope.rare if isinstance(each, BackupRequest | BackupReply)]:
+            chance = cluster.world.random.random()
+            if chance < 0.25:
+                envelope.rare.remove(rare)
+            elif chance < 0.5:
+                envelope.rare.append(rare)
+
+    cluster.world.on_send.append(disturb)
+    taken = finish(cluster, 1, begin(cluster, 1))
+    assert (taken.live, taken.entries, taken.sent) == (whole.live, whole.entries, whole.sent)
+
+
+def test_increment_follows_moves_and_added_shards_and_is_restored_into_a_larger_cluster() -> None:
+    cluster = started(3)
+    count = fill(cluster)
+    first = finish(cluster, 1, begin(cluster, 1))
+    for name in "abc":
+        cluster.join(name)
+    settle(cluster, "n1", "n2", "n3", *"abc")
+    run_until(cluster, lambda: cluster.roster.added_shards)
+    wait(cluster, 3_000)
+    count += fill(cluster, "new")
+    backup = cluster.cores[5].host.backups.begin(cluster_id="c", cluster_name="c", base=first.as_base())
+    second = finish(cluster, 5, backup, Taken(dict(first.entries)))
+    assert second.header.is_incremental
+    assert len(second.header.groups) == cluster.roster.shard_count + 1 > len(first.header.groups)
+    assert messages_in(second) == count
+    assert not set(second.sent) & set(first.sent)
+
+    restored = RestoredCluster(second)
+    wait(restored, 1_500)
+    assert sum(depths(restored).values()) == count
+    for name in "bcde":
+        restored.join(name)
+    settle(restored, "n1", *"bcde")
+    wait(restored, 3_000)
+    for gid, placement in enumerate(restored.roster.placements[1:], start=1):
+        assert (
+            tuple(node for node, core in restored.cores.items() if gid in core.host.groups)
+            == placement.voters
+        )
+    restored.crash(1)
+    wait(restored, 3_000)
+    assert sum(depths(restored).values()) == count
+
+
+def test_search_goes_on_without_a_holder_that_dies() -> None:
+    cluster, count = spread()
+    backup = begin(cluster, 1)
+    run_until(cluster, lambda: holders(cluster))
+    assert backup.search
+    cluster.crash(holders(cluster)[0])
+    assert messages_in(finish(cluster, 1, backup)) == count
+
+
+def test_node_that_is_low_on_disk_holds_nothing_for_another() -> None:
+    cluster, count = spread()
+    backup, holder = cut_at(cluster, 1)
+    cluster.cores[holder].host.shortage = Health.LOW_ON_DISK
+    wait(cluster, 1_000)
+    assert is_released(cluster)
+    with pytest.raises(BackupFailed, match=f"node n{holder} is low on disk"):
+        finish(cluster, 1, backup)
+    assert messages_in(finish(cluster, 1, begin(cluster, 1))) == count
+
+
+@pytest.mark.parametrize("fate", ["has stopped", "does not answer"])
+def test_holder_that_goes_away_ends_the_backup_with_one_line(fate: str) -> None:
+    cluster, _ = spread()
+    backup, holder = cut_at(cluster, 1)
+    if fate == "has stopped":
+        cluster.crash(holder)
+        wait(cluster, 10)
+        cluster.world.start(holder)
+    else:
+        cut(cluster, *[(holder, other) for other in cluster.running() if other != holder])
+    wait(cluster, 1_000 if fate == "has stopped" else SILENT_MS_MAX + 200)
+    assert is_released(cluster)
+    with pytest.raises(BackupFailed, match=f"^node n{holder} {fate}, .*: try again$"):
+        finish(cluster, 1, backup)
+
+
+def test_replica_that_is_deleted_ends_the_backup_and_stays_deleted() -> None:
+    cluster, count = spread()
+    running = {node: begin(cluster, node) for node in cluster.running()}
+    run_until(cluster, lambda: all(backup.records for backup in running.values()))
+    cluster.request(1, partial(set_replicas, replicas=1))
+    wait(cluster, 5_000)
+    failures = [backup.failure for backup in running.values() if backup.failure]
+    assert failures
+    assert all("has moved away from" in failure for failure in failures)
+    for node, backup in running.items():
+        cluster.cores[node].host.backups.end(backup)
+    assert messages_in(finish(cluster, 2, begin(cluster, 2))) == count
+    assert sum(len(core.shards) for core in cluster.cores.values()) == cluster.roster.shard_count
+
+
+def test_shard_without_a_majority_fails_the_backup() -> None:
+    cluster, _ = spread()
+    gid = next(iter(cluster.cores[1].host.replicas.gateways))
+    for node in cluster.roster.placements[gid].voters[:2]:
+        cluster.crash(node)
+    with pytest.raises(BackupFailed, match=f"reaches no leader of, or lags behind in, groups.* {gid}[,;]"):
+        finish(cluster, 1, begin(cluster, 1))
