@@ -7,6 +7,7 @@ import pytest
 from cluster.membership import lifecycle, roster_changes, trades
 from cluster.membership.moves import Moves
 from node.broker.metadata import changes
+from node.control.processes import with_processes
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_gateway_limits import placed
@@ -62,6 +63,22 @@ def test_drain_waits_for_room_and_says_so() -> None:
     set_disks(cluster, 2 * GIB)
     cluster.world.run(until_ms=cluster.world.now_ms + 6_000)
     assert 4 not in cluster.roster.members
+
+
+@pytest.mark.parametrize("nodes", [1, 2, 3])
+def test_votes_pass_between_the_processes_of_one_node(nodes: int) -> None:
+    cluster = placed(nodes, 4)
+    for name in ("n1+2", "n1+3"):
+        cluster.join(name)
+    for processes in (3, 2, 1):
+        cluster.request(1, partial(with_processes, first=1, processes=processes))
+        cluster.world.run(until_ms=cluster.world.now_ms + 8_000)
+        roster = cluster.roster
+        own = {member.id for member in roster.processes_of("n1")}
+        assert len(own) == processes and cluster.is_placed()
+        shards = [placement.voters for placement in roster.placements[1:]]
+        assert all(len(voters) == nodes and len(own.intersection(voters)) == 1 for voters in shards)
+        assert own <= {node for voters in shards for node in voters}
 
 
 def set_disks(cluster: SimCluster, free_bytes: int) -> None:
