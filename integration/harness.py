@@ -236,10 +236,8 @@ class Cluster:
 
         def has_no_shard(node: Node) -> bool:
             status = node.status(POLL_S)
-            shards = [shard for shard in status["shards"] if shard["group"]]
-            return not status["moves"] and all(
-                {each["node"] for each in shard["replicas"]} == names for shard in shards
-            )
+            holders = {each["node"] for shard in status["shards"][1:] for each in shard["replicas"]}
+            return holders == names and not status["moves"] and not node.metric("warren_shards_held")
 
         for node in self.nodes:
             if not wait_for(partial(has_no_shard, node), READY_S_MAX, every_s=0.2):

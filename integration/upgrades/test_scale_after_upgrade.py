@@ -2,7 +2,6 @@
 
 import asyncio
 import time
-from collections import Counter
 from functools import partial
 from pathlib import Path
 
@@ -72,12 +71,9 @@ def test_an_upgraded_cluster_grows_and_shrinks(tmp_path: Path) -> None:
         check_upgraded(cluster)
 
 
-def replica_counts(cluster: Cluster) -> set[int]:
-    """How many nodes store each shard."""
-    stored = Counter(
-        shard["group"] for node in cluster.nodes for shard in node.status()["shards"] if shard["is_local"]
-    )
-    return {count for group, count in stored.items() if group}
+def copies_per_shard(cluster: Cluster) -> float:
+    shard_count = len(cluster.nodes[0].status()["shards"]) - 1
+    return sum(node.metric("warren_shards_held") for node in cluster.nodes) / shard_count
 
 
 @pytest.mark.long
@@ -90,7 +86,7 @@ def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path) -> None:
 
     def upgrade_and_shed(node: Node) -> list[Node]:
         upgrade(cluster, node)
-        assert wait_for(lambda: replica_counts(cluster) == {3}, READY_S_MAX, every_s=0.5)
+        assert wait_for(lambda: copies_per_shard(cluster) == 3, READY_S_MAX, every_s=0.5)
         cluster.wait_settled()
         return [node]
 
@@ -99,6 +95,7 @@ def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path) -> None:
         async with Load(cluster) as load:
             for node in first:
                 await load.during(f"{node.name} is upgraded", partial(upgrade, cluster, node))
+            assert first[0].metric("warren_shards_held") == 16
             await load.during("the last node is upgraded, and all shed", partial(upgrade_and_shed, last))
 
     with cluster:
