@@ -41,3 +41,12 @@ def test_a_name_stays_used_when_the_folder_of_a_drained_node_is_deleted(tmp_path
     shutil.rmtree(tmp_path / "n2")
     assert directory.members() == ["n1"]
     assert [directory.claim_name(), directory.claim_name()] == ["n3", "n4"]
+
+
+def test_the_number_of_processes_is_kept_in_the_files(tmp_path: Path) -> None:
+    directory = DevDirectory(tmp_path)
+    assert directory.processes() == 1
+    directory.write_config("n1", PORTS, founders=["n1"], members=["n1"], processes=3)
+    assert directory.processes() == 3
+    directory.write_config("n1", PORTS, founders=["n1"], members=["n1"])
+    assert "processes" not in directory.config_file("n1").read_text().replace(str(tmp_path), "")
