@@ -4,6 +4,7 @@ The first three are RabbitMQ's. All are served on the HTTP port and on the metri
 """
 
 from collections.abc import AsyncIterator, Collection, Iterable
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Final
 
@@ -126,9 +127,10 @@ def _vhosts(requested: Collection[str] = ()) -> Vhosts:
 async def _stream(request: web.Request, parts: Parts) -> web.StreamResponse:
     response = web.StreamResponse(headers={"Content-Type": METRICS_TYPE})
     response.force_close()
-    await response.prepare(request)
-    await yield_to_loop()
-    async for part in parts:
-        await response.write(part)
-    await response.write_eof()
+    with suppress(ConnectionError):  # the scraper has given up
+        await response.prepare(request)
+        await yield_to_loop()
+        async for part in parts:
+            await response.write(part)
+        await response.write_eof()
     return response
