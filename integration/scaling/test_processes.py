@@ -182,6 +182,7 @@ def test_a_host_is_killed_under_load(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.timeout(300)
 def test_the_number_changes_in_rolling_restarts_under_load(tmp_path: Path) -> None:
     with Cluster(tmp_path, 3, settings(1)) as cluster:
 

@@ -1,4 +1,4 @@
-"""How long `warren dev` waits for nodes to get ready: as long as they copy data, and a minute more."""
+"""How long `warren dev` waits for nodes to get ready: as long as they make progress, and a minute more."""
 
 import time
 from typing import Any
@@ -15,10 +15,14 @@ class Deadline:
     def __init__(self) -> None:
         self._began_s = self._moved_s = time.monotonic()
         self._samples: dict[str, tuple[float, int]] = {}  # by node: when it was asked, and what it had copied
+        self._shapes: set[tuple[object, ...]] = set()  # of the cluster, as seen so far
 
     def check(self, child: Child, status: dict[str, Any] | None) -> None:
         """Take the status of a node that is not ready yet, and show its progress. Raises StartupError."""
         now_s = time.monotonic()
+        if status is not None and (shape := _shape(status)) not in self._shapes:
+            self._shapes.add(shape)
+            self._moved_s = now_s
         sampled_s, before = self._samples.get(child.name, (self._began_s, 0))
         if status is not None and now_s - sampled_s >= REPORT_S:
             copied = child.copied_bytes()
@@ -31,6 +35,11 @@ class Deadline:
                 f"node {child.name} is not ready after {READY_S_MAX:.0f} s without progress: "
                 f"{_obstacle(status)}see {child.log}"
             )
+
+
+def _shape(status: dict[str, Any]) -> tuple[object, ...]:
+    """Changes while processes join and votes move. An older release reports neither."""
+    return tuple([(len(each.get("processes", ())), each.get("votes")) for each in status["members"]])
 
 
 def _obstacle(status: dict[str, Any] | None) -> str:
