@@ -33,7 +33,7 @@ class Housekeeping:
     def start(self) -> None:
         """Run all tasks now, and then every `INTERVAL_S`."""
         tls, frontend = self.resources.tls, self.core.frontend
-        self.alarms.reclaim_if_low_on_disk()
+        self.alarms.reclaim()
         self.wake()
         self.recovery.poll()
         tls.reload()

@@ -50,8 +50,12 @@ class ResourceAlarms:
         space = self._environment.space
         return space.free_bytes - max(self._free_bytes_min, space.low_bytes)
 
-    def reclaim_if_low_on_disk(self) -> None:
-        """Also for a peer: a full node may wait for a snapshot of this one that omits the removed messages."""
+    def reclaim(self) -> None:
+        """Free the space of deleted replicas, and all that can be freed while this node or a peer is low on disk.
+
+        A full peer may wait for a snapshot of this node that omits the removed messages.
+        """
+        self._writer.flush_deletions()
         of_peers = self._host.failure_detector.shortages().values()
         if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in of_peers):
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)

@@ -23,6 +23,8 @@ class FlushTarget(Protocol):
 
     lmdb: Any
     tables: dict[bytes, Any]
+    deleted: frozenset[int]
+    """Groups whose entries in LMDB are all of a deleted replica. They count no more, and go a few at a time."""
 
     @property
     def is_flushing(self) -> bool:
@@ -30,6 +32,9 @@ class FlushTarget(Protocol):
 
     def log(self, group: int) -> Any:
         """Handle of the log table of a group."""
+
+    def put_deleted(self, txn: Any, groups: Iterable[int]) -> None:
+        """Record in a transaction what `deleted` is after it."""
 
     def put_flushing(self, txn: Any) -> None:
         """Record in a transaction that a flush is incomplete."""
@@ -39,7 +44,10 @@ class FlushTarget(Protocol):
 
 
 class DeltaWriter:
-    """Turns deltas into LMDB rows, and queues the trims that exceed one transaction's share."""
+    """Turns deltas into LMDB rows, and queues the trims that exceed one transaction's share.
+
+    The entries of a deleted replica go like trims: the journal, and so every group, waits while a delta is flushed.
+    """
 
     def __init__(self, environment: FlushTarget, read: Callable[[RowLocation], Buffer]) -> None:
         """`read` returns the row at a location of the journal."""
@@ -51,10 +59,11 @@ class DeltaWriter:
         self._tables = environment.tables
         # (whether the row is beside the log, group, index).
         self._trims: deque[tuple[bool, int, int]] = deque()
+        self._deleted = environment.deleted  # as of the open transaction
 
     @property
     def has_trims(self) -> bool:
-        return bool(self._trims)
+        return bool(self._trims or self._environment.deleted)
 
     def flush_all(self, unflushed: UnflushedDeltas) -> None:
         """Flush all deltas into LMDB, and do all trims."""
@@ -70,9 +79,9 @@ class DeltaWriter:
         early = ((live, group, index) for group, index in trims for live in (False, True))
         # An attempt that failed has left the same ones.
         self._trims = deque(dict.fromkeys((*self._trims, *early)))
-        if not self._trims:
+        if not self.has_trims:
             return
-        while self._trims:
+        while self._trims or self._environment.deleted:
             self.flush(None)
         # LMDB uses the pages that a transaction has freed only after one more has changed something.
         with self._environment.lmdb.begin(write=True) as txn:
@@ -88,6 +97,7 @@ class DeltaWriter:
         After an error the same delta may be flushed again.
         """
         self._is_retry, self._bytes = self._environment.is_flushing, 0
+        self._deleted = self._environment.deleted
         if delta is not None and (deleted := {gid for gid, each in delta.groups.items() if each.is_deleted}):
             # These trims would hit the rows of the next replica.
             self._trims = deque([trim for trim in self._trims if trim[1] not in deleted])
@@ -101,7 +111,9 @@ class DeltaWriter:
             for live, group, index in islice(self._trims, TRIMS_MAX):
                 table = self._tables[b"live"] if live else self._environment.log(group)
                 self._delete_entry(table, group, index, live=live)
-            self._txn.commit()
+            if self._deleted:
+                self._purge(min(self._deleted))
+            self._commit()
         except BaseException:
             self._txn.abort()
             while len(self._trims) > waiting:
@@ -110,21 +122,29 @@ class DeltaWriter:
         for _ in range(min(TRIMS_MAX, len(self._trims))):
             self._trims.popleft()
 
+    def _commit(self) -> None:
+        if self._deleted != self._environment.deleted:
+            self._environment.put_deleted(self._txn, self._deleted)
+        self._txn.commit()
+        self._environment.deleted = self._deleted
+
     def _count_bytes(self, size: int) -> None:
         """Count bytes that were put. At `TRANSACTION_BYTES_MAX`, commit and begin the next transaction."""
         self._bytes += size
         if self._bytes >= TRANSACTION_BYTES_MAX:
             self._environment.put_flushing(self._txn)
-            self._txn.commit()
+            self._commit()
             self._txn = self._environment.lmdb.begin(write=True)
             self._bytes = 0
 
     def _write_group(self, group: int, changes: GroupDelta) -> None:
         log = self._environment.log(group)
         if changes.is_deleted:
-            self._delete_all(log, b"")
-            self._delete_all(self._tables[b"live"], schema.group_prefix(group))
-        if changes.truncate_from is not None:
+            self._deleted |= {group}
+        while group in self._deleted and (changes.entries or changes.live_rows):  # of the next replica
+            self._purge(group)
+            self._count_bytes(TRANSACTION_BYTES_MAX)
+        if changes.truncate_from is not None and group not in self._deleted:
             _delete_from(self._txn, log, changes.truncate_from)
         if self._is_retry and changes.entries:
             _delete_from(self._txn, log, min(changes.entries))
@@ -151,16 +171,19 @@ class DeltaWriter:
             self._put_live_entry(group, index, self._read(location))
             self._count_bytes(location.length)
 
-    def _delete_all(self, table: Any, prefix: bytes) -> None:
-        """Delete the keys with a prefix, `TRIMS_MAX` in each transaction."""
-        while True:
+    def _purge(self, group: int) -> None:
+        """Delete some entries of a deleted replica."""
+        tables = ((self._environment.log(group), b""), (self._tables[b"live"], schema.group_prefix(group)))
+        for table, prefix in tables:
             with self._txn.cursor(table) as cursor:
                 more = cursor.set_range(prefix)
                 for _ in range(TRIMS_MAX):
                     if not (more and cursor.key() and cursor.key().startswith(prefix)):
-                        return
+                        break
                     more = cursor.delete()
-            self._count_bytes(TRANSACTION_BYTES_MAX)
+                else:
+                    return
+        self._deleted -= {group}
 
     def _put_group(self, group: int, kind: int, row: bytes) -> None:
         self._txn.put(schema.group_key(group, kind), row, db=self._tables[b"groups"])

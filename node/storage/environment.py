@@ -9,7 +9,7 @@ import os
 import struct
 import time
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -178,6 +178,9 @@ class Environment:
             txn, JournalProgress(sequence, max(sequence, self.journal.mark), 0, pages, file_bytes)
         )
 
+    def put_deleted(self, txn: Any, groups: Iterable[int]) -> None:
+        self.meta.put({b"deleted": " ".join(map(str, sorted(groups)))}, txn)
+
     def put_flushing(self, txn: Any) -> None:
         self._put_progress(txn, self._progress._replace(is_flushing=1))
 
@@ -197,8 +200,10 @@ class Environment:
 
     def used_bytes(self) -> int:
         """Bytes on LMDB's pages that hold data. LMDB uses the rest of its file before the file grows."""
+        # First: a transaction does not know a table that another thread forms after its beginning.
+        tables = list(self.tables.values())
         with self.lmdb.begin() as txn:
-            return sum(_pages(txn.stat(table)) for table in list(self.tables.values()))
+            return sum(_pages(txn.stat(table)) for table in tables)
 
     def log_bytes(self, group: int) -> int:
         """Bytes on LMDB's pages for a group's log, with the rows below the snapshot."""
@@ -242,6 +247,7 @@ class Environment:
         integrity.check_size(self.path, file_bytes, self._progress.file_bytes)
         self.tables: dict[bytes, Any] = {}
         self._open_tables()
+        self.deleted = frozenset(map(int, (self.meta.get(b"deleted") or "").split()))  # see `FlushTarget`
         self.boot = max(int(self.meta.require(b"boot")) + 1, now_ms)
         self.meta.put({b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"}))
         self.uuid = self.meta.require(b"uuid")

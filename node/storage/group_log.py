@@ -132,10 +132,12 @@ class GroupLog:
                     return item.ts
                 head = self._environment.journal.read(item._replace(length=schema.ENTRY_HEAD_BYTES))
                 return schema.entry_head(group, index, head).ts
+        if self._is_deleted:
+            raise KeyError(f"group {group} index {index}: no row")
         is_in_log = all(index < start for _, start in self._hidden)
         with self._environment.reading() as txn:
             row = txn.get(schema.log_key(index), db=self._log) if is_in_log else None
-            if row is None and not self._deleting:
+            if row is None:
                 row = txn.get(schema.live_key(group, index), db=self._environment.tables[b"live"])
             if row is None:
                 raise KeyError(f"group {group} index {index}: no row")
@@ -154,6 +156,8 @@ class GroupLog:
     def stored_below(self, index: int) -> Iterator[int]:
         """Indexes of all rows at or below `index`, ascending. Rows whose trim is pending are among them."""
         unflushed = sorted(stored for stored in {*self._live, *self._unflushed} if stored <= index)
+        if self._is_deleted:
+            return iter(unflushed)
         in_log, beside = array("Q"), array("Q")  # there may be millions
         hidden = min((start for _, start in self._hidden), default=index + 1)
         with self._environment.reading() as txn:
@@ -165,7 +169,7 @@ class GroupLog:
                     if piece == 0:
                         in_log.append(stored)
             with txn.cursor(self._environment.tables[b"live"]) as cursor:
-                more = not self._deleting and cursor.set_range(schema.live_key(self._group, 0))
+                more = cursor.set_range(schema.live_key(self._group, 0))
                 while more:
                     group, stored, piece = schema.split_live_key(cursor.key())
                     if group != self._group or stored > index:
@@ -243,6 +247,15 @@ class GroupLog:
             self._installing = 0
         if self._deleting <= number:
             self._deleting = 0
+
+    @property
+    def has_unflushed_deletion(self) -> bool:
+        return bool(self._deleting)
+
+    @property
+    def _is_deleted(self) -> bool:
+        """Whether the entries that LMDB has are those of a deleted replica."""
+        return bool(self._deleting) or self._group in self._environment.deleted
 
     def journal_bytes(self) -> int:
         """Bytes of entries that are in the journal and not in LMDB."""
@@ -349,12 +362,12 @@ class GroupLog:
         return self._read_pieces(self._log, index, lambda piece: schema.log_key(index, piece))
 
     def _read_live(self, index: int) -> Entry | None:
-        if self._deleting:
-            return None
         table = self._environment.tables[b"live"]
         return self._read_pieces(table, index, lambda piece: schema.live_key(self._group, index, piece))
 
     def _read_pieces(self, table: Any, index: int, key: Callable[[int], bytes]) -> Entry | None:
+        if self._is_deleted:
+            return None
         with self._environment.reading() as txn:
             first = txn.get(key(0), db=table)
             if first is None:

@@ -64,6 +64,10 @@ class LmdbStore:
         """Whether the rest of the disk's space must be kept for the writes that make space."""
         return self.environment.space.is_full
 
+    @property
+    def has_unflushed_deletion(self) -> bool:
+        return any(log.has_unflushed_deletion for log in self._logs.values())
+
     def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
         """Create a group with its first configuration, durably. Nothing happens if the group exists."""
         if group not in self._logs:

@@ -6,7 +6,7 @@ format.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -55,6 +55,7 @@ class LegacyDirectory:
         }
         with environment.begin() as txn, txn.cursor(self.tables[b"groups"]) as cursor:
             split = [schema.split_group_key(key) for key in cursor.iternext(values=False)]
+        self.deleted: frozenset[int] = frozenset()
         self.groups = [group for group, kind in split if kind == schema.SNAPSHOT]
         self.tables |= {name: self._table(name) for name in map(schema.log_table, self.groups)}
 
@@ -92,6 +93,9 @@ class LegacyDirectory:
         if group not in self.groups:
             raise damaged(self._path, f"the journal has records of group {group}, which LMDB lacks")
         return self.tables[schema.log_table(group)]
+
+    def put_deleted(self, txn: Any, groups: Iterable[int]) -> None:  # noqa: ARG002 - of the protocol
+        raise damaged(self._path, f"the journal deletes groups {sorted(groups)}, which its format cannot do")
 
     def put_flushing(self, txn: Any) -> None:
         txn.put(b"carrying", b"yes", db=self.tables[b"meta"])

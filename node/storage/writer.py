@@ -80,6 +80,11 @@ class Writer:
         self._is_flush_requested = True
         self._begin()
 
+    def flush_deletions(self) -> None:
+        """Have deleted replicas free their space, also on an idle node. Call this about once a second."""
+        if self._store.has_unflushed_deletion and not self._space.stalled:
+            self.flush_soon()
+
     def close(self) -> None:
         """Append what was submitted, flush it into LMDB, then stop the flusher."""
         self._loop.remove_reader(self._journal.fileno())

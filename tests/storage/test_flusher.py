@@ -295,3 +295,36 @@ def test_crash_between_the_transactions_of_a_flush_leaves_what_was_durable(
         steps.step()
     assert broken_off > 5
     steps.environment.close()
+
+
+@pytest.mark.parametrize("is_followed", [False, True])
+def test_deleted_replica_goes_in_small_steps_that_no_flush_waits_for(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch, *, is_followed: bool
+) -> None:
+    """The process ends when most of its rows are still there. They count no more, also for the next replica."""
+    monkeypatch.setattr(delta_writer, "TRIMS_MAX", 10)
+    harness.write(GroupWrite(1, entries=[entry(index, b"old" * 500) for index in range(1, 101)]))
+    harness = harness.reopen()
+    environment, used_bytes = harness.environment, harness.environment.used_bytes()
+    with monkeypatch.context() as paused:
+        paused.setattr(DeltaWriter, "has_trims", False)
+        harness.write(
+            GroupWrite(1, install=SnapshotMeta(0, 0, 0, FIRST, 0), hard_state=HardState(1, 0, 0, True))
+        )
+        harness.writer.flush_deletions()
+        while harness.store.has_unflushed_deletion:
+            harness.run()
+        assert environment.used_bytes() > 0.8 * used_bytes
+        assert list(harness.store.stored_below(1, 100)) == []
+        for read in (harness.store.data, harness.store.time):
+            with pytest.raises(KeyError):
+                read(1, 100)
+        if is_followed:
+            harness.write(GroupWrite(1, entries=[entry(1, b"new")]))
+        harness.crash()
+    harness = Harness(harness.path)
+    assert harness.environment.used_bytes() < 0.2 * used_bytes
+    assert [harness.store.data(1, index) for index in harness.store.stored_below(1, 100)] == [
+        b"new"
+    ] * is_followed
+    harness.close()
