@@ -42,6 +42,8 @@ class FailureDetector:
         self.health = Health(0)
         # The newest one of each contact; those of other peers are out of date.
         self._reports: dict[int, HealthReport] = {}
+        self._reached: dict[int, tuple[int, ...]] = {}  # the contacts of this node, and of each of these
+        self._members: set[int] = set()
         self._alive = {node}  # this node, its contacts, and theirs
         # As `broken`, with the links that are not confirmed yet.
         self._missing: dict[tuple[int, int], int] = {}
@@ -68,17 +70,23 @@ class FailureDetector:
         )
         self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}
         reached = {self._node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
-        # A peer's roster may be older or newer, so it may name nodes that this one does not know.
-        alive = self._alive = {self._node, *(self._peers.keys() & set().union(*reached.values()))}
+        if reached != self._reached or self._peers.keys() != self._members:
+            self._find_missing(reached, now_ms)
         for node, peer in self._peers.items():
-            if node in alive:
+            if node in self._alive:
                 peer.alive_ms = now_ms
-        pairs = {(min(a, b), max(a, b)) for a in reached for b in alive if a != b and b not in reached[a]}
-        if pairs or self._missing:
-            self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
+        if self._missing or self.broken:
             self._suspected_ms.update((node, now_ms) for pair in self._missing for node in pair)
             confirmed_ms = now_ms - CONFIRM_REPORTS * self.report_ms
             self.broken = {pair: since for pair, since in self._missing.items() if since <= confirmed_ms}
+
+    def _find_missing(self, reached: dict[int, tuple[int, ...]], now_ms: int) -> None:
+        """This looks at all pairs of nodes, which is too dear for each tick and each report."""
+        self._reached, self._members = reached, set(self._peers)
+        # A peer's roster may be older or newer, so it may name nodes that this one does not know.
+        alive = self._alive = {self._node, *(self._members & set().union(*reached.values()))}
+        pairs = {(min(a, b), max(a, b)) for a in reached for b in alive.difference(reached[a], (a,))}
+        self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
 
     def reset_reported(self, node: int) -> None:
         """The link to a peer is new: the peer may lack the last report."""
