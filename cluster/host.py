@@ -354,7 +354,7 @@ class Host:
         for link in self.links.values():
             if link.overdue(now_ms):
                 self._send_batches(link, link.resend(now_ms))
-        self.repair.tick()
+        self.repair.tick(self.roster)
         self.backups.tick(is_low_on_disk=Health.LOW_ON_DISK in self.shortage or self._store.is_full)
         self.upgrade.tick()
         self.membership.tick(self.now_ms)

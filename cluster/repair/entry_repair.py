@@ -1,7 +1,7 @@
 """Read repair: entries whose rows are damaged on this disk are fetched from other members, in the background.
 
 A row is checked when somebody needs it: a consumer, a member that is sent a snapshot, or Raft. Whoever needs a damaged
-row gets `RepairPending` and tries again later. Meanwhile this node asks the other members for the entry, one by one.
+row gets `RepairPending` and tries again later. Meanwhile this node asks the group's other members for it, one by one.
 Only committed entries are requested, so the entry is the same on all members. The copy is stored beside the log, and
 read in place of the damaged row.
 """
@@ -14,9 +14,11 @@ from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
 from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
 from cluster.raft import damaged_entries
+from cluster.raft.membership import members
 from cluster.replication.envelope import Envelope, Handler, RepairReply, RepairRequest
 from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
+from cluster.roster import Roster
 from cluster.types import Entry
 
 RETRY_MS = 500
@@ -38,6 +40,7 @@ class PendingRepair:
         needed_ms: when it was missed last.
         requested_ms: when it was last requested from a member; 0: never.
         attempts: how often members were asked.
+        holders: the peers that may have it, as of the last request.
         lacking: members that have no undamaged copy of it either.
     """
 
@@ -45,6 +48,7 @@ class PendingRepair:
     needed_ms: int
     requested_ms: int = 0
     attempts: int = 0
+    holders: tuple[int, ...] = ()
     lacking: dict[int, None] = field(default_factory=dict)
 
 
@@ -109,13 +113,13 @@ class EntryRepair:
             raise RepairPending from failure
 
     def overdue(self) -> Iterator[OverdueRepair]:
-        """Entries that were requested more often than there are peers, and have not come."""
+        """Entries that were requested more often than there are members to ask, and have not come."""
         for (gid, index), repair in self._open.items():
-            if repair.attempts > len(self._peers):
-                away = tuple(node for node in self._peers if node not in repair.lacking)
+            if repair.attempts > len(repair.holders):
+                away = tuple(node for node in repair.holders if node not in repair.lacking)
                 yield OverdueRepair(gid, index, repair.since_ms, away)
 
-    def tick(self) -> None:
+    def tick(self, roster: Roster) -> None:
         """Request the missing entries. Raises DamagedRow if Raft needs one that nobody has: only a snapshot helps."""
         now_ms = self._clock.now_ms
         for gid, group in self._groups.items():
@@ -131,6 +135,10 @@ class EntryRepair:
             repair = self._open.pop((gid, index))
             if now_ms - repair.needed_ms <= NEEDED_MS:
                 self._open[gid, index] = repair
+                holders = self._holders(self._groups[gid], roster)
+                if not set(repair.holders) <= set(holders):
+                    repair.lacking.clear()  # one that has left may have passed its copy on
+                repair.holders = holders
                 self._request(self._groups[gid], index, repair)
 
     def drop_group(self, gid: int) -> None:
@@ -146,9 +154,15 @@ class EntryRepair:
         else:
             repair.needed_ms = self._clock.now_ms
 
+    def _holders(self, group: Group, roster: Roster) -> tuple[int, ...]:
+        """The peers that may have a replica. The configuration is as old as the entry at which this one is stuck."""
+        if not group.is_relayed:
+            return tuple(self._peers)
+        nodes = {*members(group.configuration), *roster.placements[group.id].voters, group.leader}
+        return tuple([node for node in self._peers if node in nodes])
+
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
-        # Not the members of the group's configuration: that is as old as the entry at which this replica is stuck.
-        others = list(self._peers)
+        others = repair.holders
         candidates = [node for node in others if node not in repair.lacking]
         if not candidates and index in group.raft.log.damaged:
             raise group.raft.log.damaged[index]
@@ -176,8 +190,10 @@ class EntryRepair:
         group = self._groups[request.group]
         is_applied = request.index <= group.applied
         copy = self._intact_copy(request.group, request.index)
-        # A member that may still get the entry does not say that it lacks it.
-        if copy or (is_applied and not group.raft.recovering):
+        # A member that may still get the entry does not say that it lacks it. But a new replica for a planned move
+        # does: its snapshot waits until the entry is repaired or given up.
+        is_incoming = group.gateway is not None and group.gateway.leader != 0
+        if copy or is_incoming or (is_applied and not group.raft.recovering):
             self._envelope(node).rare.append(RepairReply(request.group, request.index, copy, is_applied))
 
     def _receive_reply(self, node: int, reply: RepairReply) -> None:

@@ -25,7 +25,7 @@ DATA_BYTES_MAX = 1 << 20
 """Messages in one frame or one answer to a fetch. The last excerpt may exceed it."""
 FETCH_SPANS_MAX = 1_024
 FETCH_RETRY_MS = 500
-"""Doubles with each attempt: on a slow link, a repeated answer only delays the first."""
+"""Doubles with each attempt that gets no answer: on a slow link, a repeated answer only delays the first."""
 
 _MALFORMED = (ValueError, LookupError, StopIteration, struct.error, commands.MalformedCommand)
 
@@ -60,7 +60,10 @@ class RelayEndpoint:
         self._on_records = on_records
         self.cache = RecordCache()
         self.sent_bytes = self.received_bytes = self.fetches = 0  # for the metrics
-        self.handlers: dict[int, NoteHandler] = {NoteKind.FETCH: self._receive_fetch}
+        self.handlers: dict[int, NoteHandler] = {
+            NoteKind.FETCH: self._receive_fetch,
+            NoteKind.RECORDS: self._receive_pending,
+        }
         # By group and first span: the leader that was asked, when to ask again, and how long the last wait was.
         self._fetches: dict[tuple[int, Span], tuple[int, int, int]] = {}
 
@@ -106,8 +109,11 @@ class RelayEndpoint:
         # Only a replica that has applied an entry can tell that it is gone.
         if replica is None or max([span.index for span in spans]) > replica.applied:
             return
-        if excerpts := list(self._excerpts(group, spans)):
-            self._host.relay.send_note(node, group, self._count(payload.pack([NoteKind.RECORDS], excerpts)))
+        excerpts = list(self._excerpts(group, spans))
+        pending = () if excerpts else spans[0]
+        self._host.relay.send_note(
+            node, group, self._count(payload.pack([NoteKind.RECORDS, *pending], excerpts))
+        )
 
     def _excerpts(self, group: int, spans: Iterable[Span]) -> Iterator[tuple[Span, memoryview]]:
         size = 0
@@ -138,6 +144,11 @@ class RelayEndpoint:
         if excerpts:
             self.cache.add(group, packed, excerpts, self._host.now_ms)
         return effects
+
+    def _receive_pending(self, node: int, group: int, numbers: Sequence[int]) -> None:
+        """An answer names a span while its entry is repaired. A repair goes on only while it is asked for."""
+        if len(numbers) == len(Span._fields) and (key := (group, Span._make(numbers))) in self._fetches:
+            self._fetches[key] = (node, self._host.now_ms + FETCH_RETRY_MS, FETCH_RETRY_MS // 2)
 
     def locate(self, group: int, piece: Slice) -> tuple[bytes, int]:
         """See `NodePort.relayed_records`."""
