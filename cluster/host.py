@@ -244,6 +244,7 @@ class Host:
             self.peers,
             self.failure_detector,
             handles=self.handles,
+            transfers=self.balancer.transfers,
             envelope=self._envelope,
             dead_node_ms=options.dead_node_ms,
         )

@@ -10,6 +10,7 @@ broken link transfers leadership to a voter that reaches more nodes.
 from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.leadership_transfers import LeadershipTransfers
 from cluster.membership.peer import Peer
 from cluster.replication.group import Group
 from cluster.roster import Roster
@@ -28,6 +29,7 @@ class LeaderBalancer:
         self._groups = groups
         self._peers = peers
         self._detector = detector
+        self.transfers = LeadershipTransfers(detector)
         self._yielded_ms: dict[int, int] = {}  # when each group was last offered to a better connected voter
         self._offers: dict[
             int, tuple[int, int]
@@ -48,15 +50,12 @@ class LeaderBalancer:
                     group.raft.campaign()
                     group.touch()
                 continue
-            if not group.leads or group.raft.is_reconfiguring or not self._is_settled(preferred, now_ms):
+            if not group.leads or not self._is_settled(preferred, now_ms):
                 continue
             offered_to, offered_ms = self._offers.get(group.id, (0, 0))
-            if (offered_to != preferred or now_ms - offered_ms >= REBALANCE_MS) and group.raft.keeps_up(
-                preferred
-            ):
+            is_due = offered_to != preferred or now_ms - offered_ms >= REBALANCE_MS
+            if is_due and group.raft.keeps_up(preferred) and self.transfers.begin(group, preferred):
                 self._offers[group.id] = (preferred, now_ms)
-                group.raft.transfer_leader(preferred)
-                group.touch()
                 return
 
     def _is_settled(self, node: int, now_ms: int) -> bool:
@@ -75,26 +74,21 @@ class LeaderBalancer:
             if not group.leads or now_ms - self._yielded_ms.get(gid, 0) < detector.grace_ms:
                 continue
             best = self._successor(group)
-            if best and detector.broken_count(best) < own and group.raft.keeps_up(best):
+            is_better = best and detector.broken_count(best) < own and group.raft.keeps_up(best)
+            if is_better and self.transfers.begin(group, best):
                 self._yielded_ms[gid] = now_ms
-                group.raft.transfer_leader(best)
-                group.touch()
 
     def transfer_leadership(self) -> bool:
         """This node will stop: offer each group that it leads to another voter. False when nothing is left to offer."""
         leads = False
         for group in self._groups.values():
-            raft = group.raft
-            if raft.is_leader and (best := self._successor(group)):
+            if group.raft.is_leader and (best := group.raft.transferee or self._successor(group)):
                 leads = True
-                if not raft.transferee:
-                    raft.transfer_leader(best)
-                    group.touch()
+                self.transfers.begin(group, best)
         return leads
 
     def _successor(self, group: Group) -> int:
-        """The voter in contact with the fewest broken links and, among those, the longest log; 0: there is none."""
+        """The successor with the fewest broken links and, among those, the longest log; 0: there is none."""
         detector, progress = self._detector, group.raft.progress
-        voters = group.raft.configuration.voters
-        able = [node for node in detector.contacts if node in voters and not progress[node].recovering]
+        able = self.transfers.successors(group)
         return max(able, key=lambda n: (-detector.broken_count(n), progress[n].match_index), default=0)

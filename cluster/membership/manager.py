@@ -6,6 +6,7 @@ from functools import partial
 
 from cluster.membership import roster_changes
 from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.leadership_transfers import LeadershipTransfers
 from cluster.membership.lifecycle import Lifecycle
 from cluster.membership.peer import Peer
 from cluster.membership.reconfiguration import Reconfiguration
@@ -52,6 +53,7 @@ class MembershipManager:
         detector: FailureDetector,
         *,
         handles: Mapping[int, Handle],
+        transfers: LeadershipTransfers,
         envelope: Callable[[int], Envelope],
         dead_node_ms: int,
     ) -> None:
@@ -63,7 +65,7 @@ class MembershipManager:
         self.profile_refusal = ""
         self.leaves_last = False
         self._registration: tuple[Profile, RosterRequest] | None = None
-        self._reconfiguration = Reconfiguration(node, groups, detector)
+        self._reconfiguration = Reconfiguration(node, groups, detector, transfers)
         self._idle_ticks = 0
         self.follow(roster)
 

@@ -10,8 +10,8 @@
 from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.leadership_transfers import LeadershipTransfers
 from cluster.raft.membership import MembershipChange, Operation
-from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP
@@ -21,11 +21,18 @@ TRANSFER_BACKOFF_MS = 5_000
 
 
 class Reconfiguration:
-    def __init__(self, node: int, groups: Mapping[int, Group], detector: FailureDetector) -> None:
+    def __init__(
+        self,
+        node: int,
+        groups: Mapping[int, Group],
+        detector: FailureDetector,
+        transfers: LeadershipTransfers,
+    ) -> None:
         self._node = node
         self._groups = groups
         self._detector = detector
-        self._transfers: dict[int, tuple[int, int]] = {}  # group -> own term and time of the last attempt
+        self._transfers = transfers
+        self._attempts: dict[int, tuple[int, int]] = {}  # group -> own term and time of the last transfer
 
     def tick(self, roster: Roster, now_ms: int) -> bool:
         """Take the next step in each group that this node leads. Returns whether any of them has steps left."""
@@ -57,7 +64,7 @@ class Reconfiguration:
             return []  # the plan withdrew a vote that was being granted; the next plan keeps it
         ready = [node for node in wanted if self._is_ready(group, node)]
         if self._node not in wanted:
-            if successors := [node for node in ready if node in voters and self._may_succeed(group, node)]:
+            if successors := [node for node in self._transfers.successors(group) if node in ready]:
                 self._transfer(
                     group, placement.leader if placement.leader in successors else successors[0], now_ms
                 )
@@ -95,17 +102,11 @@ class Reconfiguration:
         raft = group.raft
         return node in self._detector.contacts and raft.keeps_up(node) and not raft.progress[node].recovering
 
-    def _may_succeed(self, group: Group, node: int) -> bool:
-        """After a transfer has failed, a voter must show that it applies its logs: it may only be storing them."""
-        has_failed = self._transfers.get(group.id, (0, 0))[0] == group.raft.term
-        return not has_failed or self._detector.reports_health(node, Health.LEASED)
-
     def _transfer(self, group: Group, successor: int, now_ms: int) -> None:
-        term, attempted_ms = self._transfers.get(group.id, (0, 0))
-        if term != group.raft.term or now_ms - attempted_ms >= TRANSFER_BACKOFF_MS:
-            self._transfers[group.id] = (group.raft.term, now_ms)
-            group.raft.transfer_leader(successor)
-            group.touch()
+        term, attempted_ms = self._attempts.get(group.id, (0, 0))
+        is_due = term != group.raft.term or now_ms - attempted_ms >= TRANSFER_BACKOFF_MS
+        if is_due and self._transfers.begin(group, successor):
+            self._attempts[group.id] = (group.raft.term, now_ms)
 
 
 def is_placed(roster: Roster, group: Group) -> bool:
