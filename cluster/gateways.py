@@ -55,8 +55,7 @@ class Gateways:
         """A recovery may have taken back entries, and terms, that the gateways have seen."""
         for gateway in self._gateways.values():
             output = GroupOutput()
-            gateway.leader = gateway.term = gateway.applied = 0
-            gateway.reset(self._clock.now_ms, output)
+            gateway.forget(self._clock.now_ms, output)
             self._carry_out(gateway, output)
 
     def _receive_status(self, node: int, status: RelayStatus) -> None:

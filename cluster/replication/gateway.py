@@ -23,6 +23,9 @@ from cluster.replication.origin import REQUEST_AGAIN_MS, OriginStream
 from cluster.replication.turn import GroupOutput
 from cluster.types import Configuration
 
+ROLLBACK_MS = 10_000
+"""If only statuses of an older log come for so long, they are not of a deposed leader: the voters have older stores."""
+
 Unpack = Callable[[int, bytes, int], list[Any]]
 """`RelayPort.unpack`."""
 
@@ -57,6 +60,7 @@ class Gateway:
         self.barriers: list[tuple[int, int]] = []  # request id, and the commands that must be applied first
         self._touched = touched
         self._heard_ms = 0
+        self._older = (0, 0)  # when the first and the last of a row of older statuses came
         self._requested = (0, 0)  # cursor and time of the last request
         self._behind_at = -1  # the cursor when the last status showed frames that had not arrived
 
@@ -98,8 +102,11 @@ class Gateway:
 
     def receive_status(self, leader: int, status: RelayStatus, now_ms: int, output: GroupOutput) -> None:
         meta = status.meta
-        if (meta.term, meta.index) < (self.term, self.applied):
-            return
+        if meta.term < self.term or meta.index < self.applied:
+            if not self._is_rolled_back(now_ms):
+                return
+            self.forget(now_ms, output)
+        self._older = (0, 0)
         is_new = (leader, meta.term) != (self.leader, self.term)
         self.leader, self.revision, self._heard_ms = leader, status.revision, now_ms
         self.applied, self.term, self.last_ts, self.configuration, self.version = meta
@@ -110,6 +117,16 @@ class Gateway:
         if is_new:
             self.stream.leader = leader
             self.resend(1, now_ms, output)
+
+    def _is_rolled_back(self, now_ms: int) -> bool:
+        first_ms, last_ms = self._older
+        self._older = (first_ms if last_ms and now_ms - last_ms < ROLLBACK_MS // 2 else now_ms, now_ms)
+        return now_ms - self._older[0] >= ROLLBACK_MS
+
+    def forget(self, now_ms: int, output: GroupOutput) -> None:
+        """The shard may have taken back entries, and terms, that this gateway has seen."""
+        self.leader = self.term = self.applied = 0
+        self.reset(now_ms, output)
 
     def receive_frame(self, frame: RelayFrame, unpack: Unpack, now_ms: int, output: GroupOutput) -> None:
         """A deposed leader's frame is as good as any: it has only effects of committed entries."""
