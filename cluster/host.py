@@ -154,7 +154,12 @@ class Host:
         self.has_stalled = False  # it stood still for so long that it may count as dead; cleared from outside
         self.balancer = LeaderBalancer(self.node, self.groups, self.peers, self.failure_detector)
         self.consistency_check = ConsistencyCheck(
-            self.node, self.groups, self.peers, self.clock, self._envelope
+            self.node,
+            self.groups,
+            self.peers,
+            self.clock,
+            self._envelope,
+            unrecovered=self.replicas.unrecovered,
         )
         self.upgrade = Upgrade(options.version, self.groups, self.peers)
         self._session_expiry = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)

@@ -69,6 +69,15 @@ class ReplicaSet:
         """Whether a majority lacks this node, because it lacks data. A copy for a planned move does not count."""
         return any(self._is_missed(group) for group in self.groups.values() if group.raft.recovering)
 
+    def unrecovered(self) -> int:
+        """In how many groups an earlier store of this node may have entries that the group cannot do without.
+
+        The roster does not tell: a node keeps a vote that is to move until the shard's leader has moved it. Only a
+        status shows that it has none.
+        """
+        recovering = {gid for gid, group in self.groups.items() if group.raft.recovering}
+        return len(recovering | {gid for gid, gateway in self.gateways.items() if not gateway.term})
+
     def _is_missed(self, group: Group) -> bool:
         if group.gateway is not None:
             return not group.gateway.leader
@@ -125,6 +134,8 @@ class ReplicaSet:
     def create(self, gid: int) -> Group | None:
         """The replica of a group; an empty one if there was none. None: there can be none yet."""
         if gid not in self.groups and gid in self.gateways and gid not in self._deleting:
+            if self._store.is_full and gid not in self._store.groups():
+                return None  # `form` cannot wait for space; the leader tries again
             self._store.form(gid, first_configuration_of(self._roster, gid), recovering=True)
             self._open(self.gateways[gid].stream).gateway = self.gateways[gid]
         return self.groups.get(gid)

@@ -53,7 +53,11 @@ class ConsistencyCheck:
         peers: Mapping[int, Peer],
         clock: Clock,
         envelope: Callable[[int], Envelope],
+        *,
+        unrecovered: Callable[[], int],
     ) -> None:
+        """Args: unrecovered: `ReplicaSet.unrecovered`."""
+        self._unrecovered = unrecovered
         self._node = node
         self._groups = groups
         self._peers = peers
@@ -126,8 +130,7 @@ class ConsistencyCheck:
         return {ChecksumReport: self._receive_report, ResyncVote: self._receive_resync_vote}
 
     def _receive_resync_vote(self, node: int, message: ResyncVote) -> None:
-        is_intact = not any(group.raft.recovering for group in self._groups.values())
-        self.resync_lock.receive(node, message, is_intact=is_intact)
+        self.resync_lock.receive(node, message, is_intact=not self._unrecovered())
 
     def _receive_report(self, node: int, report: ChecksumReport) -> None:
         state = self._state(report.group)
@@ -152,7 +155,7 @@ class ConsistencyCheck:
             if len(reports) >= len(nodes):
                 del state.reports[index]
             return
-        has_majority = 2 * len(sides[0]) > len(nodes)
+        has_majority = 2 * len(sides[0]) > len({*nodes, *reports})  # some may have left since they reported
         awaited = [
             node for node, peer in self._peers.items() if peer.up and node in nodes and node not in reports
         ]

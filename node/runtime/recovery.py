@@ -39,7 +39,7 @@ class Recovery:
     """Polled once a second: ends quarantines, salvages unrepairable entries, and persists the peers' marks."""
 
     def __init__(self, host: Host, store: LmdbStore, records: ClusterRecords) -> None:
-        self._groups = host.groups
+        self._replicas = host.replicas
         self._peers = host.peers
         self._repair = host.repair
         self._store = store
@@ -48,25 +48,23 @@ class Recovery:
         self._salvaged: set[tuple[int, int]] = set()  # (group, index)
         self._marks: dict[int, int] = {}  # as persisted
         self._polls = 0
-        self._is_recovering = bool(quarantined(self._path)) or self._recovering_groups > 0
+        self._is_recovering = bool(quarantined(self._path)) or any(
+            group.raft.recovering for group in host.groups.values()
+        )
         self._work: asyncio.Future[None] | None = None
 
     def poll(self) -> None:
         self._polls += 1
         if self._work is not None and not self._work.done():
             return
-        if self._is_recovering and not self._recovering_groups:
+        if self._is_recovering and not (unrecovered := self._replicas.unrecovered()):
             self._is_recovering = False
-            logger.info("all %d groups of this node have recovered", len(self._groups))
-            self._run_in_thread(self._end_quarantines)
+            logger.info("all %d groups of this node have recovered", len(self._replicas.groups))
+            self._run_in_thread(self._end_quarantines, unrecovered)
         elif rows := self._rows_to_salvage():
             self._run_in_thread(salvage, self._path, rows)
         elif self._polls % SAVE_MARKS_POLLS == 0:
             self._run_in_thread(self._save_marks)
-
-    @property
-    def _recovering_groups(self) -> int:
-        return sum(group.raft.recovering for group in self._groups.values())
 
     def close(self) -> None:
         """Persist the final marks. No other thread may write any more."""
@@ -85,11 +83,11 @@ class Recovery:
         self._salvaged.update(rows)
         return {key: row for key, row in rows.items() if row}
 
-    def _end_quarantines(self) -> None:
+    def _end_quarantines(self, unrecovered: int) -> None:
         record = self._records.bootstrap_record
         assert record is not None
         for directory in quarantined(self._path):
-            if not is_replaced(cluster_of(directory), record, self._recovering_groups):
+            if not is_replaced(cluster_of(directory), record, unrecovered):
                 logger.warning(
                     "%s is kept: it may have data that this cluster lacks; delete it if nobody needs it",
                     directory,

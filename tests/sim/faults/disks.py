@@ -149,9 +149,7 @@ class DiskFaults:
         if not self._quarantined:
             return
         for node in self._quarantined:
-            recovering = sum(
-                group.raft.recovering for group in self._run.cluster.cores[node].host.groups.values()
-            )
+            recovering = self._run.cluster.cores[node].host.replicas.unrecovered()
             if bootstrap.is_replaced(CLUSTER, self._bootstrap_record, recovering):
                 raise Violation("quarantined store deleted", f"n{node} has not got its data back")
         self._crash_all()

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cluster.repair.entry_repair import GIVE_UP_MS
+from cluster.replication.gateway import ROLLBACK_MS
 from cluster.roster import Placement
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
@@ -49,7 +50,8 @@ class Shard:
 
     def plan(self, voters: tuple[int, ...], monkeypatch: pytest.MonkeyPatch) -> None:
         """Have the roster want these voters from now on."""
-        wanted = (self.cluster.roster.placements[0], Placement(tuple(sorted(voters)), voters[0]))
+        metadata, _, *added = self.cluster.roster.placements
+        wanted = (metadata, Placement(tuple(sorted(voters)), voters[0]), *added)
         monkeypatch.setattr(
             "cluster.membership.lifecycle.Lifecycle.next_roster",
             lambda _self, roster, _now_ms: replace(roster, placements=wanted),
@@ -81,8 +83,61 @@ def test_lost_message_is_given_up_while_a_new_replica_waits_for_it(monkeypatch: 
         for node in shard.voters:
             shard.cluster.cores[node].host.groups[SHARD].compact_soon()
         shard.run(200)
-    staying = [node for node in shard.voters if node != shard.leader][0]
+    staying = next(node for node in shard.voters if node != shard.leader)
     shard.plan((shard.leader, staying, shard.gateways[0]), monkeypatch)
     shard.run(2_000)
     assert shard.cluster.cores[shard.gateways[0]].host.groups[SHARD].raft.recovering
     assert shard.consume(shard.leader, GIVE_UP_MS + 5_000) == [b"intact"]
+
+
+def test_lost_store_has_not_recovered_while_it_may_vote_in_a_shard_without_a_leader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The roster wants its vote elsewhere, so it has no replica. But its quarantined store may have the last copy."""
+    shard = Shard()
+    cluster, (leaving, *staying) = shard.cluster, shard.voters
+    monkeypatch.setattr("cluster.membership.reconfiguration.Reconfiguration.tick", lambda *_: False)
+    shard.plan((*staying, shard.gateways[0]), monkeypatch)
+    shard.run(2_000)
+    for node in (leaving, staying[0]):
+        cluster.crash(node)
+        cluster.resync(cluster.world.nodes[node])
+    shard.run(3_000)
+    for node in (leaving, staying[0]):
+        cluster.world.start(node)
+    shard.run(5_000)
+    host = cluster.cores[leaving].host
+    assert not any(group.raft.recovering for group in host.groups.values())
+    assert host.replicas.unrecovered() == 1
+    assert cluster.cores[shard.gateways[1]].host.replicas.unrecovered() == 0
+
+
+def test_gateway_follows_a_shard_whose_voters_have_got_older_stores_back() -> None:
+    shard = Shard()
+    shard.publish(shard.leader, b"old")
+    world, gateway = shard.cluster.world, shard.gateways[0]
+    copies = {node: world.nodes[node].disk.copy().images[SHARD] for node in shard.voters}
+    for _ in range(3):
+        shard.cluster.cores[shard.leader].host.balancer.transfer_leadership()
+        shard.cluster.world.wake(world.nodes[shard.leader])
+        shard.publish(gateway, b"taken back")
+        shard.leader = shard.cluster.cores[gateway].host.handles[SHARD].leader
+    for node, image in copies.items():
+        shard.cluster.crash(node)
+        disk = world.nodes[node].disk
+        disk.durable[SHARD], disk.images[SHARD] = image, image.copy()
+    for node in copies:
+        world.start(node)
+    shard.run(ROLLBACK_MS + 5_000)
+    assert shard.consume(gateway, 1_000) == [b"old"]
+
+
+def test_full_node_forms_no_group_for_a_new_replica() -> None:
+    shard = Shard()
+    node = shard.gateways[0]
+    disk, replicas = shard.cluster.world.nodes[node].disk, shard.cluster.cores[node].host.replicas
+    del disk.images[SHARD]  # as if the shard had been added
+    disk.is_full = True
+    assert replicas.create(SHARD) is None and SHARD not in disk.groups()
+    disk.is_full = False
+    assert replicas.create(SHARD) is not None
