@@ -88,6 +88,7 @@ class Raft:
         "draw",
         "election_elapsed",
         "election_timeout",
+        "has_next_batch",
         "id",
         "is_lazy",
         "is_transfer",
@@ -137,6 +138,7 @@ class Raft:
         self.leadership: Leadership | None = None
         self.votes: dict[int, bool] = {}
         self.commit_offer = 0  # of the leader of this term; this log matches up to there
+        self.has_next_batch = False  # set from outside: the next commit here is followed by a proposal
         self.is_lazy = False  # set from outside: no client of this node waits for commits
         self.is_transfer = False  # the old leader requested this campaign
         self.self_vote_number = 0  # number of the Ready that makes the own vote durable; 0: none yet

@@ -216,7 +216,7 @@ def on_persisted(raft: "Raft") -> None:
     lead = raft.leadership
     assert lead is not None
     maybe_commit(raft)
-    if not lead.wants_broadcast:
+    if not lead.wants_broadcast and not raft.has_next_batch:  # else the commit index rides on its append
         for progress in lead.peers:
             if offer_for(raft, progress) and _needs_commit(raft, progress):
                 _send_commit(raft, progress)

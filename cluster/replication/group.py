@@ -148,6 +148,8 @@ class Group:
         self.stream.submit(parts, is_deferred=is_deferred)
         if self.stream.can_form:
             self.touch()
+        else:
+            self.raft.has_next_batch = self.stream.is_awaited
 
     def barrier(self, request_id: int) -> None:
         """Put the request id into `GroupOutput.passed` once this replica is current (Raft dissertation 6.4)."""
@@ -325,6 +327,7 @@ class Group:
         self.latencies.observe(now_ms)
         if not self.installing:
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
+        self.raft.has_next_batch = stream.is_awaited
         self.raft.is_lazy = not (stream.pending or barriers.waiting or self.machine.serves())
         if self.raft.has_ready():
             self.touch()

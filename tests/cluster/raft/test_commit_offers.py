@@ -43,6 +43,17 @@ def test_offer_replaces_the_notice_of_the_commit() -> None:
     assert (group[1].data, group.wire) == ([b"x"], [])
 
 
+def test_no_offer_if_the_commit_index_can_ride_on_the_next_append() -> None:
+    group = proposed()
+    group[1].raft.has_next_batch = True
+    group.persist(1)
+    group.pump()
+    assert group.wire == []
+    group.heal()
+    group.settle()
+    assert group[2].data == [b"x"]
+
+
 @pytest.mark.parametrize(("voters", "learners", "node"), [(4, (), 2), (3, (4,), 4)])
 def test_no_offer_without_a_majority(voters: int, learners: tuple[int, ...], node: int) -> None:
     group = proposed(voters, learners)
