@@ -1,6 +1,6 @@
 """The gateways of one node: it gives them their ticks, turns and messages, and sends what they ask for."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 
 from cluster.cluster_time import Clock
 from cluster.replica_set import ReplicaSet
@@ -51,9 +51,9 @@ class Gateways:
             if gateway.leader == node:
                 gateway.leader = 0
 
-    def reset(self) -> None:
-        """A recovery may have taken back entries, and terms, that the gateways have seen."""
-        for gateway in self._gateways.values():
+    def reset(self, gids: Container[int]) -> None:
+        """A recovery may have taken back entries, and terms, that these gateways have seen."""
+        for gateway in [each for each in self._gateways.values() if each.id in gids]:
             output = GroupOutput()
             gateway.forget(self._clock.now_ms, output)
             self._carry_out(gateway, output)

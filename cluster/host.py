@@ -264,8 +264,6 @@ class Host:
     def adopt_roster(self, roster: Roster) -> None:
         """Go by a committed roster from now on, unless this node has a newer one. `Turn.roster` reports it."""
         if roster.revision > self.roster.revision:
-            if roster.generation > self.roster.generation:
-                self.gateways.reset()
             self.membership.follow(roster)
             self._turn.roster = roster
             self._update_peers(roster)

@@ -1,8 +1,8 @@
 """The steps of a recovery, on the node that the operator has asked.
 
 1. Survey: all members that answer report their replicas, and the plan is made.
-2. Fence: every survivor stores the roster without the lost nodes, and holds the groups that lack a quorum. The other
-   groups apply their repairs.
+2. Fence: every survivor stores the roster without the lost nodes, and holds the groups that lack a quorum. A shard
+   that nobody has gets an empty replica. The other groups apply their repairs.
 3. Survey again, now that no log of these groups can move. Only if that gives the same plan:
 4. Force: each source restarts its groups (cluster/raft/forced.py).
 
@@ -12,14 +12,14 @@ Each procedure is a generator without IO. It yields a request for all members, i
 that came. It repeats a request until it can go on, so its caller sets a deadline.
 """
 
-from collections.abc import Collection, Generator
+from collections.abc import Collection, Generator, Sequence
 from typing import TypeAlias
 
 from cluster.host import Host
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.recovery.participant import Message, Repairs
-from cluster.recovery.plan import Plan, Report, make_plan
-from cluster.recovery.survey import Replica
+from cluster.recovery.plan import Plan, Report, Restart, make_plan
+from cluster.recovery.survey import Loss, Replica
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
@@ -29,11 +29,13 @@ Procedure: TypeAlias = Generator[Message, list[Message], Plan]
 CHANGED = "the cluster has changed since the plan was shown: run the command again"
 
 
-def survey(host: Host, names: Collection[str], held: Collection[int] = ()) -> Procedure:
+def survey(host: Host, names: Collection[str], held: Sequence[Restart] = ()) -> Procedure:
     """Make the plan, once all nodes that answer have the same roster. Without `held`, no replica changes."""
+    hold = [restart.group for restart in held]
+    create = [(restart.group, restart.source) for restart in held if restart.loss is Loss.ALL]
     while True:
         roster = host.roster
-        replies = yield _request(host, hold=list(held))
+        replies = yield _request(host, hold=hold, create=create)
         rosters = [
             Roster.decode(reply["roster"].encode()) for reply in replies if reply["node"] in roster.members
         ]
@@ -64,8 +66,8 @@ def recover(host: Host, names: Collection[str], plan_id: str, repairs: Repairs) 
     if not plan.restarts:
         return plan
     host.adopt_roster(plan.roster)
-    held = [restart.group for restart in plan.restarts]
-    repairing = {gid: (0, 0) for gid in host.groups if gid not in held and gid != METADATA_GROUP}
+    held = plan.restarts
+    repairing = {gid: (0, 0) for gid in host.handles if gid not in plan.keepers and gid != METADATA_GROUP}
     while True:
         _repair(host, repairing, repairs)
         plan = yield from survey(host, names, held)
@@ -73,9 +75,11 @@ def recover(host: Host, names: Collection[str], plan_id: str, repairs: Repairs) 
             raise ChangeRefused(CHANGED)
         if not repairing:
             break
-    reports = _reports(plan.roster, (yield _request(host, force=list(plan.restarts))))
+    replies = yield _request(host, force=list(plan.restarts), keepers=list(plan.keepers.items()))
+    reports = _reports(plan.roster, replies)
     for group, source, _, term, _ in plan.restarts:
-        if source not in reports or reports[source].replicas[group].end[0] < term:
+        replica = reports[source].replicas.get(group) if source in reports else None
+        if replica is None or replica.end[0] < term:
             raise ChangeRefused(
                 f"{plan.roster.members[source].name} has not restarted all of its groups: run the command again"
             )
@@ -99,7 +103,10 @@ def _request(host: Host, **orders: object) -> Message:
 
 def _reports(roster: Roster, replies: list[Message]) -> dict[int, Report]:
     return {
-        reply["node"]: Report(reply["contacts"], list(map(Replica.decode, reply["replicas"])))
+        reply["node"]: Report(
+            reply["contacts"],
+            {gid: Replica.decode(each) for gid, each in enumerate(reply["replicas"]) if each},
+        )
         for reply in replies
         if reply["node"] in roster.members
     }

@@ -1,15 +1,18 @@
 """A survivor's part in a recovery: it carries out the coordinator's requests, and reports its replicas.
 
-A request has the coordinator's `roster`, and may name groups to `hold` and restarts to `force`. Each can be repeated.
+A request has the coordinator's `roster`, and may name groups to `hold`, replicas to `create`, and restarts to `force`
+with their `keepers`. Each can be repeated.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
+from dataclasses import replace
 from typing import Any
 
 from cluster.host import Host
 from cluster.raft import forced
-from cluster.recovery.plan import Loss, Restart
-from cluster.recovery.survey import describe
+from cluster.recovery.plan import Restart
+from cluster.recovery.survey import Loss, Replica, describe
+from cluster.replication import version
 from cluster.replication.group import Group
 from cluster.replication.origin import GONE, HEADER
 from cluster.roster import NODE_ID_MAX, Roster
@@ -21,9 +24,11 @@ Repairs = Callable[[int], bytes]
 """The commands that a group must apply before any group goes on with fewer entries than it had."""
 
 ORIGIN = NODE_ID_MAX
-"""Stands for the recovery as the origin of a batch. Its epoch records what happened: generation, term, and one bit for
-whether entries may be lost."""
+"""Stands for the recovery as the origin of a batch. Its epoch records what happened: generation, one bit for whether
+the group was emptied, term, and one bit for whether entries may be lost."""
 _GENERATION_SHIFT = 40
+_EMPTIED = 1 << 39
+_HAS_LOST = 1
 
 
 def answer(host: Host, request: Message, repairs: Repairs) -> Message:
@@ -31,21 +36,41 @@ def answer(host: Host, request: Message, repairs: Repairs) -> Message:
     known, roster = host.roster, Roster.decode(request["roster"].encode())
     host.adopt_roster(roster)
     if known.generation == roster.generation:
+        keepers = dict(request.get("keepers", ()))
         for gid, source, end, term, loss in request.get("force", ()):
-            if source == host.node:
-                _force(host, Restart(gid, source, tuple(end), term, Loss(loss)), repairs(gid))
-    for gid in request.get("hold", ()):
-        forced.hold(host.groups[gid].raft)
-        host.groups[gid].touch()
+            if source == host.node and gid in host.groups:
+                restart = Restart(gid, source, tuple(end), term, Loss(loss))
+                _force(host, restart, keepers.get(gid, host.roster.members), repairs(gid))
+    for gid, node in request.get("create", ()):
+        if node == host.node:
+            host.replicas.create(gid)
+    _hold(host, request.get("hold", ()))
+    groups = [host.groups.get(gid) for gid in host.handles]
     return {
         "node": host.node,
         "roster": known.encode().decode(),
         "contacts": list(host.failure_detector.contacts),
-        "replicas": [describe(group.raft, group.machine.version).encode() for group in host.groups.values()],
+        "replicas": [group and _describe(group, host.roster).encode() for group in groups],
     }
 
 
-def _force(host: Host, restart: Restart, commands: bytes) -> None:
+def _describe(group: Group, roster: Roster) -> Replica:
+    replica = replace(describe(group.raft, group.version), loss=loss_of(group, roster))
+    if group.gateway is not None and not replica.last_index:
+        return replace(replica, configurations=(group.gateway.configuration,))
+    return replica
+
+
+def _hold(host: Host, gids: Collection[int]) -> None:
+    """A gateway may have seen entries and terms that go now. No leader can show it others before the restart."""
+    host.gateways.reset(gids)
+    for gid in gids:
+        if (group := host.groups.get(gid)) is not None:
+            forced.hold(group.raft)
+            group.touch()
+
+
+def _force(host: Host, restart: Restart, members: Collection[int], commands: bytes) -> None:
     """Does nothing if the replica has changed since the plan was made."""
     group = host.groups[restart.group]
     raft, roster = group.raft, host.roster
@@ -53,16 +78,22 @@ def _force(host: Host, restart: Restart, commands: bytes) -> None:
         return
     if group.installing or raft.log.pending_snapshot is not None:
         return
-    has_lost = restart.loss is not Loss.NONE or has_lost_entries(group, roster)
-    epoch = roster.generation << _GENERATION_SHIFT | restart.term << 1 | has_lost
-    batch = (EntryKind.BATCH, HEADER.pack(ORIGIN, epoch, 1) + commands)
-    forced.force(
-        raft, restart.term, roster.members, [batch, (EntryKind.ORIGIN_GONE, GONE.pack(ORIGIN, epoch))]
-    )
+    losses = {restart.loss, loss_of(group, roster)} - {Loss.NONE}
+    marks = (_EMPTIED if Loss.ALL in losses else 0) | (_HAS_LOST if losses else 0)
+    epoch = roster.generation << _GENERATION_SHIFT | restart.term << 1 | marks
+    entries = [
+        (EntryKind.BATCH, HEADER.pack(ORIGIN, epoch, 1) + commands),
+        (EntryKind.ORIGIN_GONE, GONE.pack(ORIGIN, epoch)),
+    ]
+    if not raft.last_index:  # its queues must not be created by the rules of the first version
+        entries.insert(0, (EntryKind.VERSION, version.encode(host.upgrade.reached)))
+    forced.force(raft, restart.term, members, entries)
     group.touch()
 
 
-def has_lost_entries(group: Group, roster: Roster) -> bool:
-    """Whether the last recovery has restarted a group from a log that may lack committed entries."""
+def loss_of(group: Group, roster: Roster) -> Loss:
+    """What the last recovery has cost a group. `UNKNOWN` counts as `NEWEST` here."""
     epoch = group.origins.get(ORIGIN)[0]
-    return epoch >> _GENERATION_SHIFT == roster.generation and bool(epoch & 1)
+    if epoch >> _GENERATION_SHIFT != roster.generation or not epoch & _HAS_LOST:
+        return Loss.NONE
+    return Loss.ALL if epoch & _EMPTIED else Loss.NEWEST

@@ -1,39 +1,34 @@
 """The plan of a recovery: a pure function of the roster, the names of the lost nodes, and the reports of the others."""
 
 import zlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from enum import StrEnum
 from typing import NamedTuple
 
 from cluster.membership import planner, roster_changes
 from cluster.membership.roster_changes import MEMBERS_MAX, ChangeRefused, UnknownMember
 from cluster.raft.membership import is_voter
 from cluster.raft.quorum import joint_value
-from cluster.recovery.survey import Replica
+from cluster.recovery.survey import Loss, Replica
 from cluster.replication import version
 from cluster.roster import GENERATION_SHIFT, NODE_ID_MAX, Departure, Roster, State
 from cluster.types import METADATA_GROUP, Configuration
 
 
 class Report(NamedTuple):
-    """Of one node. `contacts`: the peers that it is in contact with. `replicas`: by group."""
+    """Of one node. `contacts`: the peers that it is in contact with. `replicas`: by group, those that it has."""
 
     contacts: Collection[int]
-    replicas: Sequence[Replica]
+    replicas: Mapping[int, Replica]
 
     @property
     def is_blank(self) -> bool:
-        """Whether the node runs on a new disk, and has got nothing of some group."""
-        return any(not replica.is_whole and not replica.last_index for replica in self.replicas)
-
-
-class Loss(StrEnum):
-    """What a group loses if it goes on from its source."""
-
-    NONE = "none"  # no majority could commit without a survivor
-    NEWEST = "newest"  # whatever the lost nodes have committed among themselves
-    UNKNOWN = "unknown"  # the survivors were still copying the group, so any amount may be missing
+        """Whether the node runs on a new disk, and has got nothing of some group. Not so if that only moves here."""
+        return any(
+            gid == METADATA_GROUP or is_voter(replica.configurations[0], replica.node)
+            for gid, replica in self.replicas.items()
+            if not replica.is_whole and not replica.last_index
+        )
 
 
 class Restart(NamedTuple):
@@ -48,12 +43,21 @@ class Restart(NamedTuple):
 
 @dataclass(slots=True, frozen=True)
 class Plan:
-    """Args: roster: the one that fences the lost nodes. is_begun: an earlier run has made that roster."""
+    """What a recovery has left to do.
+
+    Args:
+        roster: the one that fences the lost nodes.
+        is_begun: an earlier run has made that roster.
+        keepers: for each group that is restarted, the survivors with a replica. They stay its members for now.
+        losses: of the groups that may lose committed entries, also if an earlier run has restarted them.
+    """
 
     lost: tuple[str, ...]
     roster: Roster
     is_begun: bool
     restarts: tuple[Restart, ...]
+    keepers: Mapping[int, tuple[int, ...]]
+    losses: Mapping[int, Loss]
 
     @property
     def id(self) -> str:
@@ -68,8 +72,11 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
     lost = _lost_members(roster, names, reports)
     survivors = [node for node in roster.members if node not in lost]
     _check_survivors(roster, survivors, reports)
-    by_group = zip(*[reports[node].replicas for node in survivors], strict=True)
-    planned = [_plan_group(gid, replicas) for gid, replicas in enumerate(by_group)]
+    by_group = [
+        [reports[node].replicas[gid] for node in survivors if gid in reports[node].replicas]
+        for gid in range(len(roster.placements))
+    ]
+    planned = [_plan_group(gid, replicas, survivors) for gid, replicas in enumerate(by_group)]
     restarts = tuple([each for each in planned if each is not None])
     if lost and not restarts:
         gone = " ".join(dict.fromkeys([roster.members[node].profile.node_name for node in lost]))
@@ -77,7 +84,17 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
             f"every group still has a majority, so there is nothing to recover: `warren drain {gone}` "
             "removes nodes without any loss"
         )
-    return Plan(tuple(sorted(set(names))), _without(roster, lost) if lost else roster, not lost, restarts)
+    keepers = {each.group: tuple([replica.node for replica in by_group[each.group]]) for each in restarts}
+    earlier = [(gid, each.loss) for gid, replicas in enumerate(by_group) for each in replicas if not lost]
+    losses = worst_losses([*earlier, *[(each.group, each.loss) for each in restarts]])
+    fencing = _without(roster, lost) if lost else roster
+    return Plan(tuple(sorted(set(names))), fencing, not lost, restarts, keepers, losses)
+
+
+def worst_losses(losses: Iterable[tuple[int, Loss]]) -> dict[int, Loss]:
+    """By group, ascending. Those that lose nothing are left out."""
+    ordered = sorted(losses, key=lambda each: (each[0], list(Loss).index(each[1])))
+    return {gid: loss for gid, loss in ordered if loss is not Loss.NONE}
 
 
 def _lost_members(roster: Roster, names: Collection[str], reports: Mapping[int, Report]) -> list[int]:
@@ -110,7 +127,7 @@ def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int,
             f"no answer from {', '.join(silent)}: start every node that still has its data, "
             "and name all others in --lost"
         )
-    replicas = [replica for node in survivors for replica in reports[node].replicas]
+    replicas = [replica for node in survivors for replica in reports[node].replicas.values()]
     if max([replica.version for replica in replicas]) < version.ROSTER and any(
         r.last_index for r in replicas
     ):
@@ -120,22 +137,25 @@ def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int,
         )
 
 
-def _plan_group(gid: int, replicas: Sequence[Replica]) -> Restart | None:
+def _plan_group(gid: int, replicas: Sequence[Replica], survivors: Sequence[int]) -> Restart | None:
     """None: the group goes on by itself."""
     if any(_can_lead(replica, replicas) for replica in replicas):
         return None
+    term = max([replica.term for replica in replicas], default=0) + 1
+    if not any(replica.last_index for replica in replicas):
+        if gid == METADATA_GROUP:
+            raise ChangeRefused(
+                "no surviving node has a copy of the definitions: bring a lost node back, or restore a backup"
+            )
+        # Not by the placement, which may change: two runs must never restart a shard on two nodes.
+        return Restart(gid, survivors[gid % len(survivors)], (0, 0), term, Loss.ALL)
     source = choose_source(replicas)
-    if not source.last_index:
-        group = "the definitions" if gid == METADATA_GROUP else f"shard {gid}"
-        raise ChangeRefused(
-            f"no surviving node has a copy of {group}: bring a lost node back, or restore a backup"
-        )
     whole = [replica.node for replica in replicas if replica.is_whole]
     if all(_needs_one_of(configuration, whole) for configuration in source.configurations):
         loss = Loss.NONE
     else:
         loss = Loss.NEWEST if whole else Loss.UNKNOWN
-    return Restart(gid, source.node, source.end, max([replica.term for replica in replicas]) + 1, loss)
+    return Restart(gid, source.node, source.end, term, loss)
 
 
 def choose_source(replicas: Sequence[Replica]) -> Replica:

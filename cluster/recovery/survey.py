@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from enum import StrEnum
 from typing import Any
 
 from cluster.ports import RepairPending
@@ -15,15 +16,26 @@ from cluster.types import Configuration, Entry, EntryKind
 SCAN_BYTES_MAX = 1 << 20
 
 
+class Loss(StrEnum):
+    """What a group loses if it goes on from its source."""
+
+    NONE = "none"  # no majority could commit without a survivor
+    NEWEST = "newest"  # whatever the lost nodes have committed among themselves
+    UNKNOWN = "unknown"  # the survivors were still copying the group, so any amount may be missing
+    ALL = "all"  # no survivor has a copy, so the shard restarts empty
+
+
 @dataclass(slots=True, frozen=True)
 class Replica:
     """One node's replica of one group.
 
     Args:
         terms: (index, term) of the entry at `commit`, and of each later entry that begins a term.
-        configurations: as of `commit`, and after each later change in the log.
+        configurations: as of `commit`, and after each later change in the log. An empty replica has the one that
+            its gateway has heard of last.
         is_whole: it has all that it has ever acknowledged, so it is not recovering (cluster/raft/recovering.py).
         version: the highest that its state or its log names.
+        loss: what the group has lost in the present recovery already.
     """
 
     node: int
@@ -34,6 +46,7 @@ class Replica:
     configurations: tuple[Configuration, ...]
     is_whole: bool
     version: int
+    loss: Loss = Loss.NONE
 
     @property
     def end(self) -> tuple[int, int]:
@@ -65,6 +78,7 @@ class Replica:
             configurations=tuple(configurations),
             is_whole=fields["is_whole"],
             version=fields["version"],
+            loss=Loss(fields.get("loss", Loss.NONE)),
         )
 
 

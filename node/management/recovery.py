@@ -1,7 +1,7 @@
 """Runs the procedures of cluster/recovery/ over the queries between nodes, and describes them for operators."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
 from cluster.membership.availability import Readiness
@@ -9,7 +9,8 @@ from cluster.membership.roster_changes import ChangeRefused
 from cluster.recovery import participant
 from cluster.recovery.coordinator import Procedure
 from cluster.recovery.participant import Message
-from cluster.recovery.plan import Loss, Plan
+from cluster.recovery.plan import Plan, worst_losses
+from cluster.recovery.survey import Loss
 from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.records import RECOVERED_VHOST
@@ -47,18 +48,20 @@ async def run(procedure: Procedure, ask_all: Callable[[Message], Awaitable[list[
 def answer(core: NodeCore, request: Message) -> Message:
     """This node's reply to a query: for its `progress`, for its `queues_in` some groups, or of a procedure."""
     if "progress" in request:
-        return {"node": core.node_id, "waiting": _waiting_groups(core)}
+        return {"node": core.node_id, "waiting": _waiting_groups(core), "losses": list(_losses(core).items())}
     if "queues_in" in request:
         return {"queues": _queues_in(core, set(request["queues_in"]))}
     return participant.answer(core.host, request, repairs)
 
 
 def _waiting_groups(core: NodeCore) -> list[int]:
-    """The groups that this node does not serve yet, or that have queues which are not adopted yet."""
+    """The groups that this node does not serve yet, or whose queues are not adopted or created again yet."""
     host, metadata = core.host, core.metadata
     waiting = set(host.leases.lapsed)
+    losses = _losses(core)
     for gid, shard in core.shards.items():
-        if any(uid in metadata.uid_gaps for uid in shard.queue_uids() - metadata.topology.uids_in(gid)):
+        wanted, present = metadata.topology.uids_in(gid), shard.queue_uids()
+        if any(uid in metadata.uid_gaps for uid in present - wanted) or (gid in losses and wanted - present):
             waiting.add(gid)
     is_committed = host.groups[METADATA_GROUP].register.revision >= host.roster.revision
     if not is_committed or host.availability.readiness is not Readiness.SERVING:
@@ -66,14 +69,8 @@ def _waiting_groups(core: NodeCore) -> list[int]:
     return sorted(waiting)
 
 
-def groups_at_risk(core: NodeCore, plan: Plan) -> list[int]:
-    """Those that may lose committed entries, also if an earlier run of this recovery has restarted them."""
-    planned = {each.group for each in plan.restarts if each.loss is not Loss.NONE}
-    return sorted(planned | _groups_with_losses(core) if plan.is_begun else planned)
-
-
 def describe_plan(core: NodeCore, plan: Plan, replies: list[Message]) -> dict[str, Any]:
-    """`replies`: the `queues_in` the `groups_at_risk`. Other nodes may know newer queues than this one."""
+    """`replies`: the `queues_in` the groups with losses. Other nodes may know newer queues than this one."""
     names = {node: member.name for node, member in plan.roster.members.items()}
     return {
         "plan": plan.id,
@@ -89,14 +86,18 @@ def describe_plan(core: NodeCore, plan: Plan, replies: list[Message]) -> dict[st
             {"group": each.group, "source": node_name_of(names[each.source]), "loss": each.loss.value}
             for each in plan.restarts
         ],
-        "are_definitions_at_risk": METADATA_GROUP in groups_at_risk(core, plan),
-        "queues_at_risk": _describe_queues([queue for reply in replies for queue in reply["queues"]]),
+        "are_definitions_at_risk": METADATA_GROUP in plan.losses,
+        "queues_at_risk": _describe_risks(
+            [queue for reply in replies for queue in reply["queues"]], plan.losses
+        ),
     }
 
 
 def describe_progress(core: NodeCore, replies: list[Message]) -> dict[str, Any]:
     """`replies`: the `progress` of the nodes. Those that are joining are not waited for."""
-    roster, groups, at_risk = core.host.roster, list(core.host.groups), _groups_with_losses(core)
+    roster, groups = core.host.roster, list(core.host.handles)
+    reported = [(gid, Loss(loss)) for reply in replies for gid, loss in reply.get("losses", ())]
+    at_risk = worst_losses(reported)
     waiting = {reply["node"]: reply["waiting"] for reply in replies}
     recovered = core.metadata.topology.queues(RECOVERED_VHOST)
     return {
@@ -111,13 +112,13 @@ def describe_progress(core: NodeCore, replies: list[Message]) -> dict[str, Any]:
         "replicas": roster.replicas,
         "recovered_queues": _describe_queues([(each.vhost, each.name, each.group) for each in recovered]),
         "are_definitions_at_risk": METADATA_GROUP in at_risk,
-        "queues_at_risk": _describe_queues(_queues_in(core, at_risk)),
+        "queues_at_risk": _describe_risks(_queues_in(core, at_risk), at_risk),
     }
 
 
-def _groups_with_losses(core: NodeCore) -> set[int]:
+def _losses(core: NodeCore) -> dict[int, Loss]:
     host = core.host
-    return {gid for gid, group in host.groups.items() if participant.has_lost_entries(group, host.roster)}
+    return worst_losses((gid, participant.loss_of(group, host.roster)) for gid, group in host.groups.items())
 
 
 def _queues_in(core: NodeCore, groups: Collection[int]) -> list[QueueName]:
@@ -126,6 +127,10 @@ def _queues_in(core: NodeCore, groups: Collection[int]) -> list[QueueName]:
         for each in core.metadata.topology.queues()
         if each.group in groups
     ]
+
+
+def _describe_risks(queues: list[QueueName], losses: Mapping[int, Loss]) -> list[dict[str, Any]]:
+    return [each | {"loses_all": losses[each["shard"]] is Loss.ALL} for each in _describe_queues(queues)]
 
 
 def _describe_queues(queues: list[QueueName]) -> list[dict[str, Any]]:

@@ -213,6 +213,10 @@ class GroupLog:
             self._last = entry.index
             self._unflushed[entry.index] = number, entry
             self._cache.put(self._group, entry, number)
+        if self._live:
+            # An unfinished snapshot may have left entries that a recovery has replaced.
+            for entry in write.entries:
+                self._live.pop(entry.index, None)
         if write.hard_state is not None:
             self._hard = write.hard_state
         for key, changed in write.checkpoint_rows:

@@ -21,7 +21,7 @@ PLAN = {
     "is_begun": False,
     "groups": [{"group": group, "source": "n1", "loss": "newest"} for group in (0, 1, 2, 3, 5)],
     "are_definitions_at_risk": True,
-    "queues_at_risk": [queue("orders\x1b[2J")],
+    "queues_at_risk": [queue("orders\x1b[2J"), queue("gone") | {"loses_all": True}],
 }
 DONE = {
     "group_count": 6,
@@ -63,4 +63,5 @@ def test_plan_that_was_shown_is_carried_out(
     output = capsys.readouterr().out
     assert "definitions, shards 1-3, 5" in output
     listed = [line.split()[1] for line in output.splitlines() if line.startswith(("/ ", "recovered "))]
-    assert listed == ["orders\\x1b[2J", "late", "queue-7"]
+    assert "lose ALL their messages" in output.partition("gone ")[0]
+    assert listed == ["gone", "orders\\x1b[2J", "late", "queue-7"]

@@ -2,7 +2,8 @@
 
 The checks of run.py do not apply, because committed entries get lost. What must hold instead: all that a survivor had
 is kept, and all that was confirmed to a queue that the plan does not name; no uid is given out twice; new dead letters
-arrive; the lost nodes change nothing when they return; and the cluster grows back to equal replicas.
+arrive; the lost nodes change nothing when they return; every queue works through every
+survivor; and the cluster grows back to equal replicas.
 """
 
 import json
@@ -15,11 +16,12 @@ from typing import Any
 from cluster.membership.roster_changes import ChangeRefused, set_replicas
 from cluster.recovery import coordinator
 from cluster.recovery.coordinator import Procedure
-from cluster.recovery.plan import Loss, Plan
+from cluster.recovery.plan import Plan
+from cluster.recovery.survey import Loss
 from cluster.replication.envelope import Envelope
 from node.control import recovery as broker
 from node.management import recovery
-from tests.amqp_client import Confirmed
+from tests.amqp_client import Confirmed, Received
 from tests.sim.checks.history import Violation
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
@@ -71,7 +73,7 @@ def plan_at(cluster: SimCluster, node: int, *lost: str) -> Plan:
 def shown_at(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
     """The plan as the operator gets it."""
     core, plan = cluster.cores[node], plan_at(cluster, node, *lost)
-    replies = ask_all(cluster, node, {"queues_in": recovery.groups_at_risk(core, plan)})
+    replies = ask_all(cluster, node, {"queues_in": list(plan.losses)})
     return recovery.describe_plan(core, plan, replies)
 
 
@@ -113,9 +115,9 @@ def depths(cluster: SimCluster, *nodes: int) -> dict[int, int]:
 class Story:
     def __init__(self, seed: int) -> None:
         self.random = chance = random.Random(seed)
-        nodes = chance.choice((3, 3, 4, 5, 5))
+        nodes = chance.choice((3, 3, 4, 5, 5, 6, 7))
         self.cluster = SimCluster(
-            seed, nodes, shards=chance.choice((2, 4)), replicas=chance.choice((2, 3, 3))
+            seed, nodes, shards=chance.choice((2, 4)), replicas=chance.choice((1, 2, 3, 3, 3))
         )
         self.lost = sorted(chance.sample(range(1, nodes + 1), chance.randint(2, nodes - 1)))
         self.survivors = [node for node in range(1, nodes + 1) if node not in self.lost]
@@ -123,6 +125,7 @@ class Story:
         self.queues: dict[int, tuple[str, int]] = {}  # every uid that was given out: name and shard
         self.confirmed: dict[int, int] = {}  # by uid
         self.at_risk: set[int] = set()
+        self.emptied: set[int] = set()
 
     def tell(self) -> None:
         cluster = self.cluster
@@ -135,6 +138,7 @@ class Story:
             return
         self._check_messages(held)
         self._check_service()
+        self._check_every_node()
         self._return_of_the_lost()
         self._grow_back()
 
@@ -180,12 +184,17 @@ class Story:
 
         cluster.world.on_send.append(starve)
         for number in range(2):
-            replicas = [(node, group) for node in self.survivors for group in range(cluster.shards + 1)]
+            replicas = [
+                (node, group) for node in self.survivors for group in cluster.cores[node].host.handles
+            ]
             starved.update([each for each in replicas if chance.random() < 0.5])
             wait(cluster, chance.choice((0, 3_000, 3_000)))
             self._declare(client, f"late{number}")
             for name in chance.sample((f"late{number}", "old0", "old1", "dying0", "dying1"), 4):
                 self._publish(client, name)
+        if chance.random() < 0.3:  # replicas are on their way
+            cluster.request(client.node, partial(set_replicas, replicas=chance.randint(1, 5)))
+            wait(cluster, chance.randint(10, 400))
         for node in self.lost:
             cluster.retire(node)
         cluster.world.on_send.remove(starve)
@@ -214,7 +223,8 @@ class Story:
             node = chance.choice(self.survivors)
             try:
                 plan = plan_at(cluster, node, *self.names)
-                self.at_risk |= {each.group for each in plan.restarts if each.loss is not Loss.NONE}
+                self.at_risk |= set(plan.losses)
+                self.emptied |= {gid for gid, loss in plan.losses.items() if loss is Loss.ALL}
                 carry_out(cluster, node, plan, interrupt)
             except Interrupted:
                 continue
@@ -230,11 +240,15 @@ class Story:
     def _check_messages(self, held: list[dict[int, int]]) -> None:
         wait(self.cluster, 1_500)
         node = self.survivors[0]
-        found, topology = depths(self.cluster, node), self.cluster.cores[node].metadata.topology
+        found, topology = depths(self.cluster), self.cluster.cores[node].metadata.topology
+        if missing := [each.name for each in topology.queues() if each.uid not in found]:
+            raise Violation("queues are not created again", str(missing))
         for uid, (name, group) in self.queues.items():
             least = max([each.get(uid, 0) for each in held])
             if group not in self.at_risk:
                 least = max(least, self.confirmed.get(uid, 0))
+            if group in self.emptied and least:
+                raise Violation("a copy is overlooked", f"{name} had {least} messages on a survivor")
             if found.get(uid, 0) < least or (least and topology.queue_by_uid(uid) is None):
                 raise Violation("lost without notice", f"{name} has {found.get(uid)} of {least} messages")
 
@@ -244,26 +258,39 @@ class Story:
         for number in range(4):
             self._declare(client, f"new{number}")
         graveyard = cluster.cores[node].metadata.topology.queue("/", "graveyard").uid
-        before = depths(cluster, node)[graveyard]
+        before = depths(cluster)[graveyard]
         confirms = publish(cluster, client, "dying0", 2, ms=1_500) + publish(
             cluster, client, "dying1", 2, ms=1_500
         )
-        if confirms != [True] * 4 or depths(cluster, node)[graveyard] != before + 4:
-            raise Violation(
-                "dead letters dropped", f"{depths(cluster, node)[graveyard] - before} of {confirms}"
-            )
+        if confirms != [True] * 4 or depths(cluster)[graveyard] != before + 4:
+            raise Violation("dead letters dropped", f"{depths(cluster)[graveyard] - before} of {confirms}")
+
+    def _check_every_node(self) -> None:
+        """A gateway has seen indexes and terms that the shard may use again."""
+        cluster = self.cluster
+        for node in self.survivors:
+            client = client_of(cluster, node)
+            for name in ("old0", "old1"):
+                client.amqp.consume(1, name, name, no_ack=True)
+                client.amqp.publish(1, "", name, b"via %d" % node)
+            step(cluster, client, 600)
+            bodies = [event.body for event in client.events if isinstance(event, Received)]
+            if bodies.count(b"via %d" % node) != 2:
+                raise Violation("no service after a recovery", f"n{node} delivers {bodies}")
+            client.drop()
+        wait(cluster, 200)
 
     def _return_of_the_lost(self) -> None:
         """They elect leaders among themselves before they meet a survivor."""
         cluster = self.cluster
-        before = depths(cluster, self.survivors[0])
+        before = depths(cluster)
         for node in self.lost:
             cluster.bring_back(node)
         cut(cluster, *[(node, other) for node in self.lost for other in self.survivors])
         wait(cluster, 3_000)
         cluster.world.heal()
         wait(cluster, 2_000)
-        if sorted(cluster.world.nodes) != self.survivors or depths(cluster, self.survivors[0]) != before:
+        if sorted(cluster.world.nodes) != self.survivors or depths(cluster) != before:
             raise Violation("lost nodes are not fenced", str(cluster.roster))
 
     def _grow_back(self) -> None:
@@ -273,12 +300,15 @@ class Story:
         settle(cluster, *[f"n{node}" for node in self.survivors], *self.names[:2])
         self._restart_some()
         wait(cluster, 4_000)
-        states = [
-            (core.metadata.checksums(0, 1000), [shard.state_bytes() for shard in core.shards.values()])
-            for core in cluster.cores.values()
-        ]
-        if any(state != states[0] for state in states):
-            raise Violation("replicas differ", str(sorted(cluster.cores)))
+        if not cluster.is_placed():
+            raise Violation("replicas are not placed", str(cluster.roster.placements))
+        for gid in range(cluster.roster.shard_count + 1):
+            cores = [cluster.cores[node] for node in cluster.replicas(gid)]
+            states = [
+                core.shards[gid].state_bytes() if gid else core.metadata.checksums(0, 1000) for core in cores
+            ]
+            if any(state != states[0] for state in states):
+                raise Violation("replicas differ", f"group {gid}")
 
 
 def failure(seed: int) -> str:

@@ -18,6 +18,7 @@ _LOSSES = {
     "none": "nothing",
     "newest": "what only the lost nodes had stored",
     "unknown": "any amount: the copy is incomplete",
+    "all": "everything: no survivor has a copy",
 }
 _QUEUE_COLUMNS = {"VHOST": "vhost", "QUEUE": "name", "SHARD": "shard"}
 
@@ -73,7 +74,8 @@ def _show_plan(plan: dict[str, Any]) -> None:
     print_line("These groups have no majority:")
     rows: dict[tuple[str, str], list[int]] = {}
     for each in plan["groups"]:
-        rows.setdefault((each["source"], each["loss"]), []).append(each["group"])
+        source = "-" if each["loss"] == "all" else each["source"]
+        rows.setdefault((source, each["loss"]), []).append(each["group"])
     show_list(
         [
             {"groups": _groups(ids), "source": source, "loss": _LOSSES[loss]}
@@ -86,11 +88,20 @@ def _show_plan(plan: dict[str, Any]) -> None:
         print_line(
             "The newest changes to definitions may be lost: queues, bindings, users, permissions, policies."
         )
-    if plan["queues_at_risk"]:
-        print_line("These queues may have lost confirmed messages, and may deliver acknowledged ones again:")
-        show_list(plan["queues_at_risk"], _QUEUE_COLUMNS, of="queues")
-    else:
+    _show_risks(
+        plan["queues_at_risk"],
+        "These queues lose ALL their messages, and go on empty:",
+        "These queues may have lost confirmed messages, and may deliver acknowledged ones again:",
+    )
+    if not plan["queues_at_risk"]:
         print_line("No known queue loses a confirmed message.")
+
+
+def _show_risks(queues: list[dict[str, Any]], of_emptied: str, of_others: str) -> None:
+    for loses_all, heading in ((True, of_emptied), (False, of_others)):
+        if listed := [queue for queue in queues if queue.get("loses_all", False) is loses_all]:
+            print_line(heading)
+            show_list(listed, _QUEUE_COLUMNS, of="queues")
 
 
 def _groups(ids: list[int]) -> str:
@@ -134,11 +145,12 @@ def _show_outcome(plan: dict[str, Any], outcome: dict[str, Any]) -> None:
     """The plan was made from definitions that a restarted node may not have applied in full."""
     shown = [*(plan["queues_at_risk"] if plan["groups"] else ()), *outcome["recovered_queues"]]
     known = {(queue["vhost"], queue["name"]) for queue in shown}
-    if further := [
-        queue for queue in outcome["queues_at_risk"] if (queue["vhost"], queue["name"]) not in known
-    ]:
-        print_line(f"These queues may have lost confirmed messages{', too' if plan['groups'] else ''}:")
-        show_list(further, _QUEUE_COLUMNS, of="queues")
+    too = ", too" if plan["groups"] else ""
+    _show_risks(
+        [queue for queue in outcome["queues_at_risk"] if (queue["vhost"], queue["name"]) not in known],
+        f"These queues have lost all their messages{too}:",
+        f"These queues may have lost confirmed messages{too}:",
+    )
     if outcome["recovered_queues"]:
         print_line("The declarations of these queues were lost. Their messages are kept under new names:")
         show_list(outcome["recovered_queues"], _QUEUE_COLUMNS, of="queues")

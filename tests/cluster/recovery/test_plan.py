@@ -6,8 +6,8 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.recovery.plan import Loss, Plan, Report, make_plan
-from cluster.recovery.survey import Replica
+from cluster.recovery.plan import Plan, Report, make_plan
+from cluster.recovery.survey import Loss, Replica
 from cluster.replication import version
 from cluster.roster import Departure, Profile, Roster, State
 from cluster.types import Configuration
@@ -29,7 +29,7 @@ def blank(node: int) -> Replica:
 def plan_of(nodes: int | Roster, lost: str, *replicas: Replica, contacts: tuple[int, ...] = ()) -> Plan:
     """For a cluster without shards."""
     roster = roster_of(nodes, shards=0) if isinstance(nodes, int) else nodes
-    return make_plan(roster, lost.split(), {each.node: Report(contacts, [each]) for each in replicas})
+    return make_plan(roster, lost.split(), {each.node: Report(contacts, {0: each}) for each in replicas})
 
 
 def outcome(plan: Plan) -> tuple[int, Loss]:
@@ -112,3 +112,29 @@ def test_second_run_has_the_same_plan_and_spares_a_new_member_of_a_lost_name() -
 def test_refusals(lost: str, replicas: list[Replica], contacts: tuple[int, ...], words: str) -> None:
     with pytest.raises(ChangeRefused, match=words):
         plan_of(3, lost, *replicas, contacts=contacts)
+
+
+def plan_of_shard(lost: str, *replicas: Replica, answering: tuple[int, ...] = (1, 2, 3, 4)) -> Plan:
+    """Of seven nodes with one shard. The metadata has its majority."""
+    shards = {each.node: {1: each} for each in replicas}
+    reports = {node: Report((), {0: replica(node, FIVE)} | shards.get(node, {})) for node in answering}
+    return make_plan(roster_of(7, shards=1), lost.split(), reports)
+
+
+def test_shard_that_nobody_has_restarts_empty_on_the_same_node_whoever_has_begun_to_copy_it() -> None:
+    plans = [plan_of_shard("n5 n6 n7", *each) for each in ([], [blank(1)], [blank(2), blank(4)])]
+    assert {(plan.id, outcome(plan)) for plan in plans} == {(plans[0].id, (2, Loss.ALL))}
+    assert plans[0].losses == {1: Loss.ALL}
+
+
+def test_surplus_copy_is_better_than_none_and_is_kept() -> None:
+    lost = Configuration((5, 6, 7))
+    plan = plan_of_shard("n5 n6 n7", replica(3, lost), replica(4, lost, last=7))
+    assert (outcome(plan), plan.keepers) == ((3, Loss.NEWEST), {1: (3, 4)})
+
+
+def test_node_to_which_a_shard_moves_is_alive_but_a_voter_without_its_copy_is_not() -> None:
+    incoming, wiped = (replace(blank(4), configurations=(Configuration((n, 6, 7)),)) for n in (5, 4))
+    with pytest.raises(ChangeRefused, match="n4 is alive"):
+        plan_of_shard("n4 n5 n6 n7", incoming)
+    assert list(plan_of_shard("n4 n5 n6 n7", wiped).roster.members) == [1, 2, 3]

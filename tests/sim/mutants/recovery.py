@@ -2,8 +2,10 @@
 
 import pytest
 
+from cluster.gateways import Gateways
 from cluster.raft import forced, membership
 from cluster.recovery import plan
+from cluster.recovery.survey import Loss
 from node.broker.metadata import changes
 from node.broker.metadata.state.uid_gaps import UidGaps
 from node.broker.queues import commands
@@ -17,7 +19,11 @@ def any_survivor_is_the_source(patch: Patch) -> None:
 
 def a_plan_conceals_losses(patch: Patch) -> None:
     restart = plan.Restart
-    patch.setattr(plan, "Restart", lambda *fields: restart(*fields)._replace(loss=plan.Loss.NONE))
+    patch.setattr(plan, "Restart", lambda *fields: restart(*fields)._replace(loss=Loss.NONE))
+
+
+def gateways_keep_their_cursors(patch: Patch) -> None:
+    patch.setattr(Gateways, "reset", lambda gateways, gids: None)
 
 
 def a_forced_configuration_is_not_in_the_log(patch: Patch) -> None:
@@ -53,6 +59,7 @@ MUTANTS = [
     (a_plan_conceals_losses, 1),
     (a_forced_configuration_is_not_in_the_log, 1),
     (a_recovered_roster_has_only_the_next_revision, 1),
+    (gateways_keep_their_cursors, 1),
     (uids_are_given_out_again, 4),
     (unknown_queues_are_orphans, 4),
     (targets_remember_the_numbers_of_lost_dead_letters, 11),

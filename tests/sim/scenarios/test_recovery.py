@@ -43,7 +43,7 @@ def test_survivor_that_restarts_alone_knows_the_last_definitions():
 
 def test_queue_whose_declaration_is_lost_is_kept_without_its_time_to_live():
     """Node 5 gets the entries of the shards, and none of the metadata."""
-    cluster = started(nodes=5, shards=2)
+    cluster = SimCluster(1, 5, 2, replicas=5)
     wait(cluster, 2_000)
 
     def starve(_sim, envelope):

@@ -34,7 +34,7 @@ class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINIS
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
         core = request.node.core
         plan = await _run(request, coordinator.survey(core.host, _names(request.body(LostBody))))
-        replies = await _ask_all(request, {"queues_in": recovery.groups_at_risk(core, plan)})
+        replies = await _ask_all(request, {"queues_in": list(plan.losses)})
         return recovery.describe_plan(core, plan, replies)
 
 
