@@ -1,14 +1,18 @@
-"""A backup of a busy cluster is one instant of it, also for dead letters that are between two shards."""
+"""A backup of a busy cluster is one instant of it, also for dead letters that are between two shards.
+
+The cluster has five nodes, so none of them has all shards, and it has added one.
+"""
 
 import asyncio
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from cluster.replication.checkpoint import GroupState, restore
 from integration.backup.commands import FEW_SHARDS, api_url, channel_of, restored, succeed, take_all
-from integration.harness import ANSWER_S_MAX, Cluster, wait_for
+from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.history import History
 from integration.helpers.traffic import Publisher, decode
 from node.backup.catalog import Catalog
@@ -38,14 +42,20 @@ class Taken:
 @pytest.fixture(scope="module")
 def taken(tmp_path_factory: pytest.TempPathFactory) -> Taken:
     directory = tmp_path_factory.mktemp("source")
-    with Cluster(directory, settings=FEW_SHARDS) as cluster:
+    with Cluster(directory, 5, FEW_SHARDS) as cluster:
+        assert wait_for(lambda: len(shards_of(cluster.nodes[0])) > FEW_SHARDS["shards"], READY_S_MAX)
+        cluster.wait_settled()
         for place, queue in enumerate((*CHAIN, "plain")):
             onward = {"x-message-ttl": 1, "x-dead-letter-exchange": ""}
             arguments = onward | {"x-dead-letter-routing-key": CHAIN[place + 1]} if place < 3 else {}
-            with channel_of(cluster.nodes[place % 3].url) as channel:
+            with channel_of(cluster.nodes[place].url) as channel:
                 channel.queue_declare(queue, durable=True, arguments=arguments)
         assert len({cluster.group_of(queue) for queue in CHAIN}) >= 3
         return asyncio.run(back_up_under_load(cluster, directory / "backups"))
+
+
+def shards_of(node: Node) -> list[dict[str, Any]]:
+    return [shard for shard in node.status()["shards"] if shard["group"]]
 
 
 async def back_up_under_load(cluster: Cluster, target: Path) -> Taken:
@@ -61,7 +71,7 @@ async def back_up_under_load(cluster: Cluster, target: Path) -> Taken:
         assert await asyncio.to_thread(wait_for, lambda: history.confirmed > RATE, ANSWER_S_MAX)
         for number in range(BACKUPS_MAX):
             confirmed = {message for message, fate in history.fates.items() if fate.confirmed}
-            url = api_url(cluster.nodes[number % 3])
+            url = api_url(cluster.nodes[number % 5])
             line = await asyncio.to_thread(succeed, "backup", target, "--url", url, "--keep", 1)
             published = set(history.fates)
             assert ("incremental" if number else "full") in line
@@ -89,7 +99,13 @@ def dead_letters_on_their_way(target: Path) -> int:
     return count
 
 
-@pytest.mark.parametrize("nodes", [5, 1])
+def has_its_copies(cluster: Cluster) -> bool:
+    """The founder has begun with every shard."""
+    counts = [len(shard["replicas"]) for shard in shards_of(cluster.nodes[0])]
+    return len(counts) > FEW_SHARDS["shards"] and set(counts) == {min(3, len(cluster.nodes))}
+
+
+@pytest.mark.parametrize("nodes", [5, 1, *[pytest.param(n, marks=pytest.mark.long) for n in (3, 9)]])
 def test_all_that_was_confirmed_is_restored_once(taken: Taken, tmp_path: Path, nodes: int) -> None:
     with restored(tmp_path, taken.target, nodes) as cluster, channel_of(cluster.nodes[-1].url) as channel:
         # New dead letters must not be mistaken for repeated old ones. They also arrive after all of those.
@@ -100,6 +116,7 @@ def test_all_that_was_confirmed_is_restored_once(taken: Taken, tmp_path: Path, n
             if body == b"last":
                 break
             bodies.append(body)
+        assert wait_for(lambda: has_its_copies(cluster), READY_S_MAX), shards_of(cluster.nodes[0])
     messages = [decode(body) for body in bodies]
     assert taken.confirmed <= set(messages) <= taken.published
     for name in PUBLISHERS:

@@ -1,4 +1,4 @@
-"""Two of three nodes are lost for good, and the operator follows docs/operations/recovery.md."""
+"""Nodes are lost for good, and the operator follows docs/operations/recovery.md."""
 
 import os
 import shutil
@@ -106,6 +106,35 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
         cluster.wait_ready(lost)
         for queue in QUEUES:
             assert take_all(lost[1], queue) == [*range(50), *range(100, 110)]
+
+
+def test_shard_without_any_copy_goes_on_empty(tmp_path: Path) -> None:
+    """The definitions keep their majority. With -s it prints what the operator sees."""
+    with Cluster(tmp_path, 5, SETTINGS | {"replicas": 2}, is_relayed=False) as cluster:
+        assert wait_for(lambda: len(cluster.nodes[0].status()["shards"]) > 5, READY_S_MAX)
+        cluster.wait_settled()
+        for node, queue in zip(cluster.nodes, QUEUES, strict=False):
+            publish(node, range(10), (queue,))
+        shards = {shard["group"]: shard["replicas"] for shard in cluster.nodes[0].status()["shards"]}
+        homes = {queue: {each["node"] for each in shards[cluster.group_of(queue)]} for queue in QUEUES}
+        emptied = [queue for queue in QUEUES if homes[queue] == homes["a"]]
+        assert len(emptied) < len(QUEUES)
+        for name in homes["a"]:
+            cluster[name].kill()
+        survivors = [node for node in cluster.nodes if node.is_running]
+        line = f"warren recover --yes --lost {','.join(homes['a'])}"
+        assert wait_for(
+            lambda: "is alive" not in shell(survivors[0], line.replace("--yes", "")).stderr, READY_S_MAX
+        )
+        done = shell(survivors[0], line)
+        print(done.stdout)
+        assert done.returncode == 0, done
+        named = done.stdout.partition("These queues lose ALL their messages")[2].splitlines()
+        assert [row.split()[1] for row in named if row.startswith("/ ")] == emptied
+        for number, node in enumerate(survivors):
+            publish(node, range(100 + number, 101 + number))
+        for queue in QUEUES:
+            assert take_all(survivors[-1], queue) == [*range(0 if queue in emptied else 10), 100, 101, 102]
 
 
 @pytest.mark.long

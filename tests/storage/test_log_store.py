@@ -127,6 +127,17 @@ def test_overlay_shows_the_newest_while_an_older_write_becomes_durable(harness: 
     assert (harness.store.data(1, 1), harness.store.data(1, 50)) == (b"new", b"new")
 
 
+def test_log_entry_replaces_what_an_unfinished_snapshot_has_left_at_its_index(harness: Harness) -> None:
+    """After a recovery, the index may have another entry."""
+    harness.write(GroupWrite(1, live_rows=[entry(1, b"old")]))
+    harness.write(GroupWrite(1, entries=[entry(1, b"new", 2)]))
+    harness.store.view(1)._cache.drop_group(1)
+    assert harness.store.data(1, 1) == b"new"
+    again = harness.reopen()
+    assert again.store.data(1, 1) == b"new"
+    again.close()
+
+
 def test_overlay_hides_truncated_rows_before_they_are_gone(harness: Harness) -> None:
     """What a truncation deletes must not be read back from disk while the deletion is on its way."""
     harness.write(GroupWrite(1, entries=entries(1, 6)))
