@@ -77,6 +77,7 @@ class Group:
         machine.relayed = self.outboxes = Outboxes(outbox_ticks // IDLE_TICKS)
         self.is_relayed = False  # the shard has reached `version.RELAY`
         self.has_new_status = False  # the relay has to tell the gateways, and clears this
+        self._status_index = 0  # once this is applied, the relay sends another status
         self._first_batch = (stream.epoch, stream.next_seq)  # that is formed during the life of this replica
         self._ready_term = 0  # the term in which this node leads and has applied an entry of its own
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
@@ -411,6 +412,8 @@ class Group:
                 self._update_outboxes()
             if self._ready_term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
                 self._begin_leading(output)
+        if 0 < self._status_index <= self.applied:
+            self._status_index, self.has_new_status = 0, self.is_relayed
         self.raft.time.last_ts = max(self.raft.time.last_ts, self.last_ts)
         self.raft.on_applied(self.applied)
 
@@ -442,6 +445,8 @@ class Group:
         after = membership.members(self.raft.apply_membership(entry))
         self._update_outboxes()
         if self.leads:
+            # A removed member gets no more entries. Its gateway takes over at a status that covers all that it has.
+            self._status_index = self.raft.last_index
             output.expects += [(node, self.expect_of(node)) for node in after if node not in before]
 
     def _apply_gone(self, entry: Entry, output: GroupOutput) -> None:

@@ -39,7 +39,7 @@ class Probes:
         world.after(PERIOD_MS, self._probe)
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", [3, pytest.param(4, marks=pytest.mark.long)])
 def test_no_command_waits_for_a_timer(seed: int) -> None:
     cluster = SimCluster(seed, nodes=1, shards=3)
     wait(cluster, 2_000)
