@@ -82,7 +82,10 @@ class Engine:
             for uid in sorted(self.unfinished):
                 self.follow_up(self.queues[uid])
         if self.timers.heap and self.timers.heap[0][0] <= now:
-            for queue in self.timers.pop_due(now):
+            due = list(self.timers.pop_due(now))
+            if version >= Behaviour.RELAY:  # the order of the timers differs between replicas
+                due.sort(key=lambda queue: queue.uid)
+            for queue in due:
                 self._on_timer(queue)
         # That may have used up the budget. The new commands get their own.
         self._slices_left = ASSIGN_SLICES_MAX

@@ -20,6 +20,7 @@ from tests.broker.queues.driver import (
     Driver,
     config,
     enqueue,
+    enqueue_with,
     records_of,
     replies,
     slices_of,
@@ -182,6 +183,15 @@ def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -
     assert len(driver.machine._engine.timers.heap) <= 8
     driver.wait(3_600_000)
     assert not driver.machine.has_queue(7)
+
+
+def test_timers_of_one_entry_fire_in_the_order_of_their_queues(driver: Driver) -> None:
+    """Replicas differ in their timers, but the queues share one budget and one list of effects."""
+    driver.queue(8)
+    for uid, delay_ms in ((7, 50), (8, 20)):
+        driver.attach(uid, uid)
+        driver.run(enqueue_with([uid], 1, delay_ms=delay_ms))
+    assert [effect.consumer for effect in driver.wait(100) if isinstance(effect, Deliver)] == [7, 8]
 
 
 def test_unknown_kind_stops_the_group_before_anything_changed(driver: Driver) -> None:
