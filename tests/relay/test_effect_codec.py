@@ -1,0 +1,54 @@
+"""Effects survive the way to a gateway."""
+
+import pytest
+
+from node.broker.effects import (
+    Cancelled,
+    Deliver,
+    GetResult,
+    Overflowed,
+    QueueState,
+    Recall,
+    Rejection,
+    Reply,
+    Rewound,
+    Slice,
+)
+from node.relay import effect_codec, payload
+
+FIRST = Slice(5, 18, 0, 2, 1, redelivered=False)
+SECOND = Slice(1 << 40, 99, 7, 1, 3, redelivered=True, attempts=4)
+EFFECTS = [
+    Reply(1, None),
+    Reply(2, 0),
+    Reply(3, Overflowed(())),
+    Reply(4, Overflowed(((0, 1), (5, 5)))),
+    Reply(5, QueueState(3, 2)),
+    Reply(6, GetResult(FIRST, 9, (SECOND,))),
+    *[Reply(7, rejection) for rejection in Rejection],
+    Deliver(8, [FIRST, SECOND], is_late=True),
+    Cancelled(9),
+    Recall(10, needs_reply=True, is_all=False),
+    Rewound(11),
+]
+
+
+@pytest.mark.parametrize("effect", EFFECTS, ids=repr)
+def test_effect_comes_back_with_its_types(effect: object) -> None:
+    numbers, _ = effect_codec.encode([(7, [effect])])
+    received, _ = payload.unpack(payload.pack(numbers))
+    assert repr(effect_codec.decode(iter(received), 0)) == repr([effect])
+
+
+def test_decode_leaves_out_the_entries_up_to_the_cursor() -> None:
+    numbers, _ = effect_codec.encode([(index, [Cancelled(index)]) for index in (3, 4, 5)])
+    assert effect_codec.decode(iter(numbers), 4) == [Cancelled(5)]
+
+
+def test_encode_names_the_messages_of_gets_and_deliveries() -> None:
+    assert effect_codec.encode([(7, EFFECTS)])[1] == [FIRST, SECOND, FIRST, SECOND]
+
+
+def test_rejections_keep_their_numbers_between_releases() -> None:
+    names = [rejection.name for rejection in effect_codec.REJECTIONS]
+    assert names[:5] == ["NO_QUEUE", "IN_USE", "NOT_EMPTY", "EXCLUSIVE_USE", "DUPLICATE"]
