@@ -205,6 +205,10 @@ class SimCluster:
         for group, configuration in enumerate(first_configurations(self.rosters[sim.id].formation)):
             sim.disk.form(group, configuration, recovering=recovering, version=self._first_version)
 
+    def first_version_of(self, group: int) -> int:
+        """The founders' groups skip the upgrade that a new cluster begins with. Added shards do not."""
+        return self._first_version if group <= self.shards else FIRST
+
     def resync(self, sim: SimNode) -> None:
         """The node's store cannot be trusted: the node begins with an empty one, as recovering."""
         self.world.note(f"n{sim.id}", "resyncs")

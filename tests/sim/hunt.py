@@ -25,6 +25,7 @@ from tests.sim.mutants import (
     queues,
     read_ahead,
     recovery,
+    relay,
 )
 from tests.sim.recovery import failure as recovery_failure
 from tests.sim.run import EVENTS, Run
@@ -40,6 +41,7 @@ MUTANTS = {
     ],
     "liveness": partitions.LIVENESS_MUTANTS,
     "members": members.MUTANTS,
+    "relay": relay.MUTANTS,
     "backup": backups.MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
@@ -93,6 +95,7 @@ RUNS = {
     "cluster": _cluster_failure,
     "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
+    "relay": lambda seed: Run(seed, EVENTS).execute().failure,
     "backup": backup_failure,
     "core": _core_failure,
     "upgrade": upgrade_failure,
@@ -138,6 +141,7 @@ def main() -> int:
     """Plant all mutants one by one; 1 if one of them lives."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim.hunt", description=__doc__)
     parser.add_argument("names", nargs="*", help="only mutants whose names hold one of these")
+    parser.add_argument("--where", choices=MUTANTS, help="only the mutants of this simulation")
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--skip-core", action="store_true", help="not those of tests/cluster/raft/mutants.py")
     args = parser.parse_args()
@@ -145,6 +149,7 @@ def main() -> int:
         (where, number)
         for where, number, name in PLANTED
         if not (args.skip_core and where == "core")
+        and args.where in (None, where)
         and (not args.names or any(wanted in name for wanted in args.names))
     ]
     alive = 0

@@ -13,12 +13,13 @@ from node.broker.errors import UnknownCommand
 from node.broker.version import NEWEST
 from node.message.field_types import Table
 from tests.amqp_client import Received
-from tests.sim.checks import calm
+from tests.sim.checks import calm, relay
 from tests.sim.checks.history import History, Message, Violation
 from tests.sim.checks.log_model import LogModel
 from tests.sim.checks.members import MemberChecks
 from tests.sim.checks.queues import QueueChecks, audit
 from tests.sim.checks.raft import RaftChecks
+from tests.sim.checks.relay import RelayChecks
 from tests.sim.checks.takeovers import Takeovers
 from tests.sim.clients.actors import (
     BURST_MAX,
@@ -51,6 +52,8 @@ NEWER_EVERY = 4
 """Every so many seeds end with a command from a newer version, at which nodes must halt."""
 UNPLACED_EVERY = 3
 """Every so many seeds begin their faults while the founders still have replicas of all shards."""
+IDLE_EVERY = 8
+"""Every so many seeds stay idle in the end until the relay has dropped all that it keeps."""
 CALM_EVERY = 7
 """Every so many seeds change their members, and have no faults."""
 CHANGE_MS_PER_EVENT = 1.5
@@ -101,6 +104,7 @@ class Run:
         self.is_calm = not has_fixed_members and mode == "safety" and seed % CALM_EVERY == 0
         self.is_upgraded = seed % UPGRADE_EVERY == UPGRADE_EVERY - 1 and not self.is_calm
         self.changes: Counter[str] = Counter()  # what has happened to the members
+        self.relay_checks: RelayChecks | None = None  # only where a node can lack a replica
         self.calm_checks: calm.CalmChecks | None = None
         self.seed, self.events, self.mode = seed, events, mode
         self.rng = rng = random.Random(seed)
@@ -136,7 +140,7 @@ class Run:
     def execute(self) -> Report:
         """Run; a violation, or an exception of the broker, ends up in the report."""
         report = Report(self.seed, self.events)
-        with self.limits.applied(), self.takeovers.watching():
+        with self.limits.applied(), self.takeovers.watching(), relay.watching(self):
             self.cluster = SimCluster(
                 self.seed,
                 self.node_count,
@@ -209,6 +213,8 @@ class Run:
         world.on_crash.append(self.raft_checks.crashed)
         # Runs before clients and gateways see a turn: whatever they receive must be known to be committed.
         world.on_flush.append(lambda sim, turn: self._check_node(sim))
+        if self.node_count > 3 or not self.has_fixed_members:
+            self.relay_checks = RelayChecks(self)
         world.on_turn.insert(0, self._count_installs)
         world.on_turn.insert(0, self.queue_checks.check_trims)
         world.on_turn.insert(0, self._observe_replicas)
@@ -240,6 +246,8 @@ class Run:
         for group in core.host.groups.values():
             if self.raft_checks.check(sim, group):
                 self.queue_checks.check(sim, core, group)
+                if self.relay_checks is not None:
+                    self.relay_checks.check(sim, group)
                 self.member_checks.check_term(sim, group)
                 self.clocks.check(group.id, self.model.groups[group.id].ts)
 
@@ -415,10 +423,17 @@ class Run:
         for node, core in self.cluster.cores.items():
             for machine in core.queues.values():
                 audit(f"n{node}", machine)
+        self._check_relay()
         if not self.has_fixed_members and self.model.roster != at_rest:
             raise Violation("no rest", f"revision {self.model.roster.revision} follows {at_rest.revision}")
         if self.seed % NEWER_EVERY == 0:
             self._submit_newer()
+
+    def _check_relay(self) -> None:
+        if (checks := self.relay_checks) is not None:
+            self._until(lambda: not checks.missing(), f"all effects arrive ({checks.missing()})", CONVERGE_MS)
+            if self.seed % IDLE_EVERY == 1:
+                checks.check_idle()
 
     def _converge(self) -> None:
         """All changes come to their end, with every vote and lead where it belongs, and then the roster rests."""

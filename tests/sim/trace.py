@@ -9,6 +9,9 @@ from cluster.replication.envelope import (
     Envelope,
     HealthReport,
     Rare,
+    RelayFrame,
+    RelayRequest,
+    RelayStatus,
     ResyncVote,
     RosterProposal,
     SnapshotAccept,
@@ -85,6 +88,13 @@ def _envelope(envelope: Envelope) -> str:
 
 def _rare(message: Rare) -> str:
     match message:
+        case RelayFrame():
+            end = "over" if message.is_over else len(message.payload)
+            return f"g{message.group}:frame(e{message.epoch & 0xFFFF} {message.after}-{message.upto} {end})"
+        case RelayRequest():
+            return f"g{message.group}:request(e{message.epoch & 0xFFFF} {message.cursor})"
+        case RelayStatus():
+            return f"g{message.group}:status(t{message.meta.term} {message.meta.index} sent {message.sent})"
         case SnapshotOffer():
             return f"g{message.group}:offer({message.meta.index})"
         case SnapshotAccept():

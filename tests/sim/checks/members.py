@@ -57,6 +57,7 @@ class MemberChecks:
             for added in range(len(self._placed), len(self._model.groups)):
                 self._placed[added] = (self._model.groups[added].configuration.voters, self._roster.revision)
                 self._counts["added shards"] += 1
+                self._check_apart(added, self._placed[added][0])
             self._check_roster(before, self._roster)
             self._count(before, self._roster)
 
@@ -72,7 +73,8 @@ class MemberChecks:
                 raise Violation("id used again", f"n{node} in revision {roster.revision}")
             self._ids.add(node)
         for node in before.members.keys() - roster.members.keys():
-            for gid, group in self._model.groups.items():
+            for gid in range(len(before.placements)):
+                group = self._model.groups[gid]
                 if not self._model.is_durable(gid, group.commit):
                     raise Violation("commit does not survive", f"g{gid} {group.commit}, without n{node}")
                 if is_voter(group.configuration, node):
@@ -126,19 +128,28 @@ class MemberChecks:
         for node in configuration.voters:
             if self._model.roster.has_removed(node):
                 raise Violation("removed node promoted", f"n{node} in g{gid}: {configuration}")
+        # A leader that is to go keeps its vote for one step, if all other voters are new.
+        self._check_apart(
+            gid, [node for node in configuration.voters if node in roster.placements[gid].voters]
+        )
         if configuration.voters == before.voters:
             return
         self._counts["joint changes" if configuration.outgoing else "single changes"] += 1
         self._counts["from 1 voter to 3"] += (len(before.voters), len(configuration.voters)) == (1, 3)
         placed, since = self._placed[gid]
         rosters = [each for each in self._model.rosters.values() if since <= each.revision <= roster.revision]
-        wanted = min(min(each.replicas, len(each.ids(State.ACTIVE))) for each in rosters)
+        wanted = min(each.voter_count for each in rosters)
         if len(configuration.voters) < min(wanted, len(before.voters)):
             raise Violation("too few voters", f"g{gid} goes from {before.voters} to {configuration.voters}")
         if configuration.voters == roster.placements[gid].voters:
             self._placed[gid] = (configuration.voters, roster.revision)
             self._check_spread(gid, placed, configuration, rosters)
             self._placed_ms[gid] = self._world.now_ms
+
+    def _check_apart(self, gid: int, voters: Iterable[int]) -> None:
+        names = [self._model.roster.members[node].profile.node_name for node in voters]
+        if len(set(names)) < len(names):
+            raise Violation("two voters on one node", f"g{gid}: {voters} are on {names}")
 
     def _check_spread(
         self, gid: int, old: tuple[int, ...], new: Configuration, rosters: list[Roster]
@@ -189,17 +200,19 @@ class MemberChecks:
             for n, m in proposed.members.items()
             if m.departure is Departure.DEAD and n in before.ids(State.ACTIVE)
         ]
-        members = [node for node, member in before.members.items() if member.state is not State.JOINING]
+        members = {node for node, member in before.members.items() if member.state is not State.JOINING}
         noticed_ms = self._world.now_ms - self._run.limits.silent_ms_max
-        silent = [
+        down = {
             node
             for node in members
             if node in self._down_ms
             and self._world.machines[node].process is None
             and self._down_ms[node] < noticed_ms
-        ]
-        if dead and 3 * len(silent) > len(members):
-            raise Violation("mass removal", f"n{sim.id} gives up {dead} while {silent} of {members} are down")
+        }
+        nodes = before.nodes_of(members)
+        silent = nodes - before.nodes_of(members - down)
+        if dead and 3 * len(silent) > len(nodes):
+            raise Violation("mass removal", f"n{sim.id} gives up {dead} while {sorted(silent)} are down")
 
     # -- removed nodes ---------------------------------------------------------------------------------
 
@@ -243,15 +256,16 @@ class MemberChecks:
             wanted = Configuration(voters, learners)
             if any(core.host.handles[gid].configuration != wanted for core in cluster.cores.values()):
                 return f"g{gid} is not everywhere {wanted}"
-            if len(voters) < min(roster.replicas, len(roster.members)) or (
-                gid and len(voters) > roster.replicas
-            ):
+            if len(voters) < roster.voter_count or (gid and len(voters) > roster.replicas):
                 return f"g{gid} has {len(voters)} voters for {roster.replicas} replicas"
             if not cluster.cores[leader].host.handles[gid].leads:
                 return f"n{leader} does not lead g{gid}"
             for old in voters:
                 for new in roster.members.keys() - voters:
-                    if _sharing(roster, {*voters, new} - {old}) < _sharing(roster, voters):
+                    other = {*voters, new} - {old}
+                    if len(roster.nodes_of(other)) == len(voters) and _sharing(roster, other) < _sharing(
+                        roster, voters
+                    ):
                         return f"g{gid} would be spread better with n{new} for n{old}"
         return self._misplaced_replica(roster) or _unfair_lead(roster)
 

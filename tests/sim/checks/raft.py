@@ -113,7 +113,7 @@ class RaftChecks:
         self._log_matching(sim, group)
         self._commit(sim, group, before[6] if before is not None and raft.is_leader else 0)
         self._durable(sim, group)
-        if sim.disk.forgotten and not raft.recovering:
+        if (sim.disk.forgotten or sim.disk.deleted) and not raft.recovering:
             self._whole(sim, group)
         if raft.role is Role.LEADER:
             self._leader(sim, group, before)
@@ -210,9 +210,11 @@ class RaftChecks:
         self._term_votes[key] = (term, vote)
 
     def _whole(self, sim: SimNode, group: Group) -> None:
-        """A member that has lost its disk votes again: it must hold all that it held before and that is committed."""
+        """A member that has lost or deleted its replica votes again: it must hold all that was committed of that."""
         terms, log = self.model.groups[group.id].terms, group.raft.log
-        for images in sim.disk.forgotten:
+        for images in (*sim.disk.forgotten, *sim.disk.deleted):
+            if group.id not in images:
+                continue
             lost = images[group.id]
             last = min(max(lost.last, lost.snapshot.index), len(terms) - 1)
             while last and not lost.holds(last, terms[last]):

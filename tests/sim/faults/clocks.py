@@ -47,7 +47,7 @@ class Clocks:
         """
         ahead_ms = ts - self._run.world.now_ms
         roster = self._run.model.roster
-        self.are_all_wrong |= len(roster.members) - len(roster.ids(State.JOINING)) < 3
+        self.are_all_wrong |= len(roster.nodes_of(roster.members.keys() - roster.ids(State.JOINING))) < 3
         if ahead_ms > 2 * CLOSE_MS and not self.are_all_wrong:
             raise Violation("time is ahead", f"g{group} by {ahead_ms} ms")
 

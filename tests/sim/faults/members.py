@@ -14,7 +14,7 @@ from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Change, Outcome
 from cluster.replication.version import ROSTER
-from cluster.roster import Departure, Member, State
+from cluster.roster import Departure, Member, State, member_name, node_name_of
 from cluster.types import Entry, EntryKind
 from tests.sim.faults.budget import VOTERS_MIN
 from tests.sim.world import SimNode
@@ -38,6 +38,9 @@ KINDS = {
 """How often each comes, relative to the others."""
 CALM_KINDS = ("join", "drain", "replace_founders", "undrain", "set_replicas", "move_to_zone")
 """Those in which nothing fails."""
+PROCESS_KINDS = {"add_process": 6, "crash_node": 2}
+PROCESSES_EVERY = 4
+"""Every so many seeds have nodes of several processes."""
 MEMBERS_MAX = 6
 """A step of the simulation costs the square of the members."""
 
@@ -59,6 +62,10 @@ class MemberFaults:
         self._hosts = chance.choice(("", "", "uvwxyz"))
         self._kinds = CALM_KINDS if run.is_calm else tuple(KINDS)
         self._weights = [KINDS[kind] * chance.choice((1, 1, 3)) for kind in self._kinds]
+        if run.seed % PROCESSES_EVERY == 2:
+            kinds = tuple(PROCESS_KINDS)[: 1 if run.is_calm else None]
+            self._kinds += kinds
+            self._weights += [3 * PROCESS_KINDS[kind] for kind in kinds]
         self._pace_ms = chance.choice((100, 250, 500))
         self._cluster.on_removed.append(self._removed)
         self._ambush = 0 if run.is_calm else chance.choice((0, 0.05, 0.2))
@@ -132,7 +139,22 @@ class MemberFaults:
         return f"new{self._names}"
 
     def _join_as(self, name: str) -> None:
-        self._cluster.join(name, **self._labels())
+        labels = self._labels()
+        for sibling in self._run.model.roster.processes_of(node_name_of(name)):
+            if sibling.name != name:
+                labels = {"host": sibling.profile.host, "zone": sibling.profile.zone}
+        self._cluster.join(name, **labels)
+
+    def add_process(self) -> None:
+        roster, joining = self._run.model.roster, [profile.name for profile in self._cluster.joining]
+        name = member_name(self._chance.choice(roster.node_names), self._chance.choice((2, 3)))
+        if (
+            roster.named(name) is None
+            and name not in joining
+            and len(self._members) + len(joining) < MEMBERS_MAX
+        ):
+            self._counts["added processes"] += 1
+            self._join_as(name)
 
     def _labels(self) -> dict[str, str]:
         return {
@@ -142,13 +164,13 @@ class MemberFaults:
 
     def drain(self) -> None:
         """Any members: those that lead, join or are dead too."""
-        members = self._members
-        spare = len(members) - self._run.model.roster.replicas
+        names = self._run.model.roster.node_names
+        spare = len(names) - self._run.model.roster.replicas
         if spare <= 0 and self._chance.random() < 0.8:  # it would be refused
             self.join()
             return
         count = self._chance.randint(1, max(1, spare))
-        self._drain([member.name for member in self._chance.sample(members, count)])
+        self._drain(self._chance.sample(names, count))
 
     def _drain(self, names: list[str]) -> None:
         cores = self._cluster.cores
@@ -158,12 +180,12 @@ class MemberFaults:
         """Add nodes until the cluster can do without its founders, and then drain them all at once."""
         roster = self._run.model.roster
         founders = [m.name for m in self._members if m.id in self._cluster.first_roster.members]
-        others = len(self._members) - len(founders) + len(self._cluster.joining)
+        others = len(roster.node_names) - len(founders) + len(self._cluster.joining)
         if self._is_stopped or not founders:
             return
         if others < roster.replicas:
             self.join()
-        elif len(roster.ids(State.ACTIVE)) - len(founders) >= roster.replicas:
+        elif len(roster.nodes_of(roster.ids(State.ACTIVE))) - len(founders) >= roster.replicas:
             self._drain(founders)
         self._world.after(200, self.replace_founders)
 
@@ -172,7 +194,9 @@ class MemberFaults:
         if names := names or self._waiting:
             name = self._chance.choice(names)
             self._request(
-                "undrain", lambda _: partial(roster_changes.undrain, name=name), lambda: self._admit(name)
+                "undrain",
+                lambda _: partial(roster_changes.undrain, name=node_name_of(name)),
+                lambda: self._admit(name),
             )
 
     def _admit(self, name: str) -> None:
@@ -191,7 +215,13 @@ class MemberFaults:
             self._relabel(self._chance.choice(running))
 
     def _relabel(self, node: int) -> None:
-        self._cluster.register(node, replace(self._cluster.profiles[node], **self._labels()))
+        cluster, labels = self._cluster, self._labels()
+        for process in self._processes_of(node):
+            cluster.register(process, replace(cluster.profiles[process], **labels))
+
+    def _processes_of(self, node: int) -> list[int]:
+        profiles = self._cluster.profiles
+        return [each for each in self._world.nodes if profiles[each].node_name == profiles[node].node_name]
 
     # -- machines --------------------------------------------------------------------------------------
 
@@ -203,6 +233,10 @@ class MemberFaults:
         self._budget.dead.add(node)
         self._cluster.retire(node)
         return node
+
+    def crash_node(self) -> None:
+        for process in self._processes_of(self._chance.choice(list(self._world.nodes))):
+            self._faults.crash(process)
 
     def die(self) -> None:
         self._counts["died"] += bool(self._kill())
@@ -286,7 +320,10 @@ class MemberFaults:
             return
         if len(staying) == len(roster.members) or asking:
             return
-        if len(staying) < roster.replicas:
+        shared = [member for member in missing if len(roster.processes_of(member.profile.node_name)) > 1]
+        if shared:  # its supervisor starts it again
+            self._join_as(shared[0].name)
+        elif len({member.profile.node_name for member in staying}) < roster.replicas:
             self._join_as(self._new_name())
         elif missing and not self._run.limits.dead_node_ms:
-            self._drain([member.name for member in missing])
+            self._drain([member.profile.node_name for member in missing])

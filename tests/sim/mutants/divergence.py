@@ -16,6 +16,7 @@ from node.broker.metadata.changes import ChangeKind
 from node.broker.queues.commands import CommandKind, framing
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane
+from tests.sim import run
 from tests.sim.checks.queues import QueueChecks
 
 Patch = pytest.MonkeyPatch
@@ -37,6 +38,7 @@ def _plant(patch: Patch, owner: Any, name: str, mutated: Callable[..., Any]) -> 
             original(group, *rest)
 
     patch.setattr(QueueChecks, "check", lambda *_: None)
+    patch.setattr(run, "RelayChecks", lambda _: None)
     patch.setattr(Group, "collect", collect)
 
 

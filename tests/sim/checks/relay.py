@@ -1,0 +1,208 @@
+"""What must hold of effects, whether a replica or a gateway serves them, and of what the relay keeps in memory.
+
+A reference machine applies each shard's committed log and keeps the effects for all nodes. It never restarts, installs
+no snapshot and has no outbox. What the nodes receive, and what the replicas keep for them, is compared with it.
+"""
+
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+from unittest.mock import patch
+
+from cluster.cluster_time import TICK_MS
+from cluster.host import Host
+from cluster.raft.membership import is_voter
+from cluster.replication import outbox, version
+from cluster.replication.envelope import Envelope, RelayFrame, RelayNote
+from cluster.replication.group import Group
+from cluster.replication.origin import GONE, HEADER, Origins
+from cluster.replication.state_machine import Meta
+from cluster.replication.turn import GroupOutput, Turn
+from cluster.roster import NODE_ID_MAX
+from cluster.types import METADATA_GROUP, Entry, EntryKind
+from node.broker.effects import Recall
+from node.broker.queues.machine import QueueMachine
+from node.relay import payload, record_cache
+from node.relay.endpoint import NoteKind
+from tests.sim.checks.history import Violation
+from tests.sim.disk import is_deletion
+from tests.sim.world import SimNode
+
+if TYPE_CHECKING:
+    from tests.sim.run import Run
+
+NOBODY = 0
+Epoch = tuple[int, int]
+"""A node, and an epoch of its stream."""
+
+
+@dataclass(slots=True)
+class Expected:
+    """All effects of one epoch, and the log index of each."""
+
+    indexes: list[int] = field(default_factory=list)
+    effects: list[str] = field(default_factory=list)
+
+    def between(self, after: int, upto: int) -> list[tuple[int, str]]:
+        start, end = bisect_right(self.indexes, after), bisect_right(self.indexes, upto)
+        return list(zip(self.indexes[start:end], self.effects[start:end], strict=True))
+
+
+def comparable(effects: Iterable[object]) -> list[str]:
+    """A restarted replica has fewer idle timers, so it repeats fewer recalls."""
+    return [repr(effect) for effect in effects if type(effect) is not Recall]
+
+
+class Reference:
+    """The reference machine of one shard."""
+
+    def __init__(self, first_version: int) -> None:
+        self.expected: dict[Epoch, Expected] = defaultdict(Expected)
+        self._machine = QueueMachine(NOBODY)
+        self._machine.version, self._machine.relayed = first_version, range(1, NODE_ID_MAX + 1)
+        self._origins = Origins()
+        self._ts = 0
+
+    def apply(self, entry: Entry) -> None:
+        machine, origins = self._machine, self._origins
+        self._ts = max(self._ts, entry.ts)
+        if entry.kind == EntryKind.VERSION:
+            machine.version = version.decode(entry.data)
+        elif entry.kind == EntryKind.ORIGIN_GONE:
+            node, epoch = GONE.unpack(entry.data)
+            if origins.end(node, epoch):
+                self._keep(entry, machine.origin_gone(Meta(entry.index, self._ts, node)))
+        elif entry.kind == EntryKind.BATCH and origins.accepts(*HEADER.unpack_from(entry.data)):
+            node, epoch, seq = HEADER.unpack_from(entry.data)
+            meta, (known, next_seq) = Meta(entry.index, self._ts, node), origins.get(node)
+            if known != epoch and next_seq:
+                self._keep(entry, machine.origin_gone(meta))
+            origins.advance(node, epoch, seq)
+            self._keep(entry, machine.apply(meta, entry.data, HEADER.size))
+
+    def _keep(self, entry: Entry, effects: list[Any]) -> None:
+        for node, own in effects[-1].by_origin.items() if effects else ():
+            expected = self.expected[node, self._origins.get(node)[0]]
+            expected.effects += comparable(own)
+            expected.indexes += [entry.index] * (len(expected.effects) - len(expected.indexes))
+
+
+@contextmanager
+def watching(run: "Run") -> Iterator[None]:
+    """A turn does not say to which epoch its effects belong, so they are noted as they enter it."""
+    original = Host._dispatch_stream
+
+    def dispatch(host: Host, gid: int, output: GroupOutput) -> None:
+        if run.relay_checks is not None:
+            run.relay_checks.note(host, gid, output)
+        original(host, gid, output)
+
+    with patch.object(Host, "_dispatch_stream", dispatch):
+        yield
+
+
+class RelayChecks:
+    """Call `check` when a replica has moved. What has happened is counted in `Run.changes`."""
+
+    def __init__(self, run: "Run") -> None:
+        self._run, self._counts = run, run.changes
+        self._references: dict[int, Reference] = {}
+        self._unchecked: list[tuple[int, Epoch, list[str]]] = []
+        self._received: dict[tuple[int, Epoch], int] = defaultdict(int)
+        self._compared: dict[tuple[int, int, int], tuple[outbox.Outbox, int]] = {}  # by node, group, origin
+        run.model.on_commit.append(self._committed)
+        run.world.on_flush.append(self._check_turn)
+        run.world.on_send.append(self._count)
+
+    def _reference(self, gid: int) -> Reference:
+        if gid not in self._references:
+            self._references[gid] = Reference(self._run.cluster.first_version_of(gid))
+        return self._references[gid]
+
+    def _committed(self, gid: int, entry: Entry) -> None:
+        if gid != METADATA_GROUP:
+            self._reference(gid).apply(entry)
+
+    # -- what sessions receive -------------------------------------------------------------------------
+
+    def note(self, host: Host, gid: int, output: GroupOutput) -> None:
+        self._counts["take-overs"] += output.has_taken_over
+        if output.effects and gid != METADATA_GROUP:
+            epoch = (host.node, host.handles[gid].stream.epoch)
+            self._unchecked.append((gid, epoch, comparable(output.effects)))
+            self._counts["relayed effects"] += len(output.effects) * (gid in host.replicas.gateways)
+
+    def _check_turn(self, sim: SimNode, turn: Turn) -> None:
+        for gid, epoch, effects in self._unchecked:
+            start = self._received[gid, epoch]
+            self._received[gid, epoch] += len(effects)
+            expected = self._reference(gid).expected[epoch].effects[start : start + len(effects)]
+            if effects != expected:
+                raise Violation("wrong effects", f"n{epoch[0]} g{gid} gets {effects}, not {expected}")
+        self._unchecked.clear()
+        self._check_cache(sim)
+        for write in filter(is_deletion, turn.writes):
+            self._check_deletion(sim, write.group)
+
+    def missing(self) -> str:
+        """Which node lacks effects of its present epoch; empty if none does."""
+        for node, core in self._run.cluster.cores.items():
+            for gid, reference in self._references.items():
+                epoch = (node, core.host.handles[gid].stream.epoch)
+                if lacking := reference.expected[epoch].effects[self._received[gid, epoch] :]:
+                    return f"n{node} g{gid} lacks {lacking[:3]}"
+        return ""
+
+    # -- what replicas keep ----------------------------------------------------------------------------
+
+    def check(self, sim: SimNode, group: Group) -> None:
+        for origin, box in group.outboxes.items():
+            who, key = f"n{sim.id} g{group.id} for n{origin}", (sim.id, group.id, origin)
+            if len(box.items) > outbox.ENTRIES_MAX:
+                raise Violation("unbounded outbox", f"{who} has {len(box.items)} entries")
+            known, index = self._compared.get(key, (None, 0))
+            after = max(box.floor, index if known is box else 0)
+            self._compared[key] = (box, group.applied)
+            kept = [(index, each) for index, effects in box.after(after) for each in comparable(effects)]
+            epoch = (origin, group.origins.get(origin)[0])
+            if kept != (expected := self._reference(group.id).expected[epoch].between(after, group.applied)):
+                raise Violation("effects differ", f"{who} keeps {kept}, not {expected}")
+
+    def _check_deletion(self, sim: SimNode, gid: int) -> None:
+        configuration = self._run.model.groups[gid].configuration
+        if is_voter(configuration, sim.id) and not sim.disk.lacks(gid):
+            raise Violation("voter deletes its replica", f"n{sim.id} g{gid} in {configuration}")
+
+    def _check_cache(self, sim: SimNode) -> None:
+        cache = self._run.cluster.cores[sim.id].relay.cache
+        if len(cache._payloads) > 1 and sum(size for _, size, _ in cache._payloads) > record_cache.BYTES_MAX:
+            raise Violation("unbounded cache", f"n{sim.id} has {cache.size_bytes} bytes")
+
+    def check_idle(self) -> None:
+        """In a cluster without clients, the relay soon holds nothing."""
+        run = self._run
+        limit_ms = max(record_cache.AGE_MS_MAX, run.limits.silent_ms_max + 1_000) + 40 * TICK_MS
+        deadline_ms = run.world.now_ms + limit_ms
+        while leftover := self._leftover():
+            if run.world.now_ms > deadline_ms:
+                raise Violation("relay keeps garbage", leftover)
+            run.world.run(until_ms=run.world.now_ms + 100)
+
+    def _leftover(self) -> str:
+        for node, core in self._run.cluster.cores.items():
+            if core.relay.cache.size_bytes or core.relay.cache._runs:
+                return f"n{node} caches messages"
+            for gid, group in core.host.groups.items():
+                if any(box.items for box in group.outboxes.values()):
+                    return f"n{node} g{gid} keeps effects"
+        return ""
+
+    def _count(self, _: SimNode, envelope: Envelope) -> None:
+        for rare in envelope.rare:
+            if isinstance(rare, RelayNote):
+                self._counts["fetches"] += payload.unpack(rare.payload)[0][0] == NoteKind.FETCH
+            elif isinstance(rare, RelayFrame):
+                self._counts["epochs that the relay ended"] += rare.is_over

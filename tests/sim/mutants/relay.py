@@ -1,0 +1,147 @@
+"""Planted bugs of the relay, and of replicas that come and go. Each counts only if its own invariant finds it."""
+
+from cluster import replica_set
+from cluster.membership import planner
+from cluster.ports import LostEntry, RepairPending
+from cluster.replica_set import ReplicaSet
+from cluster.replication.gateway import Gateway
+from cluster.replication.outbox import Outbox, Outboxes
+from cluster.roster import Placement
+from node.relay.endpoint import RelayEndpoint
+from node.relay.record_cache import RecordCache
+from tests.sim.mutants.members import Patch, found_as
+
+
+@found_as("wrong effects")
+def a_gateway_passes_over_a_lost_frame(patch: Patch) -> None:
+    original = Gateway.receive_frame
+
+    def receive_frame(self, frame, *rest):
+        original(self, frame if frame.is_over else frame._replace(after=0), *rest)
+
+    patch.setattr(Gateway, "receive_frame", receive_frame)
+
+
+@found_as("wrong effects")
+def a_gateway_takes_overlapping_frames_whole(patch: Patch) -> None:
+    original = RelayEndpoint.unpack
+    patch.setattr(RelayEndpoint, "unpack", lambda self, group, packed, _: original(self, group, packed, 0))
+
+
+@found_as("wrong effects")
+def the_relay_of_a_deleted_replica_begins_at_the_leaders_index(patch: Patch) -> None:
+    original = Gateway.receive_status
+
+    def receive_status(self, leader, status, *rest):
+        if self.cursor and not self.term:
+            self.cursor = max(self.cursor, status.meta.index)
+        original(self, leader, status, *rest)
+
+    patch.setattr(Gateway, "receive_status", receive_status)
+
+
+@found_as("effects differ")
+def an_outbox_that_begins_late_claims_the_whole_epoch(patch: Patch) -> None:
+    original = Outboxes.keep_for
+    patch.setattr(Outboxes, "keep_for", lambda self, origins, _: original(self, origins, 0))
+
+
+@found_as("lost")
+def a_message_that_a_gateway_lacks_is_settled(patch: Patch) -> None:
+    original = RelayEndpoint.locate
+
+    def locate(self, group, piece):
+        try:
+            return original(self, group, piece)
+        except RepairPending:
+            raise LostEntry from None
+
+    patch.setattr(RelayEndpoint, "locate", locate)
+
+
+@found_as("staying node disturbed")
+def the_relay_does_not_go_on_where_a_replica_stopped(patch: Patch) -> None:
+    original = ReplicaSet.delete
+
+    def delete(self, group, turn):
+        write = original(self, group, turn)
+        self.gateways[group.id].cursor = 0
+        return write
+
+    patch.setattr(ReplicaSet, "delete", delete)
+
+
+@found_as("voter deletes its replica")
+def a_replica_is_deleted_once_the_roster_does_not_want_it(patch: Patch) -> None:
+    patch.setattr(replica_set, "members", lambda _: ())
+
+
+@found_as("whole too early")
+def a_replica_that_is_created_again_counts_at_once(patch: Patch) -> None:
+    original = ReplicaSet.delete
+
+    def delete(self, group, turn):
+        write = original(self, group, turn)
+        write.hard_state = write.hard_state._replace(recovering=False)
+        return write
+
+    patch.setattr(ReplicaSet, "delete", delete)
+
+
+@found_as("two voters on one node")
+def the_planner_takes_processes_for_nodes(patch: Patch) -> None:
+    original = planner.plan
+
+    def plan(roster, available, voting):
+        def crowded(placement):
+            node = roster.members[placement.leader].profile.node_name
+            siblings = [each.id for each in roster.processes_of(node) if each.id in available]
+            voters = list(dict.fromkeys([placement.leader, *siblings, *placement.voters]))
+            return Placement(tuple(sorted(voters[: len(placement.voters)])), placement.leader)
+
+        return tuple(map(crowded, original(roster, available, voting)))
+
+    patch.setattr(planner, "plan", plan)
+
+
+@found_as("unbounded outbox")
+def an_outbox_takes_any_number_of_entries(patch: Patch) -> None:
+    patch.setattr(Outbox, "add", lambda self, index, effects: self.items.append((index, effects)))
+
+
+@found_as("relay keeps garbage")
+def outboxes_do_not_age(patch: Patch) -> None:
+    patch.setattr(Outboxes, "age", lambda self, applied: None)
+
+
+@found_as("unbounded cache")
+def the_record_cache_counts_only_its_newest_payload(patch: Patch) -> None:
+    original = RecordCache.add
+
+    def add(self, *rest):
+        self.size_bytes = 0
+        original(self, *rest)
+
+    patch.setattr(RecordCache, "add", add)
+
+
+@found_as("no convergence")
+def surplus_copies_stay(patch: Patch) -> None:
+    patch.setattr(ReplicaSet, "is_surplus", lambda self, group, status: False)
+
+
+MUTANTS = [
+    (a_gateway_passes_over_a_lost_frame, 0),
+    (a_gateway_takes_overlapping_frames_whole, 0),
+    (the_relay_of_a_deleted_replica_begins_at_the_leaders_index, 0),
+    (an_outbox_that_begins_late_claims_the_whole_epoch, 0),
+    (a_message_that_a_gateway_lacks_is_settled, 0),
+    (the_relay_does_not_go_on_where_a_replica_stopped, 7),
+    (a_replica_is_deleted_once_the_roster_does_not_want_it, 0),
+    (a_replica_that_is_created_again_counts_at_once, 0),
+    (the_planner_takes_processes_for_nodes, 22),
+    (an_outbox_takes_any_number_of_entries, 0),
+    (outboxes_do_not_age, 0),
+    (the_record_cache_counts_only_its_newest_payload, 0),
+    (surplus_copies_stay, 0),
+]

@@ -1,0 +1,145 @@
+"""Rare moments of replicas that come and go, with the product's own times."""
+
+from collections.abc import Callable
+from functools import partial
+
+import pytest
+
+from cluster.membership.roster_changes import set_replicas
+from node.broker.effects import Overflowed, Reply
+from node.broker.queues import commands
+from tests.broker.queues.driver import enqueue
+from tests.relay.test_record_cache import record
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import FULL, client_of, declare, flags, publish, wait
+
+
+def until(cluster: SimCluster, holds: Callable[[], object]) -> None:
+    deadline_ms = cluster.world.now_ms + 30_000
+    while not holds():
+        assert cluster.world.now_ms < deadline_ms
+        cluster.world.run(steps=1)
+
+
+class Scene:
+    """Four nodes and the queue q, with a client at the one that has no replica of it."""
+
+    def __init__(self, arguments: dict | None = None) -> None:
+        self.cluster = cluster = SimCluster(1, nodes=4, shards=4)
+        until(cluster, cluster.is_placed)
+        declare(cluster, client_of(cluster, 1), "q", arguments, durable=True)
+        queue = cluster.cores[1].metadata.topology.queue("/", "q")
+        assert queue is not None
+        self.gid, self.uid = queue.group, queue.uid
+        (self.node,) = cluster.gateways(self.gid)
+        self.client = client_of(cluster, self.node)
+
+    @property
+    def leader(self) -> int:
+        return next((node for node, group in self.cluster.replicas(self.gid).items() if group.leads), 0)
+
+    def set_replicas(self, replicas: int) -> None:
+        self.cluster.request(self.node, partial(set_replicas, replicas=replicas))
+
+    def has_taken_over(self) -> bool:
+        return self.node in self.cluster.replicas(self.gid)
+
+    def compact(self) -> None:
+        for _ in range(2):
+            for group in self.cluster.replicas(self.gid).values():
+                group.compact_soon()
+            wait(self.cluster, 200)
+
+    def consume(self, client: SimClient) -> None:
+        client.amqp.consume(1, "q")
+        step(self.cluster, client, 300)
+
+
+def test_replica_takes_over_unnoticed_after_a_snapshot() -> None:
+    scene = Scene()
+    cluster, client = scene.cluster, scene.client
+    assert publish(cluster, client, "q", 3) == [True] * 3
+    scene.consume(client)
+    scene.compact()
+    scene.set_replicas(4)
+    sent = 3
+    while not scene.has_taken_over():
+        assert sent < 1_000
+        client.amqp.publish(1, "", "q", b"x")
+        step(cluster, client, 10)
+        sent += 1
+    wait(cluster, 300)
+    assert cluster.replicas(scene.gid)[scene.node].installs == 1
+    assert client.is_open and not client.amqp.unconfirmed(1)
+    assert flags(client) == [False] * sent
+
+
+@pytest.mark.parametrize("victim", ["new replica", "leader"])
+def test_move_ends_although_a_node_restarts_in_it(victim: str) -> None:
+    scene = Scene()
+    cluster = scene.cluster
+    assert publish(cluster, scene.client, "q", 3) == [True] * 3
+    scene.compact()
+    scene.set_replicas(4)
+    until(cluster, lambda: cluster.world.nodes[scene.node].disk.durable[scene.gid].live)
+    node = scene.leader if victim == "leader" else scene.node
+    cluster.crash(node)
+    cluster.world.start(node)
+    until(cluster, lambda: scene.has_taken_over() and cluster.is_placed())
+    assert scene.client.is_open == (victim == "leader")
+    client = client_of(cluster, scene.node)
+    scene.consume(client)
+    assert flags(client) == [False] * 3
+
+
+def test_consumers_keep_their_messages_while_replicas_are_deleted_and_created_again() -> None:
+    scene = Scene()
+    cluster = scene.cluster
+    clients = [client_of(cluster, node) for node in cluster.cores]
+    for client in clients:
+        scene.consume(client)
+    for replicas in (4, 1, 4):
+        for client in clients:
+            client.amqp.publish(1, "", "q", b"x")
+            client.flush()
+        scene.set_replicas(replicas)
+        until(cluster, lambda replicas=replicas: len(cluster.replicas(scene.gid)) == replicas)
+        wait(cluster, 1_000)
+    assert all(client.is_open and not client.amqp.unconfirmed(1) for client in clients)
+    assert [flag for client in clients for flag in flags(client)] == [False] * 12
+
+
+def test_added_shard_serves_although_a_founder_loses_its_disk_at_once() -> None:
+    cluster = SimCluster(1, nodes=4, shards=1)
+    until(cluster, lambda: any(core.host.roster.added_shards for core in cluster.cores.values()))
+    founder = cluster.roster.added_shards[0][0]
+    until(cluster, lambda: cluster.world.nodes[founder].disk.durable[2].last)
+    cluster.crash(founder)
+    cluster.resync(cluster.world.nodes[founder])
+    cluster.world.start(founder)
+    until(cluster, lambda: 2 in cluster.cores[founder].host.groups)
+    assert cluster.cores[founder].host.groups[2].raft.recovering, "it may have voted"
+    until(cluster, lambda: cluster.is_placed() and not cluster.cores[founder].host.replicas.is_recovering)
+
+
+def test_next_leader_reports_an_overflow_that_asked_for_no_reply() -> None:
+    """Both followers have restarted since, from a checkpoint."""
+    scene = Scene(FULL)
+    cluster, core, first = scene.cluster, scene.cluster.cores[scene.node], scene.leader
+    core.submit(scene.gid, enqueue([scene.uid], 2, record(1) * 2, request_id=0))
+    wait(cluster, 200)
+    scene.compact()
+    for node in cluster.replicas(scene.gid).keys() - {first}:
+        cluster.crash(node)
+        cluster.world.start(node)
+        wait(cluster, 1_500)
+    core.submit(scene.gid, commands.purge(0, scene.uid))
+    wait(cluster, 200)
+    cluster.retire(first)
+    until(cluster, lambda: scene.leader)
+    replies: list[object] = []
+    core.frontend.on_effects = lambda _, effects: replies.extend(effects)
+    core.submit(scene.gid, enqueue([scene.uid], 1, record(1), request_id=7))
+    wait(cluster, 1_000)
+    assert replies == [Reply(7, Overflowed(()))]
