@@ -321,6 +321,8 @@ class Group:
             barriers.request_index(now_ms)
         if self.raft.has_ready():
             self._handle_ready(self.raft.ready(), output)
+            if self.gateway is not None:  # by the next turn, a busy gateway is ahead again
+                self._take_over_if_due(self.gateway, None, output)
         if barriers.waiting:
             output.passed += barriers.take_passed(self.applied)
         if self._refused:
@@ -382,9 +384,14 @@ class Group:
             self._apply(ready.committed, output)
 
     def _can_wait(self, committed: list[Entry]) -> bool:
-        """Whether the next turn may apply these entries. A membership change must be in force before Raft goes on."""
+        """Whether the next turn may apply these entries. A membership change must be in force before Raft goes on.
+
+        A mute replica must not wait either, or it might never draw level with its gateway.
+        """
         return bool(committed) and not (
-            self.raft.is_leader or any(entry.kind == EntryKind.MEMBERSHIP for entry in committed)
+            self.raft.is_leader
+            or self.gateway is not None
+            or any(entry.kind == EntryKind.MEMBERSHIP for entry in committed)
         )
 
     def _apply(self, entries: list[Entry], output: GroupOutput) -> None:

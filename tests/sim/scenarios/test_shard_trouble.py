@@ -6,10 +6,12 @@ import pytest
 
 from cluster.repair.entry_repair import GIVE_UP_MS
 from cluster.replication.gateway import ROLLBACK_MS
+from cluster.replication.group import Group
+from cluster.replication.turn import GroupOutput
 from cluster.roster import Placement
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_backpressure import connected
+from tests.sim.scenarios.test_backpressure import Publisher, connected, set_delay
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_gateway_limits import placed
 
@@ -141,3 +143,22 @@ def test_full_node_forms_no_group_for_a_new_replica() -> None:
     assert replicas.create(SHARD) is None and SHARD not in disk.groups()
     disk.is_full = False
     assert replicas.create(SHARD) is not None
+
+
+def test_new_replica_takes_over_on_a_node_that_gets_a_frame_in_each_turn(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """As an overloaded node does: whenever a turn begins, the gateway is ahead again."""
+    shard, collect = Shard(), Group.collect
+    node = shard.gateways[0]
+
+    def collect_behind(group: Group, turn: int, now_ms: int, output: GroupOutput) -> None:
+        if group.gateway is None or group.gateway.cursor > group.applied:
+            collect(group, turn, now_ms, output)
+
+    monkeypatch.setattr(Group, "collect", collect_behind)
+    set_delay(shard.cluster, 10)
+    Publisher(connected(shard.cluster, node))
+    shard.plan((*shard.voters[:2], node), monkeypatch)
+    shard.run(3_000)
+    assert SHARD in shard.cluster.cores[node].shards
