@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 import urllib.request
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -228,8 +229,10 @@ class Cluster:
 
     def _move_shards_away(self) -> None:
         self.storage_nodes = [self._node(offset) for offset in STORAGE_OFFSETS]
+        first = self.nodes[0]
+        shared = {k: v for k, v in tomllib.loads(first.file.read_text()).items() if k.startswith("cluster_")}
         for node in self.storage_nodes:
-            self._write(node, {"seeds": f"{HOST}:{self.nodes[0].cluster}", **self._settings})
+            self._write(node, {"seeds": f"{HOST}:{first.cluster}", **self._settings, **shared})
             node.start()
         self.wait_ready(self.storage_nodes)
         names = {node.name for node in self.storage_nodes}

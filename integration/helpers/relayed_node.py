@@ -11,6 +11,8 @@ next_roster = Lifecycle.next_roster
 
 def next_roster_with_storage_nodes(self, roster, now_ms):
     wanted = next_roster(self, roster, now_ms)
+    if wanted.named("s1") is None:
+        return wanted
     storage = tuple(node for node in wanted.ids(State.ACTIVE) if wanted.members[node].name.startswith("s"))
     placements = roster.placements
     if len(storage) == 3:
