@@ -1,15 +1,20 @@
 """The numbers of queues and vhosts for one request, wherever their shards are."""
 
 from collections.abc import Iterable, Sequence
+from itertools import islice
 from typing import Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.replicas import IDLE, QueueFacts, read_facts, read_oldest_s
+from node.management.stats.shard_queries import ShardRows
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
 QUEUES_MAX: Final = 2_000
 """In one round of queries, so that each is answered long before its timeout."""
+COUNTED_MAX: Final = 5_000
+"""The same for the queues of each shard that are only added up."""
+UID_END: Final = 1 << 64
 
 
 class QueueReader:
@@ -96,14 +101,35 @@ class ShardTotals(NamedTuple):
 async def count_shards(stats: ClusterStats) -> ShardTotals:
     core = stats.local.core
     gids = range(1, core.host.roster.shard_count + 1)
-    rows, unreachable = await stats.query_shards(gids, lambda _: {"about": "vhosts"})
+    rows, unreachable = await _query_totals(stats, gids)
     totals = ShardTotals({}, {gid: Lengths() for gid in gids if gid not in unreachable}, unreachable)
     for gid, place, *values in rows:
         record = core.metadata.topology.queue_by_uid(place) if isinstance(place, int) else None
         vhost = place if record is None else record.vhost
-        if isinstance(vhost, str):  # else the queue is deleted, and the shard has yet to learn of it
+        # A queue without a vhost is deleted, and its shard has yet to learn of it.
+        if isinstance(vhost, str) and gid in totals.by_shard:
             lengths = Lengths(*values[: len(Lengths._fields)])
             totals.by_vhost[vhost] = add_lengths([lengths, totals.by_vhost.get(vhost, Lengths())])
             totals.by_shard[gid] = add_lengths([lengths, totals.by_shard[gid]])
         await yield_if_due()
     return totals
+
+
+async def _query_totals(stats: ClusterStats, gids: Iterable[int]) -> ShardRows:
+    """In rounds, each with one range of the uids of each shard."""
+    core, all_rows = stats.local.core, ShardRows([], [])
+    bounds: dict[int, list[int]] = {}
+    for gid in gids:
+        uids = () if gid in core.shards else core.metadata.topology.uids_in(gid)
+        bounds[gid] = [0, *sorted(islice(uids, COUNTED_MAX, None, COUNTED_MAX)), UID_END]
+    while bounds:
+        rows, unreachable = await stats.query_shards(
+            bounds, lambda shards: {"about": "vhosts", "uids": {str(gid): bounds[gid][:2] for gid in shards}}
+        )
+        all_rows.rows.extend(rows)
+        all_rows.unreachable.extend(unreachable)
+        for gid, left in list(bounds.items()):
+            del left[0]
+            if len(left) == 1 or gid in unreachable:
+                del bounds[gid]
+    return all_rows

@@ -8,6 +8,9 @@ from node.core import NodeCore
 from node.management.stats.time_series import LENGTHS, Samples, key_of
 from node.session.client import Row
 
+SCAN_BATCH: Final = 50
+"""Queues counted between two checks of the time slice."""
+
 
 class QueueFacts(NamedTuple):
     """What only a replica knows of a queue.
@@ -69,8 +72,8 @@ class Replicas:
         match query:
             case {"about": "queues", "uids": dict(uids)}:
                 return self._facts(uids)
-            case {"about": "vhosts"}:
-                return (row for gid in self.machines for row in self._totals(gid))
+            case {"about": "vhosts", "uids": dict(ranges)}:
+                return (row for gid in self.machines for row in self._totals(gid, range(*ranges[str(gid)])))
             case {"about": "lengths", "keys": list(keys), "times": list(times_s)}:
                 return self._changes(keys, times_s)
         return iter(())
@@ -81,23 +84,26 @@ class Replicas:
                 facts = read_facts(self._core, self._samples, machine, gid, uid)
                 yield None if facts == IDLE else (uid, *facts)
 
-    def _totals(self, gid: int) -> Iterator[Any]:
+    def _totals(self, gid: int, wanted: range) -> Iterator[Any]:
         """Rows of the shard, a vhost, its ready and unacked messages and consumers, and the two rates.
 
-        A uid stands for the vhost of a queue that this node's metadata does not have yet.
+        Only the queues with the `wanted` uids count, and the rates go with the first range. A uid stands for the vhost
+        of a queue that this node's metadata does not have yet.
         """
         machine, metadata = self.machines[gid], self._core.metadata
         totals: dict[str | int, list[int]] = {}
-        for uid in list(machine.queue_uids()):
-            ready, unacked, consumers = machine.counts(uid)
-            if ready or unacked or consumers:
-                record = metadata.topology.queue_by_uid(uid)
-                total = totals.setdefault(uid if record is None else record.vhost, [0, 0, 0])
-                total[:] = total[0] + ready, total[1] + unacked, total[2] + consumers
+        uids = list(machine.queue_uids())
+        for start in range(0, len(uids), SCAN_BATCH):
+            for uid in filter(wanted.__contains__, uids[start : start + SCAN_BATCH]):
+                ready, unacked, consumers = machine.counts(uid)
+                if ready or unacked or consumers:
+                    record = metadata.topology.queue_by_uid(uid)
+                    total = totals.setdefault(uid if record is None else record.vhost, [0, 0, 0])
+                    total[:] = total[0] + ready, total[1] + unacked, total[2] + consumers
             yield None
         for vhost in dict.fromkeys([*totals, *metadata.vhosts.names()]):
-            rates = length_rates(self._samples.rates(("shard vhost", (gid, vhost))))
-            values = (*totals.get(vhost, (0, 0, 0)), *rates)
+            rates = {} if wanted.start else self._samples.rates(("shard vhost", (gid, vhost)))
+            values = (*totals.get(vhost, (0, 0, 0)), *length_rates(rates))
             yield (gid, vhost, *values) if any(values) else None
 
     def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:

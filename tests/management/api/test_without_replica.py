@@ -94,6 +94,7 @@ def _messages(page: dict[str, Any]) -> list[dict[str, Any]]:
 )
 def test_all_nodes_answer_alike(unchanged: Cluster, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queue_reader, "QUEUES_MAX", 2)
+    monkeypatch.setattr(queue_reader, "COUNTED_MAX", 1)
     responses = [api("GET", path) for api in unchanged.apis.values()]
     assert {each.status for each in responses} == {200}
     # The rates of the counters decay from one request to the next.
@@ -166,7 +167,8 @@ def test_operations_on_messages_and_pause() -> None:
     assert (queue["messages_ready"], queue["state"], queue["pause"]["by"]) == (5, "paused", "guest")
 
 
-def test_rates_and_samples_come_from_the_replicas() -> None:
+def test_rates_and_samples_come_from_the_replicas(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(queue_reader, "COUNTED_MAX", 1)
     cluster, now_s = Cluster(), int(time.time()) // 5 * 5
     cluster.sample(now_s - 15)
     cluster.publish("q", *[b"more"] * 10)

@@ -116,6 +116,8 @@ async def answer_search(core: NodeCore, query: Row) -> AsyncIterator[list[Any]]:
     part_bytes = 0
     async with aclosing(search.results()) as matches:
         async for each in matches:
+            if matches_left == query["matches"]:  # reading a large entry may have taken all the time
+                search.ends_s = max(search.ends_s, time.monotonic() + PART_S / 2)
             part.append(_pack_found(each))
             size_bytes = len(each.record.header) + 200
             body = memoryview(each.record.body)[offset:body_bytes_max]
