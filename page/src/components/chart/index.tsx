@@ -64,7 +64,7 @@ export function Chart({ title, history, lines, begins = t.value.overview.beginsH
               aria-pressed={isShown}
               onClick={() => setHidden(isShown ? [...hidden, column] : hidden.filter((each) => each !== column))}
             >
-              {name} <strong>{formatRate(columns[column]?.[at] ?? 0)}</strong>
+              {name} <strong>{columns[column]?.[at] === null ? "?" : formatRate(columns[column]?.[at] ?? 0)}</strong>
             </button>
           );
         })}
