@@ -80,7 +80,9 @@ class ReplicaSet:
 
     def _is_missed(self, group: Group) -> bool:
         if group.gateway is not None:
-            return not group.gateway.leader
+            # Voters get no status, so a gateway that has a leader is none.
+            known = (group.gateway.configuration, group.configuration)
+            return not group.gateway.leader and any(is_voter(each, self._node) for each in known)
         return not group.is_relayed or is_voter(group.configuration, self._node)
 
     def follow(self, roster: Roster, *, is_intact: bool) -> None:

@@ -96,6 +96,32 @@ def test_no_move_is_left_only_once_each_node_has_just_its_own_replicas() -> None
     assert {reason for node in (1, 2, 3) for reason in watched.seen_unready[node]} == {None}
 
 
+def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    watched = Watched(5)
+    watched.settle()
+    monkeypatch.setattr(f"{__name__}.STEP_MS", 1)
+    cores = watched.cluster.cores
+    watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=5))
+
+    def copies() -> list[int]:
+        return [
+            node
+            for node, core in cores.items()
+            for group in core.host.groups.values()
+            if group.gateway is not None and node not in group.configuration.voters
+        ]
+
+    watched.run_until(copies)
+    node = copies()[0]
+    for group in cores[node].host.groups.values():
+        if group.gateway is not None and node not in group.configuration.voters:
+            group.gateway.leader = 0  # as when no status has come for a while
+    assert watched.statuses[node].unready_reason() is None
+    assert watched.statuses[node].alarms() == []
+
+
 def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership_alarms, "WAITING_MS_MAX", 5_000)
     watched = Watched(4)
