@@ -17,10 +17,8 @@ class Members:
         self._host = host
         self._log_bytes = log_bytes
         self.copied_by_all: Callable[[], int] = lambda: 0  # the sum of `copied_in_moves`; set from outside
-        self._at_rest = (
-            0,
-            set(host.groups),
-        )  # snapshot bytes received, and replicas, when there was last no move
+        # Snapshot bytes received, and replicas, when there was last no move.
+        self._at_rest = (0, set(host.groups))
 
     def statuses(self) -> list[MemberStatus]:
         host = self._host
