@@ -1,5 +1,6 @@
 """The text of the alarm about diverged replicas."""
 
+from types import SimpleNamespace
 from typing import Any
 
 from cluster.replication.checksums import Divergence
@@ -14,7 +15,7 @@ class Core:
 
     def __init__(self, topology: MetadataDriver) -> None:
         self.metadata = topology.machine
-        self.host = None
+        self.host = SimpleNamespace(groups={})
         self.names = {1: "n1", 2: "n2", 3: "n3"}
 
 
