@@ -55,12 +55,12 @@ def targets_remember_the_numbers_of_lost_dead_letters(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (any_survivor_is_the_source, 5),
+    (any_survivor_is_the_source, 6),
     (a_plan_conceals_losses, 1),
     (a_forced_configuration_is_not_in_the_log, 1),
     (a_recovered_roster_has_only_the_next_revision, 1),
-    (gateways_keep_their_cursors, 1),
-    (uids_are_given_out_again, 4),
-    (unknown_queues_are_orphans, 4),
+    (gateways_keep_their_cursors, 5),
+    (uids_are_given_out_again, 16),
+    (unknown_queues_are_orphans, 16),
     (targets_remember_the_numbers_of_lost_dead_letters, 11),
 ]
