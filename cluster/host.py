@@ -512,7 +512,9 @@ class Host:
         if peer.report is None:
             # An older release echoes nothing, so receiving from it must be enough.
             peer.contact_ms = self.now_ms
-        if envelope.clock_ms:
+        if (
+            envelope.clock_ms and envelope.clock_ms >= peer.clock_ms
+        ):  # one from the bulk lane may be seconds old
             peer.clock_ms = envelope.clock_ms
             self.clock.observe(node, envelope.clock_ms)
         for gid, message in envelope.messages:

@@ -193,6 +193,16 @@ def test_clocks_count_from_the_next_turn_on_in_the_same_millisecond() -> None:
     assert host.log_time(1) == true_ms
 
 
+def test_an_envelope_from_a_slow_lane_does_not_age_the_echo() -> None:
+    """The peer would lose contact, although its control messages arrive at once."""
+    cluster = Cluster(1)
+    host, boot = cluster.hosts[1], cluster.world.nodes[2].boot
+    newest_ms = host.peers[2].clock_ms + 10_000
+    for clock_ms in (newest_ms, newest_ms - 3000):
+        host.receive(Envelope(2, boot, 0, clock_ms=clock_ms))
+    assert host.peers[2].clock_ms == newest_ms
+
+
 def test_idle_groups_have_no_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
     """A quiet cluster costs heartbeats and their answers only: one envelope each way and beat for all groups."""
     cluster = Cluster(1)
