@@ -27,6 +27,7 @@ from node.control.alarms import propagate_alarms
 from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
 from node.control.leader_tasks import LeaderTaskRunner
+from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
@@ -86,6 +87,7 @@ class NodeCore:
         self._leader_tasks = LeaderTaskRunner(
             self.host, self.queues, self._reconciler, self.frontend.dead_lettering
         )
+        self.mover = MoveCoordinator(self.host, self.metadata, self.shards, self.frontend)
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
         self._ids = 0
@@ -227,7 +229,10 @@ class NodeCore:
             self._placement.recount()
             self.usage_reports.report()
             self._reconciler.start_pass()
+            self.mover.sweep()
         self._reconciler.sync_queues()
+        if self.metadata.moves.active:
+            self.mover.step()  # a deadline may have passed
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         return self.host.broadcast_if_stalled(now_ms)
@@ -263,6 +268,9 @@ class NodeCore:
             if not self.host.has_work():
                 break
         self._leader_tasks.run()
+        if self.metadata.moves.active or self.frontend.moves.has_work:
+            self.frontend.moves.step()
+            self.mover.step()
         if self._flows.is_urgent:
             self._flows.report()
         if self._postbox.waiting:

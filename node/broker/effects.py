@@ -16,6 +16,7 @@ class Rejection(Enum):
     NOT_EMPTY = "not empty"  # delete if-empty: the queue has ready messages
     EXCLUSIVE_USE = "exclusive use"  # attach: another consumer is exclusive, or this one cannot be
     DUPLICATE = "duplicate"  # attach or get: another consumer has this id
+    MOVED = "moved"  # probe, delete or dead letter: the queue has left for another shard
 
 
 class Overflowed(NamedTuple):

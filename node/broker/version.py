@@ -23,7 +23,8 @@ class Behaviour(IntEnum):
     ROSTER = version.ROSTER
     """Nodes join and leave."""
     RELAY = version.RELAY
-    """Nodes without a replica use a shard through its leader. Shards answer probes, and save unreported overflows."""
+    """Nodes without a replica use a shard through its leader. Shards answer probes, and save unreported overflows.
+    Queues move between shards."""
 
 
 NEWEST = max(Behaviour)

@@ -28,6 +28,7 @@ class Reconciler:
 
     Invariant: a queue counts as an orphan only once this node has applied the metadata entry that created it. Until
     then, its absence from the local metadata proves nothing. One whose entry a recovery has lost is adopted instead.
+    And one whose record names another group is no orphan: it may have moved here since.
     """
 
     def __init__(self, host: Host, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]) -> None:
@@ -58,7 +59,7 @@ class Reconciler:
         del self._to_sync[-SYNCED_MAX:]
         for uid in uids:
             record = self._topology.queue_by_uid(uid)
-            if record is None or not self._host.all[record.group].leads:
+            if record is None or not self._host.all[record.group].leads or uid in self._metadata.moves.active:
                 continue
             current = self._queues[record.group].arguments_of(uid)
             if current is None:
@@ -87,8 +88,11 @@ class Reconciler:
         for uid in uids:
             if uid in self._deleting or not (uid & OUTSIDE_METADATA or self._is_creation_applied(uid)):
                 continue
+            record = self._topology.queue_by_uid(uid)
+            if record is not None and record.group != group:
+                continue  # it has just moved here
             self._deleting.add(uid)
-            if self._topology.queue_by_uid(uid) is not None:
+            if record is not None:
                 self._host.submit(METADATA_GROUP, changes.delete_queue(0, uid))
             else:
                 self._host.submit(group, _delete_command(uid))
@@ -98,7 +102,7 @@ class Reconciler:
         desired, actual = self._topology.uids_in(group), machine.queue_uids()
         if desired == actual:
             return 0
-        extra = sorted(actual - desired)
+        extra = sorted([uid for uid in actual - desired if self._topology.queue_by_uid(uid) is None])
         orphans = [uid for uid in extra if not uid & OUTSIDE_METADATA and self._is_creation_applied(uid)][
             :limit
         ]

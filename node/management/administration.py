@@ -139,9 +139,11 @@ class Administration:
 
         A shard that does not know a queue yet gets the current arguments with the queue's first use.
         """
+        await self.await_moves([record.uid for record in records])
         by_group: dict[int, list[int]] = {}
         for record in records:
-            by_group.setdefault(record.group, []).append(record.uid)
+            current = self._core.metadata.topology.queue_by_uid(record.uid) or record
+            by_group.setdefault(current.group, []).append(record.uid)
         await asyncio.gather(*[self._sync_group(group, uids) for group, uids in by_group.items()])
 
     async def _sync_group(self, group: int, uids: Sequence[int]) -> None:
@@ -216,6 +218,13 @@ class Administration:
 
     async def catch_up(self) -> None:
         await self._request(METADATA_GROUP, lambda request_id: changes.close_session(request_id, NO_SESSION))
+
+    async def await_moves(self, uids: Collection[int]) -> None:
+        while self._core.frontend.moves.holds_any(uids):
+            waiter = _Waiter()
+            self._core.frontend.await_move(waiter)
+            self._wake()
+            await waiter.future
 
     async def query_queue(self, record: QueueRecord) -> object:
         waiter = _Waiter()

@@ -262,6 +262,9 @@ class AdminPort(Protocol):
     ) -> object:
         """Commit a command in any group and return its reply. `change` describes it for the log."""
 
+    async def await_moves(self, uids: Collection[int]) -> None:
+        """Wait while one of these queues moves between shards. Look its record up afterwards."""
+
     async def query_queue(self, record: QueueRecord) -> object:
         """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
 

@@ -22,11 +22,18 @@ from node.session.ports import (
     LoginRefused,
     Output,
     PauseReading,
+    QueueMoved,
     ResumeReading,
     Write,
 )
 
 logger = logging.getLogger(__name__)
+
+MOVED = "queue %r in vhost %r has moved from shard %d to shard %d"
+NOT_MOVED = (
+    "queue %r in vhost %r stays in shard %d and does not move to shard %d: it did not drain in time, a transaction "
+    "was open, or a node did not answer"
+)
 
 
 class Listener:
@@ -158,6 +165,10 @@ class Listener:
                     "is low on disk or memory",
                     output.events,
                 )
+                continue
+            if isinstance(output, QueueMoved):
+                text = MOVED if output.is_done else NOT_MOVED
+                logger.info(text, output.queue, output.vhost, output.source, output.target)
                 continue
             if isinstance(output, Fault):
                 logger.error("a client's connection ends by a fault of this node", exc_info=output.error)

@@ -16,6 +16,7 @@ from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
 from node.session.metadata_sync import MetadataSync
+from node.session.moving_queues import MovingQueues
 from node.session.pending_requests import PendingRequests
 from node.session.ports import NodePort, Output
 from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
@@ -61,8 +62,8 @@ class SessionContext:
 
     __slots__ = (
         "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
-        "lag_control", "local_transient", "locator", "metadata_sync", "node", "options", "output_budget", "outputs",
-        "pressure", "queue_creator", "repair_waits", "requests", "stalled", "throttles", "timers",
+        "lag_control", "local_transient", "locator", "metadata_sync", "moves", "node", "options", "output_budget",
+        "outputs", "pressure", "queue_creator", "repair_waits", "requests", "stalled", "throttles", "timers",
     )  # fmt: skip
 
     def __init__(
@@ -90,9 +91,16 @@ class SessionContext:
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
         self.consumers = Consumers(node, self.output_budget, self.stalled)
+        self.moves = MovingQueues(node, self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)
         self.events = EventPublisher(
-            node, self.requests, self.queue_creator, self.metadata_sync, self.pressure, self.outputs
+            node,
+            self.requests,
+            self.queue_creator,
+            self.metadata_sync,
+            self.pressure,
+            self.outputs,
+            self.moves,
         )
         self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a token

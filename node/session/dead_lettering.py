@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.ports import LostEntry, RepairPending
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Overflowed
+from node.broker.effects import Overflowed, Rejection
 from node.broker.events import is_event_exchange
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.queues import commands
@@ -121,6 +121,9 @@ class DeadLetterBatch:
 
     def answered(self, value: object) -> None:
         """Count the reply of a group: it has stored the batch, or one of its queues is full."""
+        if value is Rejection.MOVED:
+            self.abandoned()
+            return
         self.awaited -= 1
         # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
         self.is_refused = self.is_refused or isinstance(value, Overflowed) or (self.is_moved and bool(value))
@@ -195,9 +198,13 @@ class DeadLetterForwarder:
             last = first + dead_letter.run[3] - 1
             if last <= self._sent:
                 continue
-            if record is None or not (dead_letter.target or record.settings.dead_letters):
+            if (
+                record is None
+                or record.group != self._group
+                or not (dead_letter.target or record.settings.dead_letters)
+            ):
                 # Either the queue or its dead letter exchange is gone, and the group will soon drop the messages.
-                # Or the exchange is new, and will soon be in this node's metadata.
+                # Or the exchange, or the queue's move to this group, will soon be in this node's metadata.
                 return
             if not self._send(record, dead_letter, max(first, self._sent + 1), first, low):
                 return
@@ -234,6 +241,9 @@ class DeadLetterForwarder:
                 break
             if dead_letter.target and not plan.groups:
                 plan = self._plans.to([record])  # its target is gone, so it goes back to its queue
+            if self._context.moves.holds_any(plan.uids):
+                more = False
+                break
             if batch is None or batch.plan is not plan or batch.options != options:
                 self._submit(batch, low)
                 batch = DeadLetterBatch(self, number, plan, options, is_moved=dead_letter.target > 0)

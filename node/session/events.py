@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from node.broker.metadata.effects import RowsChanged
     from node.session.flow_control.backpressure import BackPressure
     from node.session.metadata_sync import MetadataSync
+    from node.session.moving_queues import MovingQueues
     from node.session.pending_requests import PendingRequests, Waiter
     from node.session.ports import NodePort, Output
     from node.session.queue_creation import QueueCreator
@@ -37,6 +38,8 @@ BACKLOG_ROWS_MAX = 200_000
 """While so many changed rows wait to become events, further changes are dropped."""
 STEPS_MAX = 500
 """Events that are made from changed rows between two ticks. One command can delete very many queues."""
+HELD_MAX = 10_000
+"""Events that wait because one of their queues moves to another shard. Further ones are dropped."""
 REPORT_MS = 10_000
 """Between two lines of the log about dropped events."""
 
@@ -102,6 +105,7 @@ class EventPublisher:
         metadata_sync: "MetadataSync",
         pressure: "BackPressure",
         outputs: "list[Output]",
+        moves: "MovingQueues",
     ) -> None:
         self._node = node
         self._requests = requests
@@ -109,6 +113,9 @@ class EventPublisher:
         self._metadata_sync = metadata_sync
         self._pressure = pressure
         self._outputs = outputs
+        self._moves = moves
+        self._held: list[tuple[Event, int]] = []  # with their times
+        self._held_for: list[int] = []  # the queues of the first of them
         self._plans = PlanCache()
         self._backlog: deque[_Change] = deque()
         self._backlog_rows = 0
@@ -122,11 +129,20 @@ class EventPublisher:
     def publish(self, event: Event, time_ms: int | None = None) -> None:
         """Route an event and submit it to its queues. `time_ms` is when it happened; None: now."""
         node = self._node
-        properties = event_properties(event, node.now_ms() if time_ms is None else time_ms)
+        time_ms = node.now_ms() if time_ms is None else time_ms
+        properties = event_properties(event, time_ms)
         queues = node.metadata.topology.route(
             EVENT_VHOST, EVENT_EXCHANGE, event.routing_key, DecodedMessage(properties, node.random_bytes)
         )
         if not queues:
+            return
+        if self._held or self._moves.holds_any(record.uid for record in queues):
+            if not self._held:
+                self._held_for = [record.uid for record in queues]
+            if len(self._held) < HELD_MAX:
+                self._held.append((event, time_ms))
+            else:
+                self.dropped += 1
             return
         packed = pack_record(EVENT_EXCHANGE, event.routing_key, properties, b"")
         if not self._admit(event, len(packed)):
@@ -170,6 +186,10 @@ class EventPublisher:
 
     def tick(self) -> None:
         """Continue with the backlog, and report dropped events."""
+        if self._held and not self._moves.holds_any(self._held_for):
+            held, self._held = self._held, []
+            for event, time_ms in held:
+                self.publish(event, time_ms)
         self._steps_left = STEPS_MAX
         self._drain()
         if self._pressure.shortage is None:
@@ -193,7 +213,7 @@ class EventPublisher:
             self._backlog_rows -= change.row_count
 
     def _is_busy(self) -> bool:
-        return self._steps_left <= 0 or self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX // 2
+        return bool(self._held) or self._steps_left <= 0 or self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX // 2
 
     def _admit(self, event: Event, size_bytes: int) -> bool:
         if self.in_flight_bytes >= IN_FLIGHT_BYTES_MAX:

@@ -21,7 +21,7 @@ from node.session.context import SessionContext, SessionOptions
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.events import OnBehalf
 from node.session.flow_control.unlimited_prefetch import UnlimitedWindows
-from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, Write
+from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, QueueMoved, Write
 from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class Frontend:
 
     __slots__ = (
         "_context", "_is_cut_off", "_node", "_sessions", "_unlimited_windows", "dead_lettering", "is_draining",
-        "lag_control",
+        "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
@@ -51,6 +51,7 @@ class Frontend:
         self._sessions: dict[int, ClientSession] = {}  # by connection
         self._context = SessionContext(options, node, self._sessions)
         self.lag_control = self._context.lag_control
+        self.moves = self._context.moves
         self.dead_lettering = DeadLetterForwarders(self._context)
         self._unlimited_windows = UnlimitedWindows(self._context.consumers, self._context.pressure)
         self._is_cut_off = False
@@ -151,6 +152,13 @@ class Frontend:
     def barrier(self, waiter: "Waiter") -> None:
         """`NodePort.barrier` for a waiter that is no client."""
         self._node.barrier(self._context.requests.issue(waiter, METADATA_GROUP, has_deadline=True))
+
+    def await_move(self, waiter: "Waiter") -> None:
+        """`MovingQueues.wait` for a waiter that is no client."""
+        self.moves.wait(self._context.requests.issue(waiter, METADATA_GROUP, has_deadline=True))
+
+    def report(self, moved: QueueMoved) -> None:
+        self._context.outputs.append(moved)
 
     def tick(self) -> None:
         """Run timeouts, timers and batched work. Call this a few times a second."""

@@ -224,6 +224,26 @@ class EventsDropped(NamedTuple):
     conn: int = 0
 
 
+class QueueMoved(NamedTuple):
+    """A queue has moved between shards, or (not `is_done`) its move was aborted. Write it to the log."""
+
+    vhost: str
+    queue: str
+    source: int
+    target: int
+    is_done: bool
+    conn: int = 0
+
+
 Output = (
-    Write | Close | Abort | PauseReading | ResumeReading | CheckLogin | Fault | LoginRefused | EventsDropped
+    Write
+    | Close
+    | Abort
+    | PauseReading
+    | ResumeReading
+    | CheckLogin
+    | Fault
+    | LoginRefused
+    | EventsDropped
+    | QueueMoved
 )

@@ -45,8 +45,13 @@ class Sequencer(ABC, Generic[Event]):
         if self._script is None:
             self._dispatch(event)
             return
-        self.session.charge(EVENT_BYTES)
-        self._waiting.append(event)
+        if not self._overtakes(event):
+            self.session.charge(EVENT_BYTES)
+            self._waiting.append(event)
+
+    @abstractmethod
+    def _overtakes(self, event: Event) -> bool:
+        """Execute an event at once if it need not wait for the running script. Returns whether it has."""
 
     @property
     def is_busy(self) -> bool:

@@ -11,6 +11,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import Scope, VhostMetadata
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
+from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.commands import (
     EntryTraits,
     MessageAction,
@@ -18,8 +19,11 @@ from node.broker.queues.commands import (
     MessageRange,
     Parts,
     QueueConfig,
+    moving,
     pause_queue,
 )
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.queue import Queue
 from node.message.field_types import Table
 
 QUEUES: dict[int, Table] = {
@@ -86,6 +90,25 @@ def _single_active_handover(rng: random.Random) -> Parts:
     return (
         made + commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)]) + commands.detach(1, uid)
     )
+
+
+def _move_out(rng: random.Random) -> Parts:
+    """A new queue with a consumer leaves, unless its move is aborted first. A late message follows."""
+    uid = rng.randrange(101, 10_000, 2)
+    made = commands.create_queue(1, uid, QueueConfig().encode())
+    made += commands.attach(1, 1, uid, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
+    made += moving.fence_queue(1, uid, 1) + moving.keep_queue(1, uid, rng.randint(0, 1))
+    made += moving.seal_queue(1, uid, 1, 2) + moving.trim_mark(1, uid, rng.randint(0, 2))
+    return made + commands.enqueue(1, commands.targets([uid]), 1, [_records(rng, 1)])
+
+
+def _move_in(rng: random.Random) -> Parts:
+    uid = rng.randrange(101, 10_000, 2)
+    queue, consumer = Queue(uid, QueueConfig()), Consumer((1, uid), (1, 1), 0, attached=True)
+    queue.consumers.attach(consumer)
+    queue.dedup_window.add(b"id")
+    made = moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(1, uid, 1, [(uid, 2)])
+    return made + moving.drop_unclaimed(1, uid, 1, rng.randint(1, 2))
 
 
 def _attach(rng: random.Random) -> Parts:
@@ -180,6 +203,8 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda _: commands.drop_all_sources()),
     (1, lambda rng: commands.probe(1, rng.choice((2, 4)))),
     (2, _single_active_handover),
+    (2, _move_out),
+    (2, _move_in),
     (6, _change_queue),
     (9, _backfill),
     (5, _message_op),
@@ -251,6 +276,17 @@ def _set_policy(rng: random.Random) -> Parts:
     return changes.set_policy(1, "/", _name(rng), definition=definition, **values)
 
 
+def _move_queues(rng: random.Random) -> Parts:
+    """Many uids, because nobody knows here which are queues."""
+    first, made = rng.randint(1, 130), list[bytes]()
+    for uid in range(first << 16, first + 20 << 16, 1 << 16):
+        made += changes.begin_move(1, uid, source=1, target=2)
+        if rng.random() < 0.5:
+            made += changes.switch_move(1, uid, (1 << 40) + uid, source=1, target=2)
+            made += changes.end_move(1, uid, (1 << 40) + uid)
+    return tuple(made)
+
+
 CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (9, _declare_exchange),
     (9, _declare_queue),
@@ -286,6 +322,7 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: changes.set_parameter(1, "/", "shovel", _name(rng), [1])),
     (1, lambda rng: changes.clear_parameter(1, "/", "shovel", _name(rng))),
     (1, lambda _: changes.skip_uids()),
+    (1, _move_queues),
     (1, lambda rng: changes.adopt_queue(rng.randint(1, 200) << 16, 1, b"")),
 )
 """As `COMMANDS`."""

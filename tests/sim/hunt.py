@@ -14,6 +14,7 @@ from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
 from tests.sim.backups import failure as backup_failure
+from tests.sim.moves import failure as move_failure
 from tests.sim.mutants import (
     backups,
     clocks,
@@ -21,6 +22,7 @@ from tests.sim.mutants import (
     divergence,
     general,
     members,
+    moves,
     partitions,
     queues,
     read_ahead,
@@ -42,6 +44,7 @@ MUTANTS = {
     "liveness": partitions.LIVENESS_MUTANTS,
     "members": members.MUTANTS,
     "relay": relay.MUTANTS,
+    "moves": moves.MUTANTS,
     "backup": backups.MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
@@ -96,6 +99,7 @@ RUNS = {
     "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
     "relay": lambda seed: Run(seed, EVENTS).execute().failure,
+    "moves": move_failure,
     "backup": backup_failure,
     "core": _core_failure,
     "upgrade": upgrade_failure,

@@ -54,6 +54,9 @@ class ChangeKind(IntEnum):
     COUNT_CONNECTION = 21
     SKIP_UIDS = 22
     ADOPT_QUEUE = 23
+    BEGIN_MOVE = 24
+    SWITCH_MOVE = 25
+    END_MOVE = 26
     SET_POLICY = 32
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
@@ -84,6 +87,9 @@ FIELDS: dict[int, str] = {
     ChangeKind.COUNT_CONNECTION: "QQssB",
     ChangeKind.SKIP_UIDS: "Q",
     ChangeKind.ADOPT_QUEUE: "QQQx",
+    ChangeKind.BEGIN_MOVE: "QQQQ",
+    ChangeKind.SWITCH_MOVE: "QQQQQ",
+    ChangeKind.END_MOVE: "QQQ",
     ChangeKind.SET_POLICY: "QBsssxsQx",
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
@@ -345,6 +351,21 @@ def skip_uids() -> Parts:
 def adopt_queue(uid: int, group: int, arguments: bytes) -> Parts:
     """Enter a queue that a shard has, if its uid is in a gap. No reply."""
     return _command(ChangeKind.ADOPT_QUEUE, 0, uid, group, arguments)
+
+
+def begin_move(request_id: int, uid: int, *, source: int, target: int) -> Parts:
+    """Begin to move a queue between shards (`Behaviour.RELAY`). Reply: False if the queues of another are moving."""
+    return _command(ChangeKind.BEGIN_MOVE, request_id, uid, source, target)
+
+
+def switch_move(request_id: int, uid: int, move: int, *, source: int, target: int) -> Parts:
+    """Let the record of a queue name the target, which has imported it. Reply: whether this command has done it."""
+    return _command(ChangeKind.SWITCH_MOVE, request_id, uid, move, source, target)
+
+
+def end_move(request_id: int, uid: int, move: int) -> Parts:
+    """The shard that the record names serves the queue again. Reply: whether this command has ended the move."""
+    return _command(ChangeKind.END_MOVE, request_id, uid, move)
 
 
 def _command(kind: ChangeKind, *values: Any) -> Parts:

@@ -38,7 +38,8 @@ def events_of(
     """The events of changed rows, without their actor. None is a step without an event, where the caller may yield."""
     for kind, old, new in changes:
         if kind is RowKind.QUEUE:
-            yield _queue_deleted(old) if new is None else _queue_created(new, node_name)
+            if old is None or new is None:  # otherwise it has moved to another shard
+                yield _queue_deleted(old) if new is None else _queue_created(new, node_name)
         elif kind is RowKind.POLICY:
             yield from _queue_policies(old, new, metadata)
             yield from _policy_cleared(old) if new is None else _policy_set(new)

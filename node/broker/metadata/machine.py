@@ -20,6 +20,7 @@ from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowKind, decode
 from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import MetadataContext
 from node.broker.metadata.state.limits import ResourceLimits
+from node.broker.metadata.state.moves import Moves
 from node.broker.metadata.state.parameters import Parameters
 from node.broker.metadata.state.policies import Policies
 from node.broker.metadata.state.topology import Topology
@@ -71,6 +72,7 @@ class MetadataMachine:
         self.policies = Policies(context)
         self.parameters = Parameters(context)
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
+        self.moves = Moves(context, self.topology)
         topology = TopologyCommands(context, self.topology, self.limits)
         self._handlers: dict[int, Callable[..., Any]] = {
             ChangeKind.DECLARE_EXCHANGE: topology.apply_declare_exchange,
@@ -96,6 +98,9 @@ class MetadataMachine:
             ChangeKind.COUNT_CONNECTION: self.limits.apply_count_connection,
             ChangeKind.SKIP_UIDS: self.uid_gaps.apply_skip,
             ChangeKind.ADOPT_QUEUE: self.uid_gaps.apply_adopt_queue,
+            ChangeKind.BEGIN_MOVE: self.moves.apply_begin,
+            ChangeKind.SWITCH_MOVE: self.moves.apply_switch,
+            ChangeKind.END_MOVE: self.moves.apply_end,
             ChangeKind.SET_POLICY: self.policies.apply_set,
             ChangeKind.CLEAR_POLICY: self.policies.apply_clear,
             ChangeKind.SET_PARAMETER: self.parameters.apply_set,
@@ -182,6 +187,7 @@ class MetadataMachine:
             self.policies,
             self.parameters,
             self.uid_gaps,
+            self.moves,
         )
         context.clear()
         for part in parts:

@@ -5,7 +5,7 @@ A record holds no policy: that is resolved on demand (`node/broker/metadata/poli
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from enum import StrEnum
+from enum import IntEnum, StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -99,6 +99,26 @@ class QueueRecord:
     @property
     def exclusive(self) -> bool:
         return self.owner is not None
+
+
+class Phase(IntEnum):
+    """Of a `Move`. The numbers are stored."""
+
+    DRAINING = 1  # the record names the source
+    SWITCHED = 2  # the record names the target
+    ENDED = 3
+
+
+class Move(NamedTuple):
+    """The move of a queue between shards. `id` is higher than that of every earlier move."""
+
+    id: int
+    source: int
+    target: int
+    phase: Phase
+
+
+NO_MOVE = Move(0, 0, 0, Phase.ENDED)
 
 
 def _table(policy: Policy | None) -> bytes:

@@ -45,6 +45,7 @@ class RowKind(IntEnum):
     VHOST_METADATA = 11
     CONNECTION = 12
     UID_GAP = 13
+    MOVE = 14
     POLICY = 32
     PARAMETER = 33
 
@@ -123,6 +124,7 @@ FIELDS: dict[int, str] = {
     RowKind.VHOST_METADATA: "sss",
     RowKind.CONNECTION: "QQss",
     RowKind.UID_GAP: "Q",
+    RowKind.MOVE: "QQQQ",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
 }
@@ -182,6 +184,7 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.VHOST_METADATA: lambda row: (row.vhost, row.metadata.description, ",".join(row.metadata.tags)),
     RowKind.CONNECTION: lambda row: (*row.owner, row.user, row.vhost),
     RowKind.UID_GAP: tuple,
+    RowKind.MOVE: tuple,
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
 }

@@ -15,6 +15,7 @@ from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
+from node.broker.queues.state.moves import MoveMarks
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import live_counts
 from node.broker.queues.state.runs import COUNT
@@ -30,7 +31,7 @@ RETRIED_RUNS_MAX = 100_000
 
 
 class Engine:
-    """What the handlers work on. All but `effects` and two counters can be derived from `queues` and `expired`.
+    """What the handlers work on. All but `effects`, `moves` and two counters follow from `queues` and `expired`.
 
     Attributes:
         expired: uids of queues that ended by themselves, and are still in the metadata.
@@ -48,6 +49,7 @@ class Engine:
         self.effects = effects
         self.queues = queues
         self.expired = dict.fromkeys(expired)
+        self.moves = MoveMarks()
         self.consumers = ConsumerRegistry(effects.local_node, queues.values())
         self.timers = TimerHeap(queues)
         self.refcounts = live_counts(queues.values())

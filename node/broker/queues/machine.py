@@ -24,15 +24,25 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.checkpoint import machine_rows, overflows
+from node.broker.queues.checkpoint import machine_rows, moves, overflows
 from node.broker.queues.commands import CommandKind, MalformedCommand, framing
 from node.broker.queues.commands.publishing import are_valid
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers import acks, admin, consuming, gets, internal, publishing, reconfigure
+from node.broker.queues.handlers import (
+    acks,
+    admin,
+    consuming,
+    gets,
+    internal,
+    moving,
+    publishing,
+    reconfigure,
+)
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
+from node.broker.queues.state.moves import MoveMarks
 from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
 from node.broker.version import NEWEST, Behaviour
 
@@ -69,6 +79,13 @@ HANDLERS: Mapping[int, Handler] = {
     CommandKind.DROP_ALL_SOURCES: internal.drop_all_sources,
     CommandKind.PROBE: admin.probe,
     CommandKind.ANSWER: internal.tick,  # only transient groups act on it
+    CommandKind.FENCE_QUEUE: moving.handler(moving.fence),
+    CommandKind.SEAL_QUEUE: moving.handler(moving.seal),
+    CommandKind.KEEP_QUEUE: moving.handler(moving.keep),
+    CommandKind.IMPORT_QUEUE: moving.handler(moving.import_queue),
+    CommandKind.CLAIM_CONSUMERS: moving.handler(moving.claim),
+    CommandKind.DROP_UNCLAIMED: moving.handler(moving.drop_unclaimed),
+    CommandKind.TRIM_MARK: moving.handler(moving.trim),
 }
 
 
@@ -191,6 +208,7 @@ class QueueMachine:
         if self.version >= Behaviour.RELAY:
             rows += overflows.changed_rows(self._saved_overflows, engine.effects.unreported_overflows)
             self._saved_overflows = set(engine.effects.unreported_overflows)
+            rows += moves.take_rows(engine.moves, full=full)
         return rows
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
@@ -200,17 +218,19 @@ class QueueMachine:
             ValueError: a row is of another version, or not of a queue machine.
         """
         (stored, saved_overflows), old = overflows.split(rows), self._engine
+        stored, marks = moves.split(stored)
         engine = Engine(
             old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.BLOCKS)
         )
         engine.dirty = machine_rows.DirtyQueues(is_started=bool(stored))
-        engine.settled = old.settled
+        engine.settled, engine.moves = old.settled, marks
         self._saved_overflows, engine.effects.unreported_overflows = saved_overflows, set(saved_overflows)
         self._use(engine)
 
     def state_bytes(self) -> bytes:
         """Return the whole state as bytes. They are equal on all replicas that applied the same log."""
-        return machine_rows.state_bytes(self._queues, self._engine.expired)
+        marks = b"".join([key + value for key, value in moves.all_rows(self._engine.moves)])
+        return machine_rows.state_bytes(self._queues, self._engine.expired) + marks
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         return checksums.checksums(self._queues, self._engine.expired, start, size)
@@ -344,6 +364,15 @@ class QueueMachine:
         """The effective arguments of a queue, encoded, and their revision. None: the queue is not here."""
         queue = self._queues.get(uid)
         return (queue.config.arguments, queue.revision) if queue is not None else None
+
+    @property
+    def moves(self) -> MoveMarks:
+        """Do not change them."""
+        return self._engine.moves
+
+    def is_drained(self, uid: int) -> bool:
+        """Whether the queue is here, and could leave for another shard now."""
+        return uid in self._queues and moving.is_drained(self._queues[uid])
 
     def source_uids(self) -> list[int]:
         """The uids of all queues that have sent dead letters to queues of this group."""

@@ -72,6 +72,12 @@ def _node(core: NodeCore) -> list[Metric]:
             "Connections paused because partially received messages fill the input budget.",
             core.frontend.waiting_count,
         ),
+        Metric(
+            "queue_moves",
+            "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
+            "counter",
+            [({"outcome": "moved"}, core.mover.moved), ({"outcome": "aborted"}, core.mover.aborted)],
+        ),
     ]
 
 

@@ -111,6 +111,12 @@ class DeliveryWriter(Protocol):
     def cancelled(self, consumer: "ClientConsumer") -> None:
         """Notify the client that the queue of a consumer is gone."""
 
+    def join(self, group: int) -> None:
+        """The group may hold something for the client from now on."""
+
+    def moved(self, consumer: "ClientConsumer") -> None:
+        """The consumer has another group."""
+
 
 class Consumers:
     """The consumers of all clients of a node.
@@ -178,6 +184,7 @@ class ClientConsumer:
         no_ack: True: messages are settled when they are written to the client.
         window: how many messages the client may hold, as last submitted to the group; 0: any number.
         prefetch: how many messages the client may hold; 0: any number.
+        uid: of its queue.
 
     Attributes:
         unacked: number of messages that were sent to the client and that it has not settled.
@@ -186,7 +193,7 @@ class ClientConsumer:
 
     __slots__ = (
         "_ack_rate", "_batched_acks", "_consumers", "_depth", "_low_water", "_rewinds", "_settled_count", "group",
-        "head", "id", "no_ack", "prefetch", "read_ahead", "state", "tag", "unacked", "window", "writer",
+        "head", "id", "no_ack", "prefetch", "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
     )  # fmt: skip
 
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
@@ -201,10 +208,12 @@ class ClientConsumer:
         no_ack: bool,
         window: int,
         prefetch: int,
+        uid: int = 0,
     ) -> None:
         self._consumers = consumers
         self.id = consumer_id
         self.group = group
+        self.uid = uid
         self.state = ACTIVE
         self.writer: DeliveryWriter | None = writer
         self.tag = tag
@@ -417,6 +426,17 @@ class ClientConsumer:
             self._depth = count
         else:
             self.return_read_ahead(needs_reply=True)
+
+    def move_to(self, group: int) -> int:
+        """Follow the queue to another shard. Returns the window to claim there.
+
+        The old shard has sealed the queue, so the consumer holds nothing, and no rewind will be answered.
+        """
+        assert self.writer is not None
+        self.group = group
+        self._depth = self._low_water = self._batched_acks = self._rewinds = 0
+        self.writer.moved(self)
+        return 0 if self.state is PARKED else self.window or commands.UNLIMITED_WINDOW
 
     # The end
 

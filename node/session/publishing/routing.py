@@ -11,6 +11,7 @@ from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.session import direct_reply
 from node.session.access_control import check_access, check_topic, topic_error
 from node.session.flow_control.accounting import RUN_BYTES
+from node.session.moving_queues import QueueMoving
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.messages import Messages
 from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, options_for
@@ -49,7 +50,7 @@ def route(
 
     Returns:
         Its parts, in order, and the error of the message after them. Neither: some message is unroutable, which
-        counts only when the metadata `is_current`.
+        counts only when the metadata `is_current`; or one of their queues moves to another shard.
 
     Raises:
         AccessRefused: 403, the user may not write to the exchange, or it is internal.
@@ -63,7 +64,10 @@ def route(
         if is_current:
             raise
         return [], None
-    parts, error = _parts(publisher, run, messages)
+    try:
+        parts, error = _parts(publisher, run, messages)
+    except QueueMoving:
+        return [], None
     if not is_current and not all(part.plan.groups for part in parts):
         return [], None
     if parts:
@@ -170,6 +174,8 @@ def _plan_for(session: "ClientSession", messages: Messages, more_keys: tuple[str
         )
     else:
         records = metadata.topology.route(session.vhost, exchange, routing_key, messages) or ()
+    if session.context.moves.holds_any(record.uid for record in records):
+        raise QueueMoving
     for record in records:
         session.context.queue_creator.ensure(record)
     return RETURN_PLAN if is_mandatory and not records else session.plans.to(records)

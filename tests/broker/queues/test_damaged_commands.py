@@ -9,14 +9,17 @@ from hypothesis import given, settings
 from node.broker.argument_tables import encode_table
 from node.broker.errors import UnknownCommand
 from node.broker.queues import commands
+from node.broker.queues.checkpoint.export import export_queue
 from node.broker.queues.commands import (
     CommandKind,
     EntryTraits,
     MalformedCommand,
     MessageAction,
     MessageRange,
+    moving,
     pause_queue,
 )
+from node.broker.queues.state.queue import Queue
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     NODES,
@@ -63,6 +66,13 @@ VALID = [
     ),
     pause_queue(REQUEST_ID, 7, is_paused=True, by="ann"),
     commands.drop_all_sources(),
+    moving.fence_queue(REQUEST_ID, 7, 5),
+    moving.seal_queue(REQUEST_ID, 7, 5, 2),
+    moving.keep_queue(REQUEST_ID, 7, 5),
+    moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),
+    moving.claim_consumers(REQUEST_ID, 7, 5, [(1, 4)]),
+    moving.drop_unclaimed(REQUEST_ID, 7, 5, 2),
+    moving.trim_mark(REQUEST_ID, 7, 5),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

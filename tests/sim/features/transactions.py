@@ -43,8 +43,8 @@ class Transactions(Plain):
         return BasicProperties(expiration=self.run.rng.choice((None, None, str(LONG_MS))))
 
     def has_landed(self, move: "Move") -> bool:
-        """Whether it is committed."""
-        return move.put[0] in self.model.messages
+        """Whether it is committed, in whichever shard had the queue."""
+        return any(move.put[0] in group.messages for group in self.run.model.groups.values())
 
     def check(self) -> None:
         for commit in self.commits.values():

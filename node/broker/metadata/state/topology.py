@@ -3,7 +3,7 @@
 Iterators copy what they walk, so the topology may change while a caller consumes one.
 """
 
-from collections.abc import Iterator, KeysView, Sequence
+from collections.abc import Callable, Iterator, KeysView, Sequence
 from dataclasses import replace
 from itertools import chain, islice
 from typing import Any
@@ -33,6 +33,7 @@ class Topology:
         self._queues: dict[int, QueueNode] = {}
         self._by_group: dict[int, dict[int, None]] = {}  # by group, uid
         self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # exclusive queues by node, session, uid
+        self.on_drop: Callable[[int], None] = lambda _uid: None
 
     @property
     def has_event_bindings(self) -> bool:
@@ -209,6 +210,20 @@ class Topology:
         self._context.rows.put(RowKind.ONLINE, record.changed, OnlineRow(record.uid, record.online))
         self._vhosts[record.vhost].change_queue(node, record)
 
+    def replace_queue(self, record: QueueRecord) -> None:
+        """Give a queue a record that names another group."""
+        node = self._queues[record.uid]
+        self._leave_group(node.record)
+        self._by_group.setdefault(record.group, {})[record.uid] = None
+        self._context.rows.put(RowKind.QUEUE, record.uid, record)
+        self._vhosts[record.vhost].change_queue(node, record)
+
+    def _leave_group(self, record: QueueRecord) -> None:
+        uids = self._by_group[record.group]
+        del uids[record.uid]
+        if not uids:
+            del self._by_group[record.group]
+
     def _drop_online(self, record: QueueRecord) -> None:
         if record.changed:
             self._context.rows.drop(RowKind.ONLINE, record.changed)
@@ -219,10 +234,8 @@ class Topology:
         self._drop_online(record)
         self._vhosts[record.vhost].remove_queue(node)
         del self._queues[record.uid]
-        uids = self._by_group[record.group]
-        del uids[record.uid]
-        if not uids:
-            del self._by_group[record.group]
+        self._leave_group(record)
+        self.on_drop(uid)
         if record.owner is not None:
             sessions = self._owned[record.owner.node]
             del sessions[record.owner.session][record.uid]

@@ -3,6 +3,7 @@
 Keys, all big-endian:
 
     0                                        version of the layout
+    M uid                                    the mark of its last move to or from another shard
     X uid                                    an expired queue
     Q uid 0                                  queue: version, numbers, config, lanes, consumers with credit
     Q uid 1 priority u8 chunk u64            ready runs at positions chunk * 256 ...
@@ -39,6 +40,7 @@ VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 EXPIRED_KEY = struct.Struct(">cQ")
+MOVE_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")
 LANE_KEY = struct.Struct(">cQBBQ")  # also the key of a block

@@ -53,6 +53,13 @@ class CommandKind(IntEnum):
     MESSAGE_OP = 25
     PAUSE = 26
     DROP_ALL_SOURCES = 27
+    FENCE_QUEUE = 28
+    SEAL_QUEUE = 29
+    KEEP_QUEUE = 30
+    IMPORT_QUEUE = 31
+    CLAIM_CONSUMERS = 32
+    DROP_UNCLAIMED = 33
+    TRIM_MARK = 34
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

@@ -20,8 +20,8 @@ from node.broker.version import Behaviour
 
 def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, uid, config = decode_create_queue(data, body, end)
-    # An expired queue is not created again: it is on its way out of the metadata.
-    if uid not in engine.queues and uid not in engine.expired:
+    # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
+    if uid not in engine.queues and uid not in engine.expired and not engine.moves.has_left(uid):
         engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.BLOCKS)
     queue = engine.queues.get(uid)
     if queue is not None:
@@ -69,7 +69,7 @@ def delete_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.dirty.expire(uid)
         engine.effects.reply(meta, request_id, 0)
     elif queue is None:
-        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+        engine.effects.reply(meta, request_id, _absence(engine, uid))
     elif if_unused and queue.consumers.attached_count:
         engine.effects.reply(meta, request_id, Rejection.IN_USE)
     elif if_empty and queue.waiting_count:
@@ -132,8 +132,11 @@ def probe(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
 
 def queue_state(engine: Engine, uid: int) -> QueueState | Rejection:
     queue = engine.queues.get(uid)
-    return (
-        Rejection.NO_QUEUE
-        if queue is None
-        else QueueState(queue.waiting_count, queue.consumers.attached_count)
-    )
+    if queue is None:
+        return _absence(engine, uid)
+    return QueueState(queue.waiting_count, queue.consumers.attached_count)
+
+
+def _absence(engine: Engine, uid: int) -> Rejection:
+    """For the requests whose senders answer NO_QUEUE by deleting the queue from the metadata."""
+    return Rejection.MOVED if engine.moves.has_left(uid) else Rejection.NO_QUEUE

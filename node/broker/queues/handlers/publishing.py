@@ -1,7 +1,7 @@
-"""Applies the enqueue commands."""
+"""Applies the enqueue commands. A deleted queue takes and drops messages; one that has moved away rejects them."""
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import Overflowed
+from node.broker.effects import Overflowed, Rejection
 from node.broker.queues.commands import MalformedCommand, MessageOptions, Range
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
@@ -35,10 +35,13 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
                     engine.follow_up(queue)
             else:
                 rejected += admit(queue, run, None, sizes, meta.ts, engine.follow_up)
+    missing = len(uids) - len(queues)
+    if missing and any(map(engine.moves.has_left, uids)):
+        rejected.append((0, count - 1))
     if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
-        engine.effects.reply(meta, request_id, len(uids) - len(queues))
+        engine.effects.reply(meta, request_id, missing)
 
 
 def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -61,10 +64,16 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
                 rejected += overflow
                 if options.source_uid:
                     unmark_dead_letters(queue, options, overflow)
+    missing = len(uids) - len(queues)
+    if missing and any(map(engine.moves.has_left, uids)):
+        if options.source_uid:  # a dead letter that is merely rejected may be dropped
+            engine.effects.reply(meta, request_id, Rejection.MOVED)
+            return
+        rejected.append((0, count - 1))
     if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
-        engine.effects.reply(meta, request_id, len(uids) - len(queues))
+        engine.effects.reply(meta, request_id, missing)
 
 
 def _new_ranges(engine: Engine, queue: Queue, options: MessageOptions, count: int) -> list[Range]:

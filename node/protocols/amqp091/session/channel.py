@@ -66,6 +66,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
     """Executes the events of one channel in order. `amqp` is the same channel in the protocol core."""
 
     __slots__ = (
+        "_awaits_move",
         "_connection",
         "_held_bytes",
         "_hooks",
@@ -117,6 +118,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self.in_flight = 0  # outstanding replies of groups, to publishes or to the close
         self.free_rate: TokenBucket | None = None
         self._held_bytes = 0  # bytes of the burst that waits for the topology
+        self._awaits_move = False  # True: only publishes wait, for a queue that moves
         self._is_leaving = False  # True: the channel ends when nothing is in flight
         self._successor: ChannelSession | None = None  # a new channel that waits for the number of this one
         self.method: Method | None = None  # the running request; None: a publish
@@ -305,6 +307,13 @@ class ChannelSession(Sequencer[ChannelEvent]):
         if self._connection.capabilities.get("consumer_cancel_notify"):
             self.notify(BasicCancel(consumer_tag=consumer.tag, no_wait=True))
 
+    def join(self, group: int) -> None:
+        self.groups[group] = None
+
+    def moved(self, consumer: "ClientConsumer") -> None:
+        self.join(consumer.group)
+        self.holders[consumer.id] = self.holders[consumer.id]._replace(group=consumer.group)
+
     def remove_consumer(self, consumer: "ClientConsumer") -> None:
         consumer.end()
         if self.consumers.get(consumer.tag) is consumer:
@@ -407,16 +416,38 @@ class ChannelSession(Sequencer[ChannelEvent]):
             self.fail(error)
 
     def _publish_when_current(self, runs: "list[PublishedRun]", done: int, first_seq: int) -> Script:
-        """Publish all but the first `done` runs of a burst, after a read barrier on the metadata."""
-        if first_seq:
-            first_seq += sum([count for _, count, _ in runs[:done]])
-        runs = runs[done:]
-        self._held_bytes = charged_bytes(runs)
-        # There is no deadline: a slow cluster is no reason to drop or to return a message.
-        self.session.node.barrier(self.request(METADATA_GROUP, has_deadline=False))
-        yield
-        self._held_bytes = 0
-        publish(self, runs, first_seq, is_current=True)
+        """Publish all but the first `done` runs of a burst, after a read barrier on the metadata and any move."""
+        wait = self.session.node.barrier
+        while done < len(runs):
+            if first_seq:
+                first_seq += sum([count for _, count, _ in runs[:done]])
+            runs = runs[done:]
+            self._held_bytes = charged_bytes(runs)
+            # There is no deadline: a slow cluster is no reason to drop or to return a message.
+            wait(self.request(METADATA_GROUP, has_deadline=False))
+            yield
+            self._held_bytes, self._awaits_move = 0, False
+            done = publish(self, runs, first_seq, is_current=True)
+            wait = self._await_move
+
+    def _await_move(self, request_id: int) -> None:
+        """The queue must drain to move. So acks overtake the publishes that wait for it, but never a request."""
+        self.session.context.moves.wait(request_id)
+        self._awaits_move = self.transaction is None
+        waiting = list(self._waiting)
+        self._waiting.clear()
+        for event in waiting:
+            if not self._overtakes(event):
+                self._waiting.append(event)
+            else:
+                self.session.release(EVENT_BYTES)
+
+    def _overtakes(self, event: ChannelEvent) -> bool:
+        if self._awaits_move and type(event) is Settle:
+            self._hooks.settle(self, event)
+            return True
+        self._awaits_move = self._awaits_move and type(event) is Publish
+        return False
 
     def _leave(self, error: AmqpError | None) -> None:
         """End the channel, now that all requests of the client are answered."""
@@ -451,6 +482,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
 
     def _drop_script(self) -> None:
         super()._drop_script()
+        self._awaits_move = False
         if self._notices:
             notices, self._notices = self._notices, []
             for notice in notices:

@@ -86,7 +86,7 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         group, uid = record.group, record.uid
         priority = _int_argument(channel, method, name, "x-priority")
         timeout_ms = _int_argument(channel, method, name, "x-consumer-timeout")
-    consumer = _consumer(channel, method, tag, group)
+    consumer = _consumer(channel, method, tag, group, uid)
     channel.groups[group] = None
     command = commands.attach(
         channel.request(group),
@@ -130,6 +130,7 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
         submit(group, closing + commands.fence(channel.request(group)))
         yield
         channel.remove_consumer(consumer)
+        group = consumer.group  # the queue may have moved
         submit(group, consumer.detaching(channel.request(group)))
         yield
         channel.evict_holders()
@@ -149,7 +150,7 @@ def get(channel: "ChannelSession", method: methods.BasicGet) -> Script:
         )
     session.context.queue_creator.ensure(record)
     getter = channel.getters.get(record.uid)
-    if getter is None:
+    if getter is None or getter.group != record.group:  # after a move, the old one holds nothing
         getter = Getter(session.context.consumers, record.group, record.uid, channel.id)
         channel.getters[record.uid] = getter
         traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
@@ -192,7 +193,7 @@ def _write_get_ok(channel: "ChannelSession", getter: Getter, result: GetResult, 
 
 
 def _consumer(
-    channel: "ChannelSession", method: methods.BasicConsume, tag: str, group: int
+    channel: "ChannelSession", method: methods.BasicConsume, tag: str, group: int, uid: int
 ) -> ClientConsumer:
     name = tag.encode()
     limit = channel.limit.prefetch if channel.limit is not None else 0
@@ -207,6 +208,7 @@ def _consumer(
         # Read from the module `commands`, so that tests can patch it there.
         window=commands.NO_ACK_WINDOW if method.no_ack else window_of(channel.prefetch, limit),
         prefetch=channel.prefetch,
+        uid=uid,
     )
 
 

@@ -25,6 +25,7 @@ from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.protocols.amqp091.session import reply_queue
 from node.protocols.amqp091.session.lookup import (
     await_metadata,
+    await_move,
     find_queue,
     generate_name,
     query_state,
@@ -249,6 +250,7 @@ def _declare(
             # The shard learns of the queue from the first node that uses it, or from its leader. Until then the queue
             # is empty, which is true for a new queue.
             return record, QueueState(0, 0)
+        record = yield from await_move(channel, record)
         if record.settings.expires_ms:
             session.context.queue_creator.create(record)  # for x-expires, a declaration counts as use
         else:

@@ -40,10 +40,28 @@ def await_metadata(channel: "ChannelSession") -> Generator[None, Any, None]:
     yield
 
 
+def await_move(channel: "ChannelSession", record: QueueRecord) -> Generator[None, Any, QueueRecord]:
+    """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
+    session = channel.session
+    while session.context.moves.holds(record.uid):
+        session.context.moves.wait(channel.request(METADATA_GROUP))
+        yield
+    return session.node.metadata.topology.queue_by_uid(record.uid) or record
+
+
 def query_state(channel: "ChannelSession", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
-    """Query a queue in its group. None: the group does not have it."""
-    channel.session.node.query_queue(group, uid, channel.request(group))
+    """Query a queue in its group, or where it has moved meanwhile. None: the group does not have it."""
+    node = channel.session.node
+    node.query_queue(group, uid, channel.request(group))
     value = yield
+    while value is Rejection.MOVED:
+        yield from await_metadata(channel)
+        record = node.metadata.topology.queue_by_uid(uid)
+        if record is None:
+            return None
+        group = (yield from await_move(channel, record)).group
+        node.query_queue(group, uid, channel.request(group))
+        value = yield
     return value if isinstance(value, QueueState) else None
 
 
@@ -60,8 +78,9 @@ def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, Que
         result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
         if isinstance(result, AmqpError):
             raise result
-    session.context.queue_creator.ensure(result)
-    return result
+    record = yield from await_move(channel, result)
+    session.context.queue_creator.ensure(record)
+    return record
 
 
 def rejection_error(session: "ClientSession", rejection: Rejection, name: str) -> AmqpError:

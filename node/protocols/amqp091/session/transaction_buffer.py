@@ -37,6 +37,7 @@ class Transaction:
 
     def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None:
         self.bundles += bundles
+        self._session.context.moves.transactions[self] = self.bundles
         self._charge(size_bytes)
 
     def add_returned(self, count: int, packed: bytes) -> None:
@@ -56,6 +57,7 @@ class Transaction:
 
     def clear(self) -> None:
         self.bundles, self.returned, self.settled = [], [], []
+        self._session.context.moves.transactions.pop(self, None)
         self._session.release_transaction(self.size_bytes)
         self.size_bytes = 0
 

@@ -29,6 +29,8 @@ async def _set(request: ApiRequest, *, is_paused: bool) -> None:
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
     await request.require(Behaviour.RELEASE_0_3)
+    await request.node.changes.await_moves([record.uid])
+    record = find_queue(request)
     # A shard learns of a queue on its first use, so the queue may have to be created there first.
     before = () if core.knows_queue(record.group, record.uid) else create_command(core.metadata, record)
     text = f"queue {record.name!r} in vhost {vhost!r}: deliveries {'paused' if is_paused else 'resumed'}"

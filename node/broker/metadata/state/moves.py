@@ -1,0 +1,83 @@
+"""`metadata.moves`: the last move of each queue between shards; see docs/internals/queue-moves.md."""
+
+from dataclasses import replace
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.records import NO_MOVE, Move, Phase
+from node.broker.metadata.rows import RowKind
+from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.topology import Topology
+from node.broker.version import Behaviour
+
+
+class Moves:
+    """`active` has the moves that have not ended, by the uid of their queue."""
+
+    ROW_KINDS = (RowKind.MOVE,)
+
+    def __init__(self, context: MetadataContext, topology: Topology) -> None:
+        self._context = context
+        self._topology = topology
+        self._last: dict[int, Move] = {}
+        self.active: dict[int, Move] = {}
+        topology.on_drop = self._drop
+
+    def last(self, uid: int) -> Move:
+        return self._last.get(uid, NO_MOVE)
+
+    # -- for the machine
+
+    def apply_begin(self, meta: Meta, uid: int, source: int, target: int) -> bool:
+        record = self._topology.queue_by_uid(uid)
+        if self._context.version < Behaviour.RELAY or record is None or record.exclusive:
+            return False
+        # One source at a time: each has chosen its target without knowing of the others.
+        is_free = uid not in self.active and all(move.source == source for move in self.active.values())
+        if not is_free or record.group != source or target == source:
+            return False
+        self._put(uid, Move(self._context.new_uid(meta), source, target, Phase.DRAINING))
+        self._context.routes_version.increment()  # so that no cached route leads to the queue
+        return True
+
+    def apply_switch(self, _meta: Meta, uid: int, move: int, source: int, target: int) -> bool:
+        """A move that is newer than the last known one was begun by an entry that a recovery has lost."""
+        record, last = self._topology.queue_by_uid(uid), self.last(uid)
+        is_due = move > last.id or (move == last.id and last.phase is Phase.DRAINING)
+        if self._context.version < Behaviour.RELAY or record is None or record.group != source or not is_due:
+            return False
+        self._put(uid, Move(move, source, target, Phase.SWITCHED))
+        self._topology.replace_queue(replace(record, group=target))
+        if move > last.id:
+            self._context.rows.sort()
+        return True
+
+    def apply_end(self, _meta: Meta, uid: int, move: int) -> bool:
+        active = self.active.get(uid)
+        if active is None or active.id != move:
+            return False
+        self._put(uid, active._replace(phase=Phase.ENDED))
+        return True
+
+    def restore_row(self, _kind: RowKind, move: int, fields: list[Any]) -> None:
+        uid, source, target, phase = fields
+        self._put(uid, Move(move, source, target, Phase(phase)))
+
+    def clear(self) -> None:
+        self._last.clear()
+        self.active.clear()
+
+    def _put(self, uid: int, move: Move) -> None:
+        if self.last(uid).id != move.id:
+            self._drop(uid)
+        self._context.rows.put(RowKind.MOVE, move.id, (uid, move.source, move.target, move.phase))
+        self._last[uid] = move
+        if move.phase is Phase.ENDED:
+            self.active.pop(uid, None)
+        else:
+            self.active[uid] = move
+
+    def _drop(self, uid: int) -> None:
+        self.active.pop(uid, None)
+        if (last := self._last.pop(uid, None)) is not None:
+            self._context.rows.drop(RowKind.MOVE, last.id)

@@ -1,0 +1,61 @@
+"""The commands that move a queue between shards (`Behaviour.RELAY`); see docs/internals/queue-moves.md.
+
+All begin with a request id, the uid of the queue and the id of the move. All are idempotent, and their reply is None.
+"""
+
+import struct
+from collections.abc import Iterable
+
+from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, MalformedCommand, Parts, frame
+
+MOVE = struct.Struct(">QQQ")
+
+
+def fence_queue(request_id: int, uid: int, move: int) -> Parts:
+    """To the source: this node sends the queue no more messages or requests until the move has ended."""
+    return frame(CommandKind.FENCE_QUEUE, MOVE.pack(request_id, uid, move))
+
+
+def seal_queue(request_id: int, uid: int, move: int, target: int) -> Parts:
+    """To the source: replace the queue by a tombstone, if it is empty. After that, the move cannot be aborted."""
+    return frame(CommandKind.SEAL_QUEUE, MOVE.pack(request_id, uid, move) + U64.pack(target))
+
+
+def keep_queue(request_id: int, uid: int, move: int) -> Parts:
+    """The queue stays in this shard, unless this move or a later one has sealed it."""
+    return frame(CommandKind.KEEP_QUEUE, MOVE.pack(request_id, uid, move))
+
+
+def import_queue(request_id: int, uid: int, move: int, exported: bytes) -> Parts:
+    """To the target: take a sealed queue. Its consumers get nothing until their nodes have claimed them."""
+    return frame(CommandKind.IMPORT_QUEUE, MOVE.pack(request_id, uid, move) + exported)
+
+
+def claim_consumers(request_id: int, uid: int, move: int, windows: Iterable[tuple[int, int]]) -> Parts:
+    """To the target: this node still has these consumers, each with its window. Its others have ended."""
+    pairs = b"".join([U64_PAIR.pack(*each) for each in windows])
+    return frame(CommandKind.CLAIM_CONSUMERS, MOVE.pack(request_id, uid, move) + pairs)
+
+
+def drop_unclaimed(request_id: int, uid: int, move: int, node: int) -> Parts:
+    """To the target: end the consumers of a node that has died before its claim."""
+    return frame(CommandKind.DROP_UNCLAIMED, MOVE.pack(request_id, uid, move) + U64.pack(node))
+
+
+def trim_mark(request_id: int, uid: int, move: int) -> Parts:
+    """Drop the exported state from the tombstone of this move. Move 0: the queue is deleted, so drop its mark."""
+    return frame(CommandKind.TRIM_MARK, MOVE.pack(request_id, uid, move))
+
+
+def decode_move(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
+    """Return the request id, the uid, the move, and the rest of the body."""
+    if end - body < MOVE.size:
+        raise MalformedCommand
+    request_id, uid, move = MOVE.unpack_from(data, body)
+    return request_id, uid, move, data[body + MOVE.size : end]
+
+
+def decode_windows(rest: bytes) -> dict[int, int]:
+    if len(rest) % U64_PAIR.size:
+        raise MalformedCommand
+    return dict(U64_PAIR.iter_unpack(rest))

@@ -1,0 +1,64 @@
+"""What a shard remembers of the last move of each queue. docs/internals/queue-moves.md has the protocol."""
+
+from enum import IntEnum
+from typing import NamedTuple
+
+
+class Stage(IntEnum):
+    """The numbers are stored."""
+
+    FENCING = 1  # the queue is here and may leave; `nodes` send it no more messages
+    SEALED = 2  # it has left, and this mark is its tombstone
+    STAYING = 3  # it has arrived, or its move was aborted; `nodes` have yet to claim their consumers
+
+
+class MoveMark(NamedTuple):
+    """Invariant: `move` never falls, and only FENCING is followed by another stage of the same move.
+
+    Args:
+        move: the id that the metadata has given to the move.
+        nodes: ascending.
+        target: of a sealed queue.
+        exported: the state of a sealed queue, until the metadata names the target.
+    """
+
+    move: int
+    stage: Stage
+    nodes: tuple[int, ...] = ()
+    target: int = 0
+    exported: bytes = b""
+
+
+NO_MARK = MoveMark(0, Stage.STAYING)
+
+
+class MoveMarks:
+    """`by_uid` has the marks, and `dirty` the uids whose marks have changed since the last checkpoint."""
+
+    __slots__ = ("by_uid", "dirty")
+
+    def __init__(self) -> None:
+        self.by_uid: dict[int, MoveMark] = {}
+        self.dirty: set[int] = set()
+
+    def get(self, uid: int) -> MoveMark:
+        return self.by_uid.get(uid, NO_MARK)
+
+    def has_left(self, uid: int) -> bool:
+        return self.get(uid).stage is Stage.SEALED
+
+    def put(self, uid: int, mark: MoveMark) -> None:
+        self.by_uid[uid] = mark
+        self.dirty.add(uid)
+
+    def drop(self, uid: int) -> None:
+        if self.by_uid.pop(uid, None) is not None:
+            self.dirty.add(uid)
+
+    def stop_awaiting(self, uid: int, node: int) -> bool:
+        """Returns whether an arrived queue has waited for the claim of this node."""
+        mark = self.get(uid)
+        if mark.stage is not Stage.STAYING or node not in mark.nodes:
+            return False
+        self.put(uid, mark._replace(nodes=tuple([other for other in mark.nodes if other != node])))
+        return True

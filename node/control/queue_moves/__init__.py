@@ -1,0 +1,1 @@
+"""Moves queues between shards: the protocol, and the policy that chooses them."""

@@ -1,0 +1,170 @@
+"""The leaders' part in the move of a queue between shards; see docs/internals/queue-moves.md.
+
+Each step follows from the shard's mark and the metadata alone, so a new leader goes on where the old one stopped.
+Either may be stale here, and a command may be applied long after it was submitted: each names its move, and is void
+later.
+"""
+
+from collections.abc import Callable, Mapping
+
+from cluster.host import Host
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import Move, Phase, QueueRecord
+from node.broker.queues.commands import Parts, moving
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.moves import MoveMark, Stage
+from node.session.frontend import Frontend
+from node.session.ports import QueueMoved
+
+DRAIN_MS_MAX = 1000
+"""A move is aborted if its queue is not empty, or a node has not fenced it, after so long."""
+CLAIM_MS_MAX = 8000
+"""The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on."""
+SWEPT_MAX = 200
+"""Commands of one sweep."""
+
+
+class _Step:
+    """Waits for the reply to a queue's one command in flight."""
+
+    session = None
+
+    def __init__(self, pending: set[int], uid: int, then: Callable[[object], None] | None) -> None:
+        self._pending = pending
+        self._uid = uid
+        self._then = then
+        pending.add(uid)
+
+    def answered(self, value: object) -> None:
+        self._pending.discard(self._uid)
+        if self._then is not None:
+            self._then(value)
+
+    def expired(self) -> None:
+        self._pending.discard(self._uid)
+
+    abandoned = expired
+
+
+class MoveCoordinator:
+    """Acts for the shards that this node leads.
+
+    Attributes:
+        moved, aborted: how many moves this node has brought to either outcome.
+    """
+
+    def __init__(
+        self, host: Host, metadata: MetadataMachine, shards: Mapping[int, QueueMachine], frontend: Frontend
+    ) -> None:
+        self._host = host
+        self._metadata = metadata
+        self._shards = shards
+        self._frontend = frontend
+        self._pending: set[int] = set()
+        self._deadlines: dict[Move, int] = {}  # for its present phase
+        self.moved = self.aborted = 0
+
+    def begin(self, uid: int, *, source: int, target: int) -> None:
+        """The metadata and both shards must have reached `Behaviour.RELAY`."""
+        self._host.submit(METADATA_GROUP, changes.begin_move(0, uid, source=source, target=target))
+
+    def step(self) -> None:
+        """Advance the active moves. Call this in every turn while there are any."""
+        for uid, move in list(self._metadata.moves.active.items()):
+            group = move.source if move.phase is Phase.DRAINING else move.target
+            if self._leads(group):
+                self._advance(group, uid)
+
+    def sweep(self) -> None:
+        """Clean up after ended moves, and finish those that a recovery has taken out of the metadata."""
+        active = self._metadata.moves.active.values()
+        self._deadlines = {move: due_ms for move, due_ms in self._deadlines.items() if move in active}
+        for group, machine in self._shards.items():
+            for uid in machine.moves.by_uid if self._leads(group) else ():
+                if len(self._pending) < SWEPT_MAX:
+                    self._advance(group, uid)
+
+    def _leads(self, group: int) -> bool:
+        return group in self._shards and self._host.handles[group].leads
+
+    def _advance(self, group: int, uid: int) -> None:
+        if uid in self._pending:
+            return
+        mark, move = self._shards[group].moves.get(uid), self._metadata.moves.last(uid)
+        record = self._metadata.topology.queue_by_uid(uid)
+        if record is None:
+            if uid <= self._metadata.revision:
+                self._submit(uid, group, lambda number: moving.trim_mark(number, uid, 0))
+        elif record.group != group:
+            if mark.exported and move.id >= mark.move:
+                self._submit(uid, group, lambda number: moving.trim_mark(number, uid, mark.move))
+        elif mark.stage is Stage.SEALED and mark.move >= move.id:
+            self._hand_over(record, mark)
+        elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.FENCING)):
+            self._drain(record, move, mark)
+        elif mark.move < move.id:  # only a recovery takes an import or an abort out of a shard
+            self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
+        elif move.phase is not Phase.ENDED:
+            self._end(record, move, mark)
+
+    def _drain(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
+        """Only the source's log decides between seal and abort, since two leaders may submit one each."""
+        uid, group = record.uid, record.group
+        is_fenced = mark.move == move.id and self._host.roster.members.keys() <= set(mark.nodes)
+        if self._is_overdue(move, DRAIN_MS_MAX):
+            self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
+        elif is_fenced and self._shards[group].is_drained(uid):
+            self._submit(uid, group, lambda number: moving.seal_queue(number, uid, move.id, move.target))
+
+    def _hand_over(self, record: QueueRecord, mark: MoveMark) -> None:
+        uid, source, target = record.uid, record.group, mark.target
+
+        def switch(_reply: object) -> None:
+            self._submit(
+                uid,
+                METADATA_GROUP,
+                lambda number: changes.switch_move(number, uid, mark.move, source=source, target=target),
+                lambda is_done: self._report(record, target, is_done, is_moved=True),
+            )
+
+        if target in self._host.handles:
+            self._submit(
+                uid, target, lambda number: moving.import_queue(number, uid, mark.move, mark.exported), switch
+            )
+
+    def _end(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
+        """End an aborted move, or a switched one whose consumers are all claimed."""
+        uid, group = record.uid, record.group
+        awaited = mark.nodes if mark.move == move.id else ()
+        if not awaited:
+            is_aborted = move.phase is Phase.DRAINING
+            self._submit(
+                uid,
+                METADATA_GROUP,
+                lambda number: changes.end_move(number, uid, move.id),
+                lambda is_done: self._report(record, move.target, is_aborted and is_done, is_moved=False),
+            )
+            return
+        alive = {} if self._is_overdue(move, CLAIM_MS_MAX) else dict(self._host.groups[group].origins.alive())
+        if dead := [node for node in awaited if node not in alive]:
+            self._submit(uid, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0]))
+
+    def _is_overdue(self, move: Move, limit_ms: int) -> bool:
+        return self._host.now_ms >= self._deadlines.setdefault(move, self._host.now_ms + limit_ms)
+
+    def _report(self, record: QueueRecord, target: int, is_done: object, *, is_moved: bool) -> None:
+        if is_done:
+            self.moved += is_moved
+            self.aborted += not is_moved
+            self._frontend.report(QueueMoved(record.vhost, record.name, record.group, target, is_moved))
+
+    def _submit(
+        self,
+        uid: int,
+        group: int,
+        command: Callable[[int], Parts],
+        then: Callable[[object], None] | None = None,
+    ) -> None:
+        self._frontend.submit_request(_Step(self._pending, uid, then), group, command)

@@ -1,0 +1,156 @@
+"""Every node's part in the move of a queue between shards; see docs/internals/queue-moves.md.
+
+While a queue moves, whatever would name it waits: publishes, requests, dead letters and events. Acks go on, so that the
+queue drains. Invariant: between its fence and the end of the move, this node submits no such command to either shard.
+"""
+
+from collections.abc import Callable, Iterable
+from enum import Enum, auto
+from typing import TYPE_CHECKING
+
+from node.broker.metadata.records import Move, Phase
+from node.broker.queues import commands
+from node.broker.queues.commands import moving
+
+if TYPE_CHECKING:
+    from node.session.delivery.consumer import ClientConsumer, Consumers
+    from node.session.pending_requests import PendingRequests
+    from node.session.ports import NodePort
+    from node.session.publishing.bundle import Bundle
+
+
+class QueueMoving(Exception):
+    """A route leads to a queue that moves. Route the message again after `MovingQueues.wait`."""
+
+
+class Progress(Enum):
+    """What the groups have applied of this node's part."""
+
+    NOTHING = auto()
+    FENCED = auto()
+    FLUSHED = auto()  # the source is sealed, and all its effects have come
+    CLAIMED = auto()
+
+
+class _Hold:
+    """One move, and the waiter for its command in flight. A command that is lost with its epoch is repeated."""
+
+    __slots__ = ("awaited", "move", "progress")
+    session = None
+
+    def __init__(self, move: Move) -> None:
+        self.move = move
+        self.progress = Progress.NOTHING
+        self.awaited: Progress | None = None
+
+    def answered(self, _value: object) -> None:
+        assert self.awaited is not None
+        self.progress, self.awaited = self.awaited, None
+
+    def expired(self) -> None:
+        raise AssertionError  # there is no deadline
+
+    def abandoned(self) -> None:
+        self.awaited = None
+
+
+class MovingQueues:
+    """Follows the state of the metadata, and not its changes: a snapshot may skip any of them.
+
+    Attributes:
+        transactions: the bundles of each open transaction. They have their routes, so their queues cannot move.
+        has_work: `step` is due even if the metadata has no active move.
+    """
+
+    __slots__ = ("_consumers", "_holds", "_node", "_requests", "_waiting", "has_work", "transactions")
+
+    def __init__(self, node: "NodePort", requests: "PendingRequests", consumers: "Consumers") -> None:
+        self._node = node
+        self._requests = requests
+        self._consumers = consumers
+        self._holds: dict[int, _Hold] = {}
+        self._waiting: list[int] = []
+        self.transactions: dict[object, list[Bundle]] = {}
+        self.has_work = False
+
+    def holds(self, uid: int) -> bool:
+        return uid in self._holds or uid in self._node.metadata.moves.active
+
+    def holds_any(self, uids: Iterable[int]) -> bool:
+        return bool(self._holds or self._node.metadata.moves.active) and any(map(self.holds, uids))
+
+    def wait(self, request_id: int) -> None:
+        """Answer a request when some move has ended. The caller then looks its queues up again."""
+        self._waiting.append(request_id)
+        self.has_work = True
+
+    def step(self) -> None:
+        for uid, move in self._node.metadata.moves.active.items():
+            if uid not in self._holds:
+                self._holds[uid] = _Hold(move)
+        ended = [uid for uid, hold in list(self._holds.items()) if self._advance(uid, hold)]
+        for uid in ended:
+            del self._holds[uid]
+        if ended or not self._holds:
+            waiting, self._waiting = self._waiting, []
+            for request_id in waiting:
+                self._requests.answer(request_id, None)
+        self.has_work = bool(self._holds or self._waiting)
+
+    def _advance(self, uid: int, hold: _Hold) -> bool:
+        """Take the next step. Returns whether the queue may be used again."""
+        node, move = self._node, hold.move
+        record, last = node.metadata.topology.queue_by_uid(uid), node.metadata.moves.last(uid)
+        if last.id == move.id and last.phase is Phase.DRAINING:
+            self._fence(uid, hold)
+            return False
+        is_ended = last.id != move.id or last.phase is Phase.ENDED
+        if hold.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
+            return is_ended
+        if hold.awaited is not None or not (node.has_group(move.source) and node.has_group(move.target)):
+            return False
+        if hold.progress is not Progress.FLUSHED:
+            self._submit(hold, Progress.FLUSHED, move.source, commands.fence)
+        elif record is not None:
+            self._claim(uid, hold, record.group)
+        else:  # a sealed queue has been deleted, and no shard may know its consumers
+            for consumer in self._consumers_of(uid):
+                assert consumer.writer is not None
+                consumer.writer.cancelled(consumer)
+            return True
+        return False
+
+    def _fence(self, uid: int, hold: _Hold) -> None:
+        node, move = self._node, hold.move
+        if hold.progress is not Progress.NOTHING or hold.awaited is not None:
+            return
+        if any(uid in bundle.plan.uids for bundles in self.transactions.values() for bundle in bundles):
+            return
+        if node.has_group(move.source) and node.has_group(move.target):
+            for consumer in self._consumers_of(uid):
+                assert consumer.writer is not None
+                consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
+            self._submit(
+                hold, Progress.FENCED, move.source, lambda number: moving.fence_queue(number, uid, move.id)
+            )
+
+    def _claim(self, uid: int, hold: _Hold, group: int) -> None:
+        windows = [(consumer.id, consumer.move_to(group)) for consumer in self._consumers_of(uid)]
+        self._submit(
+            hold,
+            Progress.CLAIMED,
+            group,
+            lambda number: moving.claim_consumers(number, uid, hold.move.id, windows),
+        )
+
+    def _consumers_of(self, uid: int) -> "list[ClientConsumer]":
+        return [
+            each for each in self._consumers.by_id.values() if each.uid == uid and each.writer is not None
+        ]
+
+    def _submit(
+        self, hold: _Hold, goal: Progress, group: int, command: Callable[[int], commands.Parts]
+    ) -> None:
+        hold.awaited = goal
+        self._consumers.submit_settlements(group)
+        self._node.submit(group, command(self._requests.issue(hold, group, has_deadline=False)))

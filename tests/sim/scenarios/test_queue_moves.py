@@ -1,0 +1,245 @@
+"""Queues move between shards under traffic, and whichever node crashes at whichever step."""
+
+from collections.abc import Callable
+
+import pytest
+
+from node.broker.metadata.records import Phase, QueueRecord
+from node.broker.queues.state.moves import Stage
+from node.control.queue_moves.coordinator import CLAIM_MS_MAX
+from node.protocols.amqp091.wire import methods
+from node.session.moving_queues import MovingQueues
+from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, Received, Replied
+from tests.sim import moves
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+
+
+class Stream:
+    """One channel publishes numbers to a queue all the time, and another, or the same, consumes and acks them."""
+
+    def __init__(
+        self, publisher: SimClient, consumer: SimClient, queue: str = "q", period_ms: int = 4
+    ) -> None:
+        self.publisher, self.consumer, self.queue, self.period_ms = publisher, consumer, queue, period_ms
+        self.sent = 0
+        self.confirmed: list[int] = []
+        self.received: list[int] = []
+        self.surprises: list[ClientEvent] = []
+        self.is_running = True
+        publisher.on_event = consumer.on_event = self._on_event
+        consumer.amqp.qos(1, 10)
+        consumer.amqp.consume(1, queue, "c")
+        consumer.flush()
+        self._publish()
+
+    def _publish(self) -> None:
+        if self.is_running and self.publisher.is_open:
+            self.sent += 1
+            self.publisher.amqp.publish(1, "", self.queue, b"%d" % self.sent)
+            self.publisher.flush()
+            self.publisher.cluster.world.after(self.period_ms, self._publish)
+
+    def _on_event(self, event: ClientEvent) -> None:
+        match event:
+            case Confirmed(ok=True):
+                self.confirmed += event.seqs
+            case Received(method=methods.BasicDeliver(redelivered=False)):
+                self.received.append(int(event.body))
+                self.consumer.amqp.ack(1, event.method.delivery_tag)
+            case Replied(method=methods.BasicQosOk() | methods.BasicConsumeOk()):
+                pass
+            case _:
+                self.surprises.append(event)
+
+    def check(self) -> None:
+        self.is_running = False
+        wait(self.publisher.cluster, 500)
+        assert not self.surprises
+        assert self.received == sorted(self.confirmed) == list(range(1, self.sent + 1))
+
+
+def record_of(cluster: SimCluster, name: str = "q") -> QueueRecord:
+    record = cluster.cores[cluster.running()[0]].metadata.topology.queue("/", name)
+    assert record is not None
+    return record
+
+
+def begin(cluster: SimCluster) -> tuple[int, int]:
+    """Returns the source and the target."""
+    record = record_of(cluster)
+    target = record.group % cluster.shards + 1
+    cluster.cores[1].mover.begin(record.uid, source=record.group, target=target)
+    cluster.world.wake(cluster.world.nodes[1])
+    return record.group, target
+
+
+def until(cluster: SimCluster, holds: Callable[[], object], limit_ms: int = 20_000) -> None:
+    deadline_ms = cluster.world.now_ms + limit_ms
+    while not holds():
+        assert cluster.world.now_ms < deadline_ms
+        cluster.world.run(steps=1)
+
+
+def holders(cluster: SimCluster) -> set[int]:
+    uid = record_of(cluster).uid
+    cores = [cluster.cores[node] for node in cluster.running()]
+    return {gid for core in cores for gid, machine in core.shards.items() if machine.has_queue(uid)}
+
+
+def is_at_rest(cluster: SimCluster) -> bool:
+    cores = [cluster.cores[node] for node in cluster.running()]
+    return not any(core.metadata.moves.active or core.frontend.moves.has_work for core in cores)
+
+
+def with_queue(nodes: int = 3, shards: int = 2) -> tuple[SimCluster, SimClient]:
+    cluster = started(nodes, shards)
+    until(cluster, cluster.is_placed)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    client.amqp.purge(1, "q")  # so that its shard has it
+    step(cluster, client, 100)
+    client.events.clear()
+    return cluster, client
+
+
+@pytest.mark.parametrize(
+    ("nodes", "consuming"), [(3, 1), (3, 2), (5, 5)], ids=["one channel", "two nodes", "relayed"]
+)
+def test_queue_moves_under_traffic_and_nobody_notices(nodes, consuming):
+    cluster, client = with_queue(nodes)
+    stream = Stream(client, client if consuming == 1 else client_of(cluster, consuming))
+    for _ in range(3):
+        wait(cluster, 100)
+        _, target = begin(cluster)
+        wait(cluster, 500)
+        assert is_at_rest(cluster) and holders(cluster) == {target} == {record_of(cluster).group}
+    stream.check()
+    assert sum(core.mover.moved for core in cluster.cores.values()) == 3
+
+
+@pytest.mark.parametrize("victim", ["source", "target", "metadata"])
+@pytest.mark.parametrize("after", ["begin", "fence", "seal", "import", "switch", "claim"])
+def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
+    cluster, _ = with_queue()
+    uid, source = record_of(cluster).uid, record_of(cluster).group
+    gid = {"source": source, "target": source % 2 + 1, "metadata": 0}[victim]
+    leader = cluster.cores[1].host.handles[gid].leader
+    publishing, consuming = [node for node in (1, 2, 3) if node != leader]
+    stream = Stream(client_of(cluster, publishing), client_of(cluster, consuming), period_ms=20)
+    wait(cluster, 100)
+    _, target = begin(cluster)
+    reached = {
+        "begin": lambda core: core.metadata.moves.active,
+        "fence": lambda core: core.shards[source].moves.get(uid).stage is Stage.FENCING,
+        "seal": lambda core: core.shards[source].moves.has_left(uid),
+        "import": lambda core: core.shards[target].has_queue(uid),
+        "switch": lambda core: core.metadata.moves.last(uid).phase is Phase.SWITCHED,
+        "claim": lambda core: (
+            core.shards[target].has_queue(uid) and not core.shards[target].moves.get(uid).nodes
+        ),
+    }[after]
+    until(cluster, lambda: any(map(reached, cluster.cores.values())))
+    cluster.crash(leader)
+    wait(cluster, 1_000)
+    until(cluster, lambda: is_at_rest(cluster))
+    wait(cluster, 1_500)
+    stream.check()
+    assert holders(cluster) == {record_of(cluster).group}
+    assert after in ("begin", "fence") or record_of(cluster).group == target
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_consumer_whose_node_dies_during_the_move_gets_no_messages(is_restarted):
+    cluster, _ = with_queue()
+    uid, source = record_of(cluster).uid, record_of(cluster).group
+    leader = cluster.cores[1].host.handles[source].leader
+    doomed = client_of(cluster, leader % 3 + 1)
+    doomed.amqp.consume(1, "q", "c", arguments={"x-priority": 9})
+    step(cluster, doomed, 100)
+    client = client_of(cluster, leader)
+    _, target = begin(cluster)
+    until(cluster, lambda: cluster.cores[leader].shards[source].moves.has_left(uid))
+    cluster.crash(doomed.node)
+    if is_restarted:
+        cluster.world.start(doomed.node)
+    stream = Stream(client, client, period_ms=50)
+    until(cluster, lambda: is_at_rest(cluster))
+    stream.check()
+    assert cluster.cores[leader].shards[target].counts(uid) == (0, 0, 1)
+
+
+def test_queue_goes_on_although_a_living_node_never_claims_its_consumer(monkeypatch):
+    cluster, client = with_queue()
+    consumer = client_of(cluster, 2)
+    consumer.amqp.consume(1, "q", "c")
+    step(cluster, consumer, 100)
+    stalled, claim = cluster.cores[2].frontend.moves, MovingQueues._claim
+    monkeypatch.setattr(MovingQueues, "_claim", lambda node, *rest: node is stalled or claim(node, *rest))
+    _, target = begin(cluster)
+    wait(cluster, 300)
+    client.amqp.publish(1, "", "q", b"x")
+    step(cluster, client, CLAIM_MS_MAX + 500)
+    assert [event.ok for event in client.events] == [True] and holders(cluster) == {target}
+    monkeypatch.undo()
+    wait(cluster, 300)
+    assert isinstance(consumer.events[-1].method, methods.BasicCancel)
+
+
+def test_queue_with_a_backlog_stays_and_its_publishers_go_on():
+    cluster, client = with_queue()
+    client.amqp.publish(1, "", "q", b"1")
+    step(cluster, client, 100)
+    source, _ = begin(cluster)
+    wait(cluster, 300)
+    client.amqp.publish(1, "", "q", b"2")
+    step(cluster, client, 300)
+    assert len(client.events) == 1
+    wait(cluster, 700)
+    assert [event.ok for event in client.events] == [True, True]
+    assert holders(cluster) == {source} and sum(core.mover.aborted for core in cluster.cores.values()) == 1
+
+
+@pytest.mark.parametrize("open_ms", [300, 2_000])
+def test_open_transaction_delays_the_move_or_aborts_it(open_ms):
+    cluster, client = with_queue()
+    consumer = client_of(cluster, 2)
+    consumer.amqp.consume(1, "q", "c", no_ack=True)
+    client.amqp.open_channel(2)
+    client.amqp.send(2, methods.TxSelect())
+    client.amqp.publish(2, "", "q", b"x")
+    consumer.flush()
+    step(cluster, client, 100)
+    source, target = begin(cluster)
+    wait(cluster, open_ms)
+    client.amqp.send(2, methods.TxCommit())
+    step(cluster, client, 500)
+    assert isinstance(client.events[-1].method, methods.TxCommitOk) and consumer.events[-1].body == b"x"
+    assert holders(cluster) == {target if open_ms < 1_000 else source}
+
+
+def test_requests_wait_for_the_move():
+    cluster, client = with_queue()
+    uid = record_of(cluster).uid
+    source, _ = begin(cluster)
+    until(cluster, lambda: cluster.cores[1].shards[source].moves.has_left(uid))
+    for channel in (2, 3, 4):
+        client.amqp.open_channel(channel)
+    client.amqp.declare(2, "q", durable=True)
+    client.amqp.declare(3, "q", passive=True)
+    client.amqp.purge(4, "q")
+    client.amqp.get(1, "q")
+    client.amqp.publish(1, "", "q", b"x")
+    client.amqp.get(1, "q")
+    step(cluster, client, 500)
+    assert not [event for event in client.events if isinstance(event, ChannelGone)]
+    assert record_of(cluster).uid == uid
+    assert [event.body for event in client.events if isinstance(event, Received)] == [b"x"]
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+def test_nothing_is_violated_while_queues_move(seed):
+    report = moves.run(seed)
+    assert not report.failure, f"{report.failure}\n{report.where}"
+    assert report.changes["queues moved"]
