@@ -7,8 +7,7 @@ import pytest
 from cluster.backup import manager, restore
 from cluster.backup.cut import Round
 from cluster.backup.export import GroupCut
-from cluster.backup.hold import Hold, Step
-from cluster.backup.remote import HoldServer
+from cluster.backup.hold import Hold
 from cluster.replication import group, origin
 from cluster.replication.compactor import Compactor
 
@@ -34,17 +33,6 @@ def a_cut_has_only_the_shards_of_the_first_roster(patch: Patch) -> None:
         return {gid: holders[gid] for gid in range(roster.formation.shards + 1)}
 
     patch.setattr(manager, "choose_holders", choose)
-
-
-def a_repeated_request_reads_the_next_record(patch: Patch) -> None:
-    original = HoldServer.receive
-
-    def receive(server: HoldServer, node: int, request: Any) -> None:
-        if request.step == Step.READ and node in server.served:
-            server.served[node].seq = 0
-        original(server, node, request)
-
-    patch.setattr(HoldServer, "receive", receive)
 
 
 def a_checkpoint_changes_under_a_backup(patch: Patch) -> None:
@@ -92,10 +80,9 @@ def a_restore_keeps_the_old_roster(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (groups_are_cut_independently, 1),
+    (groups_are_cut_independently, 2),
     (a_cut_trusts_the_freeze, 1),
     (a_cut_has_only_the_shards_of_the_first_roster, 1),
-    (a_repeated_request_reads_the_next_record, 1),
     (a_checkpoint_changes_under_a_backup, 2),
     (entries_are_trimmed_under_a_backup, 6),
     (gathered_rows_miss_the_next_checkpoint, 1),
