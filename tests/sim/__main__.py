@@ -9,14 +9,16 @@ from collections.abc import Iterable, Iterator
 from tests.sim.run import EVENTS, Report, Run
 from tests.sim.trace import LINES_KEPT, digest, format_line
 
-Job = tuple[int, int, str, bool, bool]
-"""Seed, events, mode, whether to keep the whole trace, whether the members are fixed."""
+Job = tuple[int, int, str, bool, bool, int]
+"""Seed, events, mode, whether to keep the whole trace, whether the members are fixed, founders."""
 
 
 def run_job(job: Job) -> Report:
     """One run, in this process."""
-    seed, events, mode, keep_trace, has_fixed_members = job
-    return Run(seed, events, mode, keep_trace=keep_trace, has_fixed_members=has_fixed_members).execute()
+    seed, events, mode, keep_trace, has_fixed_members, nodes = job
+    return Run(
+        seed, events, mode, keep_trace=keep_trace, has_fixed_members=has_fixed_members, nodes=nodes
+    ).execute()
 
 
 def reports(jobs: list[Job], processes: int) -> Iterator[Report]:
@@ -56,6 +58,7 @@ def main() -> int:
     parser.add_argument("--events", type=int, default=EVENTS, help="events before the faults stop")
     parser.add_argument("--mode", choices=("safety", "liveness", "both"), default="safety")
     parser.add_argument("--fixed", action="store_true", help="no node joins or leaves; faults come faster")
+    parser.add_argument("--nodes", type=int, default=0, help="founders; from 4 on, each shard has gateways")
     parser.add_argument("--trace", action="store_true", help="print every event")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     args = parser.parse_args()
@@ -63,12 +66,13 @@ def main() -> int:
     seeds = seeds_of(args.seeds) if args.seeds else range(first, first + args.count)
     failures = 0
     for mode in ("safety", "liveness") if args.mode == "both" else (args.mode,):
-        jobs = [(seed, args.events, mode, args.trace, args.fixed) for seed in seeds]
+        jobs = [(seed, args.events, mode, args.trace, args.fixed, args.nodes) for seed in seeds]
         begun = time.monotonic()
         failed, totals = [], Report(0, 0)
         for report in reports(jobs, args.jobs):
             if args.trace or report.failure:
-                print_report(report, f"--mode {mode}" + " --fixed" * args.fixed, whole=args.trace)
+                options = " --fixed" * args.fixed + f" --nodes {args.nodes}" * bool(args.nodes)
+                print_report(report, f"--mode {mode}{options}", whole=args.trace)
             if args.trace:
                 print(f"trace {digest(report.trace)}")
             if report.failure:

@@ -42,7 +42,7 @@ MUTANTS = {
         *partitions.MUTANTS,
     ],
     "liveness": partitions.LIVENESS_MUTANTS,
-    "members": members.MUTANTS,
+    "members": [*members.MUTANTS, *relay.MOVE_MUTANTS],
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
     "backup": backups.MUTANTS,
@@ -78,6 +78,13 @@ def _cluster_failure(seed: int) -> str:
     return Run(seed, EVENTS, has_fixed_members=True).execute().failure
 
 
+def _relay_failure(seed: int) -> str:
+    """Gateways that get far, although their frames are lost or late."""
+    run = Run(seed, EVENTS, has_fixed_members=True, nodes=4)
+    run.limits.faults, run.limits.relay_trouble = {"transfer": 1}, 40
+    return run.execute().failure
+
+
 def _core_failure(seed: int) -> str:
     simulation = Simulation(seed)
     try:
@@ -98,8 +105,8 @@ RUNS = {
     "cluster": _cluster_failure,
     "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
-    "relay": lambda seed: Run(seed, EVENTS).execute().failure,
     "moves": move_failure,
+    "relay": _relay_failure,
     "backup": backup_failure,
     "core": _core_failure,
     "upgrade": upgrade_failure,

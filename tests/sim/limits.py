@@ -153,6 +153,7 @@ class Limits:
     raft: dict[str, int] = field(default_factory=dict)
     faults: dict[str, int] = field(default_factory=dict)
     fault_ms: int = 100
+    relay_trouble: int = 0
     actor_ms: int = 20
     election_ticks: int = 10
     heartbeat_ticks: int = 2
@@ -185,6 +186,7 @@ class Limits:
             name: weight * apart.choice((0, 0, 1, 3)) for name, weight in PARTIAL_FAULTS.items()
         }
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in RELAY]
+        limits.relay_trouble = apart.choice((0, 10, 40))
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))
         limits.election_ticks = rng.choice((3, 5, 10))

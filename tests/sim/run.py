@@ -98,8 +98,12 @@ class Run:
         *,
         keep_trace: bool = False,
         has_fixed_members: bool = False,
+        nodes: int = 0,
     ) -> None:
-        """Args: mode: safety, or liveness: from half of the events on a quorum is well and must serve."""
+        """Args:
+        mode: safety, or liveness: from half of the events on a quorum is well and must serve.
+        nodes: the founders; 0: as the seed says.
+        """
         self.has_fixed_members = has_fixed_members
         self.is_calm = not has_fixed_members and mode == "safety" and seed % CALM_EVERY == 0
         self.is_upgraded = seed % UPGRADE_EVERY == UPGRADE_EVERY - 1 and not self.is_calm
@@ -119,6 +123,7 @@ class Run:
         self.shards = rng.choice((1, 2, 3))
         if not has_fixed_members:
             self._draw_membership()
+        self.node_count = nodes or self.node_count
         self.history = History()
         self.groups: dict[str, int] = {}  # group of each durable queue
         self.takeovers = Takeovers()

@@ -8,11 +8,11 @@ import heapq
 import random
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
 from cluster.ports import DamagedRow
-from cluster.replication.envelope import Envelope, SnapshotPart
+from cluster.replication.envelope import Envelope, RelayFrame, RelayNote, SnapshotPart
 from cluster.replication.version import FIRST, NewerVersion, incompatibility
 from tests.sim.disk import Disk
 from tests.sim.trace import LINES_KEPT, Line
@@ -100,6 +100,7 @@ class World:
         self.rules = {(a, b): LinkRules() for a in self.nodes for b in self.nodes if a != b}
         self.deaf: set[int] = set()  # these get nothing from machines that are added either
         self.mute: set[int] = set()
+        self.relay_trouble = 0  # percent of the relay's frames and notes that are lost or late, on any link
         self.steps = 0
         self.touched: dict[int, SimNode] = {}  # nodes that this step has done something to
         self.on_step: list[Callable[[], None]] = []
@@ -387,6 +388,8 @@ class World:
             return
         if rules.bytes_max is not None and size_of(envelope) > rules.bytes_max:
             return
+        if self.relay_trouble and envelope.rare:
+            envelope = self._hold_back_relayed(sim.id, peer, envelope)
         copies = 2 if self.random.randrange(100) < rules.double else 1
         for _ in range(copies):
             at_ms = self.now_ms + self.random.randint(*rules.delay_ms)
@@ -394,6 +397,16 @@ class World:
                 at_ms = max(at_ms, self._arrivals.get((sim.id, peer), 0))
                 self._arrivals[sim.id, peer] = at_ms
             self.after(at_ms - self.now_ms, lambda: self._arrive(sim.id, peer, envelope))
+
+    def _hold_back_relayed(self, source: int, target: int, envelope: Envelope) -> Envelope:
+        """A bad link stops Raft too, and then there is little to relay. This hits the relay alone."""
+        held = [rare for rare in envelope.rare if isinstance(rare, RelayFrame | RelayNote)]
+        if not held or self.random.randrange(100) >= self.relay_trouble:
+            return envelope
+        if delay_ms := self.random.choice((0, 3, 10, 30, 200)):
+            late = replace(envelope, messages=[], batches=[], expects=[], rare=held)
+            self.after(delay_ms, lambda: self._arrive(source, target, late))
+        return replace(envelope, rare=[rare for rare in envelope.rare if rare not in held])
 
     def _arrive(self, source: int, target: int, envelope: Envelope) -> None:
         sim = self.machines[target]
@@ -454,7 +467,7 @@ class World:
     def heal(self) -> None:
         """All links work as new."""
         self.note("-", "heal")
-        self.deaf, self.mute = set(), set()
+        self.deaf, self.mute, self.relay_trouble = set(), set(), 0
         self.rules = {pair: LinkRules() for pair in self.rules}
 
 

@@ -32,6 +32,7 @@ class Faults:
         self._disks = None
         if run.is_calm:
             return
+        self.world.relay_trouble = run.limits.relay_trouble
         self._plan_damage()
         self._disks = DiskFaults(run, self.counts)
         weights = {kind: weight for kind, weight in run.limits.faults.items() if weight}

@@ -4,6 +4,7 @@ from cluster import replica_set
 from cluster.membership import planner
 from cluster.ports import LostEntry, RepairPending
 from cluster.replica_set import ReplicaSet
+from cluster.replication import relay
 from cluster.replication.gateway import Gateway
 from cluster.replication.outbox import Outbox, Outboxes
 from cluster.roster import Placement
@@ -73,6 +74,7 @@ def the_relay_does_not_go_on_where_a_replica_stopped(patch: Patch) -> None:
 
 @found_as("voter deletes its replica")
 def a_replica_is_deleted_once_the_roster_does_not_want_it(patch: Patch) -> None:
+    patch.setattr(relay, "is_voter", lambda configuration, node: False)
     patch.setattr(replica_set, "members", lambda _: ())
 
 
@@ -92,14 +94,14 @@ def a_replica_that_is_created_again_counts_at_once(patch: Patch) -> None:
 def the_planner_takes_processes_for_nodes(patch: Patch) -> None:
     original = planner.plan
 
-    def plan(roster, available, voting):
+    def plan(roster, available, *rest):
         def crowded(placement):
             node = roster.members[placement.leader].profile.node_name
             siblings = [each.id for each in roster.processes_of(node) if each.id in available]
             voters = list(dict.fromkeys([placement.leader, *siblings, *placement.voters]))
             return Placement(tuple(sorted(voters[: len(placement.voters)])), placement.leader)
 
-        return tuple(map(crowded, original(roster, available, voting)))
+        return tuple(map(crowded, original(roster, available, *rest)))
 
     patch.setattr(planner, "plan", plan)
 
@@ -131,17 +133,19 @@ def surplus_copies_stay(patch: Patch) -> None:
 
 
 MUTANTS = [
+    (a_message_that_a_gateway_lacks_is_settled, 0),
     (a_gateway_passes_over_a_lost_frame, 0),
     (a_gateway_takes_overlapping_frames_whole, 0),
-    (the_relay_of_a_deleted_replica_begins_at_the_leaders_index, 0),
     (an_outbox_that_begins_late_claims_the_whole_epoch, 0),
-    (a_message_that_a_gateway_lacks_is_settled, 0),
+    (an_outbox_takes_any_number_of_entries, 0),
+    (outboxes_do_not_age, 0),
+    (the_record_cache_counts_only_its_newest_payload, 0),
+]
+MOVE_MUTANTS = [
+    (the_relay_of_a_deleted_replica_begins_at_the_leaders_index, 0),
     (the_relay_does_not_go_on_where_a_replica_stopped, 7),
     (a_replica_is_deleted_once_the_roster_does_not_want_it, 0),
     (a_replica_that_is_created_again_counts_at_once, 0),
     (the_planner_takes_processes_for_nodes, 22),
-    (an_outbox_takes_any_number_of_entries, 0),
-    (outboxes_do_not_age, 0),
-    (the_record_cache_counts_only_its_newest_payload, 0),
-    (surplus_copies_stay, 0),
+    (surplus_copies_stay, 2),
 ]
