@@ -6,6 +6,7 @@ from cluster.ports import LostEntry, RepairPending
 from cluster.replica_set import ReplicaSet
 from cluster.replication import relay
 from cluster.replication.gateway import Gateway
+from cluster.replication.group import Group
 from cluster.replication.outbox import Outbox, Outboxes
 from cluster.roster import Placement
 from node.relay.endpoint import RelayEndpoint
@@ -24,21 +25,27 @@ def a_gateway_passes_over_a_lost_frame(patch: Patch) -> None:
 
 
 @found_as("wrong effects")
-def a_gateway_takes_overlapping_frames_whole(patch: Patch) -> None:
-    original = RelayEndpoint.unpack
-    patch.setattr(RelayEndpoint, "unpack", lambda self, group, packed, _: original(self, group, packed, 0))
+def a_gateway_takes_a_late_frame_again(patch: Patch) -> None:
+    original = Gateway.receive_frame
+
+    def receive_frame(self, frame, unpack, now_ms, output):
+        if frame.payload and frame.epoch == self.stream.epoch and frame.upto <= self.cursor:
+            output.effects += unpack(self.id, frame.payload, frame.after)
+        original(self, frame, unpack, now_ms, output)
+
+    patch.setattr(Gateway, "receive_frame", receive_frame)
 
 
 @found_as("wrong effects")
-def the_relay_of_a_deleted_replica_begins_at_the_leaders_index(patch: Patch) -> None:
-    original = Gateway.receive_status
+def a_replica_takes_over_before_it_has_caught_up_with_its_gateway(patch: Patch) -> None:
+    original = Group.collect
 
-    def receive_status(self, leader, status, *rest):
-        if self.cursor and not self.term:
-            self.cursor = max(self.cursor, status.meta.index)
-        original(self, leader, status, *rest)
+    def collect(self, *rest):
+        if self.gateway is not None and 0 < self.applied < self.gateway.cursor:
+            self.gateway.cursor = self.applied
+        original(self, *rest)
 
-    patch.setattr(Gateway, "receive_status", receive_status)
+    patch.setattr(Group, "collect", collect)
 
 
 @found_as("effects differ")
@@ -133,19 +140,19 @@ def surplus_copies_stay(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_message_that_a_gateway_lacks_is_settled, 0),
-    (a_gateway_passes_over_a_lost_frame, 0),
-    (a_gateway_takes_overlapping_frames_whole, 0),
-    (an_outbox_that_begins_late_claims_the_whole_epoch, 0),
-    (an_outbox_takes_any_number_of_entries, 0),
-    (outboxes_do_not_age, 0),
-    (the_record_cache_counts_only_its_newest_payload, 0),
+    (a_message_that_a_gateway_lacks_is_settled, 1),
+    (a_gateway_passes_over_a_lost_frame, 4),
+    (a_gateway_takes_a_late_frame_again, 4),
+    (an_outbox_that_begins_late_claims_the_whole_epoch, 2),
+    (an_outbox_takes_any_number_of_entries, 3),
+    (outboxes_do_not_age, 1),
+    (the_record_cache_counts_only_its_newest_payload, 2),
 ]
 MOVE_MUTANTS = [
-    (the_relay_of_a_deleted_replica_begins_at_the_leaders_index, 0),
+    (a_replica_takes_over_before_it_has_caught_up_with_its_gateway, 2),
     (the_relay_does_not_go_on_where_a_replica_stopped, 7),
-    (a_replica_is_deleted_once_the_roster_does_not_want_it, 0),
-    (a_replica_that_is_created_again_counts_at_once, 0),
+    (a_replica_is_deleted_once_the_roster_does_not_want_it, 2),
+    (a_replica_that_is_created_again_counts_at_once, 7),
     (the_planner_takes_processes_for_nodes, 22),
     (surplus_copies_stay, 2),
 ]
