@@ -113,7 +113,8 @@ def _groups(ids: list[int]) -> str:
         else:
             spans.append([shard])
     shards = ", ".join(["-".join(map(str, span)) for span in spans])
-    return ", ".join(filter(None, ["definitions" if 0 in ids else "", shards and f"shards {shards}"]))
+    noun = "shard" if shards.isdigit() else "shards"
+    return ", ".join(filter(None, ["definitions" if 0 in ids else "", shards and f"{noun} {shards}"]))
 
 
 def _is_confirmed() -> bool:
