@@ -51,7 +51,7 @@ from cluster.replication.relay import Relay
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
 from cluster.replication.turn import GroupOutput, Turn
-from cluster.replication.version import FIRST
+from cluster.replication.version import FIRST, RELAY
 from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 
@@ -305,6 +305,15 @@ class Host:
         """Submit one command, in pieces, on this node's stream into any group; see `Group.submit`."""
         self.all[group].submit(parts, is_deferred=is_deferred)
 
+    def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
+        """Submit a command that leaves now, but may wait for a tick at the leader (origin.py)."""
+        handle = self.handles.get(group)
+        if handle is None or handle.version < RELAY:
+            self.submit(group, parts)
+        else:
+            handle.stream.submit_background(parts)
+            handle.touch()
+
     def stream(self, group: int) -> Stream:
         return self.all[group].stream
 
@@ -535,7 +544,7 @@ class Host:
             else:
                 group = self.groups[batch.group]
                 output = GroupOutput()
-                group.receive_batch(node, batch.data, output)
+                group.receive_batch(node, batch, output)
                 self._dispatch(group, output)
         for expect in envelope.expects:
             validator.check_expect(node, expect)

@@ -126,6 +126,9 @@ class NodeCore:
             forwarded = self._forwarded.setdefault(group, deque())
             forwarded.append((self.host.stream(group).submitted, request_ids))
 
+    def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
+        self.host.submit_background(group, parts)
+
     def has_group(self, group: int) -> bool:
         return group in self.host.all
 

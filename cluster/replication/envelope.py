@@ -23,11 +23,13 @@ class Batch(NamedTuple):
 
     A batch for a transient group may travel through a third node (transient_group.py). `pending_from` is the oldest
     batch of such a stream whose `Expect` the origin still lacks; 0: its release does not say, and takes no replies.
+    The leader may hold a background batch until its next tick.
     """
 
     group: int
     data: bytes
     pending_from: int = 0
+    is_background: bool = False
 
 
 class Expect(NamedTuple):

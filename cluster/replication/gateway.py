@@ -88,7 +88,9 @@ class Gateway:
         stream = self.stream
         for batch in stream.form(turn):
             if stream.leader:
-                output.batches.append((stream.leader, Batch(self.id, batch.data)))
+                output.batches.append(
+                    (stream.leader, Batch(self.id, batch.data, is_background=batch.is_background))
+                )
         self.answers.observe(now_ms)
 
     def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:

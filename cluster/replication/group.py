@@ -84,6 +84,8 @@ class Group:
         self._postponed: list[Entry] = []  # committed entries that the next turn applies
         self._refused: dict[int, int] = {}  # node -> bytes of its batch that the log did not take
         self._frozen: list[tuple[int, int, int, bytes]] | None = None  # batches that wait for `thaw`
+        self._held: list[tuple[int, int, int, bytes]] = []  # background batches that wait for another batch
+        self._held_at = 0  # the tick in which the first of them came
         self._requested_ms = 0
         self._load()
 
@@ -185,14 +187,32 @@ class Group:
                 self._take_batch(*batch, output)
             self.touch()
 
-    def receive_batch(self, node: int, data: bytes, output: GroupOutput) -> None:
+    def receive_batch(self, node: int, batch: Batch, output: GroupOutput) -> None:
         """Propose a batch of another node's stream if it is the next one. If one is missing, tell the node which."""
-        sender, epoch, seq = HEADER.unpack_from(data)
-        if sender == node and self.leads:
-            self._take_batch(node, epoch, seq, data, output)
+        sender, epoch, seq = HEADER.unpack_from(batch.data)
+        if sender != node or not self.leads:
+            return
+        if batch.is_background:
+            self._hold(node, epoch, seq, batch.data)
+        else:
+            self._take_batch(node, epoch, seq, batch.data, output)
             self.touch()
 
+    def _hold(self, node: int, epoch: int, seq: int, data: bytes) -> None:
+        if not self._held:
+            self._held_at = self.raft.ticks
+        self._held.append((node, epoch, seq, data))
+
+    def _release_held(self, output: GroupOutput) -> None:
+        """Propose the background batches. If this node no longer leads, the next leader requests them."""
+        batches, self._held = self._held, []
+        if self.leads:
+            for batch in batches:
+                self._take_batch(*batch, output)
+
     def _take_batch(self, node: int, epoch: int, seq: int, data: bytes, output: GroupOutput) -> None:
+        if self._held:
+            self._release_held(output)
         if self._frozen is not None:
             self._frozen.append((node, epoch, seq, data))
             return
@@ -233,15 +253,21 @@ class Group:
             self._send_batch(batch.seq, batch.data, output)
         self.touch()
 
-    def _send_batch(self, seq: int, data: bytes, output: GroupOutput) -> None:
+    def _send_batch(self, seq: int, data: bytes, output: GroupOutput, *, is_background: bool = False) -> None:
         if self.stream.leader != self.node:
-            output.batches.append((self.stream.leader, Batch(self.id, data)))
+            output.batches.append((self.stream.leader, Batch(self.id, data, is_background=is_background)))
+        elif is_background:
+            self._hold(self.node, self.stream.epoch, seq, data)
         elif self.leads:
             self._take_batch(self.node, self.stream.epoch, seq, data, output)
 
     def propose_gone(self, node: int, epoch: int) -> bool:
         """As the leader, propose that the process behind a stream has ended. False: not taken now, propose it again."""
         self.touch()
+        if (
+            self._held
+        ):  # its last acks still count; what the release would request of others is resent when overdue
+            self._release_held(GroupOutput())
         return self.raft.propose(EntryKind.ORIGIN_GONE, [GONE.pack(node, epoch)]) is not None
 
     def propose_version(self, number: int) -> bool:
@@ -293,7 +319,7 @@ class Group:
         stream = self.stream
         if has_gathered := stream.has_gathered and self.gateway is None:
             stream.hurry()
-        is_waiting = self.gateway is not None or self._barriers.waiting or self._refused
+        is_waiting = self.gateway is not None or self._barriers.waiting or self._refused or self._held
         if is_waiting or (has_gathered and stream.can_form) or raft.has_ready():
             self.touch()
         return messages
@@ -305,6 +331,8 @@ class Group:
         if self._postponed:
             self._apply(self._postponed, output)
             self._postponed = []
+        if self._held and self._held_at < self.raft.ticks:
+            self._release_held(output)
         stream = self.stream
         if self.gateway is not None:
             self._take_over_if_due(self.gateway, None, output)
@@ -315,7 +343,7 @@ class Group:
                 stream.leader = leader if term >= self.raft.term else 0
             for batch in stream.form(turn):
                 if stream.leader:
-                    self._send_batch(batch.seq, batch.data, output)
+                    self._send_batch(batch.seq, batch.data, output, is_background=batch.is_background)
         barriers = self._barriers
         if barriers.waiting:
             barriers.request_index(now_ms)

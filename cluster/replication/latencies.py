@@ -43,7 +43,7 @@ class AnswerTimes(Stopwatch):
         if self.until:
             if stream.applied >= self.until:
                 self.end(now_ms)
-        elif stream.pending:
+        elif stream.pending and stream.is_busy:
             self.begin(stream.submitted if stream.is_awaited else stream.pending[-1].upto, now_ms)
 
 

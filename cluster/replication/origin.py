@@ -7,6 +7,9 @@ The leader of the group accepts only the next number, so the log holds the batch
 write a batch twice. `apply` accepts only the next number too, so the batch counts once (Raft dissertation 6.3, with a
 node in the place of a client).
 
+Nobody waits for a background batch. The leader holds it until another batch comes, or until its next tick, so that both
+share a round of consensus. It holds up no later batch of its stream.
+
 An epoch ends when the node's process ends, when the group declares the node gone, or when the node had to install a
 snapshot. A batch that was not applied by then will never be applied.
 """
@@ -55,6 +58,7 @@ class PendingBatch:
     turn: int
     upto: int
     data: bytes
+    is_background: bool = False
 
 
 @dataclass(slots=True)
@@ -83,8 +87,9 @@ class OriginStream:
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0
     _unapplied_bytes: int = 0
-    _turns_in_flight: int = 0  # number of turns from which the pending batches come
+    _turns_in_flight: int = 0  # number of turns from which the pending batches come, but for background ones
     _is_urgent: bool = False  # somebody waits for what was gathered
+    _is_due: bool = False  # what was gathered leaves now, even if nobody waits for it
 
     @property
     def has_gathered(self) -> bool:
@@ -92,8 +97,15 @@ class OriginStream:
 
     @property
     def is_busy(self) -> bool:
-        """Whether commands are in flight, or will be once there is a leader. Deferred commands alone do not count."""
-        return bool(self.pending) or self._is_urgent
+        """Whether commands are in flight, or will be once there is a leader. Deferred and background ones do not
+        count.
+        """
+        return bool(self._turns_in_flight) or self._is_urgent
+
+    @property
+    def may_be_held(self) -> bool:
+        """Whether the leader may be holding the last batch."""
+        return bool(self.pending) and self.pending[-1].is_background
 
     @property
     def is_awaited(self) -> bool:
@@ -103,7 +115,7 @@ class OriginStream:
     @property
     def can_form(self) -> bool:
         if not self._turns_in_flight:
-            return self._is_urgent
+            return self._is_urgent or self._is_due
         is_worth_it = self._is_urgent and self._bytes >= BATCH_BESIDE_BYTES_MIN
         return is_worth_it and self._turns_in_flight < TURNS_IN_FLIGHT_MAX
 
@@ -124,6 +136,11 @@ class OriginStream:
         self._ends.append((len(self._parts), self._bytes))
         self.submitted += 1
 
+    def submit_background(self, parts: tuple[bytes, ...]) -> None:
+        """Gather a command for the next `form`. Unless somebody waits for another one, they make a background batch."""
+        self.submit(parts, is_deferred=True)
+        self._is_due = True
+
     def form(self, turn: int) -> list[PendingBatch]:
         """Make numbered batches of the gathered commands, unless enough is in flight already."""
         if not self.can_form:
@@ -139,17 +156,17 @@ class OriginStream:
             end, end_bytes = self._ends[last]
             head = HEADER.pack(self.node, self.epoch, self.next_seq)
             data = b"".join([head, *self._parts[start:end]])
-            batch = PendingBatch(self.next_seq, turn, first_command + last + 1, data)
+            batch = PendingBatch(self.next_seq, turn, first_command + last + 1, data, not self._is_urgent)
             formed.append(batch)
             self.next_seq += 1
             self._unapplied_bytes += len(data)
             start, start_bytes, done = end, end_bytes, last + 1
-        if formed and not (self.pending and self.pending[-1].turn == turn):
+        if formed and self._is_urgent and not (self._turns_in_flight and self.pending[-1].turn == turn):
             self._turns_in_flight += 1
         self.pending.extend(formed)
         if done == count:
             self._parts, self._ends, self._bytes = [], [], 0
-            self._is_urgent = False
+            self._is_urgent = self._is_due = False
         else:
             self._parts = self._parts[start:]
             self._ends = [(parts - start, size - start_bytes) for parts, size in self._ends[done:]]
@@ -164,7 +181,7 @@ class OriginStream:
             self._unapplied_bytes -= size
             self.pending_bytes -= size - HEADER.size
             self.applied = batch.upto
-            if not self.pending or self.pending[0].turn != batch.turn:
+            if not batch.is_background and (not self.pending or self.pending[0].turn != batch.turn):
                 self._turns_in_flight -= 1
 
     def take_expect(self, leader: int, expect: Expect, now_ms: int) -> int:
@@ -189,7 +206,7 @@ class OriginStream:
         self.pending.clear()
         self._turns_in_flight = 0
         self._parts, self._ends = [], []
-        self._is_urgent = False
+        self._is_urgent = self._is_due = False
 
 
 class Origins:

@@ -51,7 +51,7 @@ def to_bytes(envelope: Envelope) -> bytes:
         else:
             _WRITERS[message.KIND](proto, message)
     for batch in envelope.batches:
-        out.batches.add(group=batch.group, pending_from=batch.pending_from)
+        out.batches.add(group=batch.group, pending_from=batch.pending_from, is_background=batch.is_background)
         data.append(batch.data)
     for expect in envelope.expects:
         _write_expect(out.expects, expect)
@@ -78,7 +78,9 @@ def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope
             boot,
             proto.to_boot,
             [(m.group, _read_message(m, sender, receiver, next_payload)) for m in proto.messages],
-            [Batch(m.group, next_payload(), m.pending_from) for m in proto.batches] if proto.batches else [],
+            [Batch(m.group, next_payload(), m.pending_from, m.is_background) for m in proto.batches]
+            if proto.batches
+            else [],
             [_read_expect(m) for m in proto.expects] if proto.expects else [],
             [_read_rare(m, next_payload) for m in proto.rare] if proto.rare else [],
             proto.mark,

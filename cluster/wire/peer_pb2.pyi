@@ -467,12 +467,14 @@ class SnapshotMeta(_message.Message):
     def __init__(self, index: _Optional[int] = ..., term: _Optional[int] = ..., ts: _Optional[int] = ..., configuration: _Optional[_Union[Configuration, _Mapping]] = ..., machine_version: _Optional[int] = ...) -> None: ...
 
 class Batch(_message.Message):
-    __slots__ = ("group", "pending_from")
+    __slots__ = ("group", "pending_from", "is_background")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     PENDING_FROM_FIELD_NUMBER: _ClassVar[int]
+    IS_BACKGROUND_FIELD_NUMBER: _ClassVar[int]
     group: int
     pending_from: int
-    def __init__(self, group: _Optional[int] = ..., pending_from: _Optional[int] = ...) -> None: ...
+    is_background: bool
+    def __init__(self, group: _Optional[int] = ..., pending_from: _Optional[int] = ..., is_background: _Optional[bool] = ...) -> None: ...
 
 class Expect(_message.Message):
     __slots__ = ("group", "term", "epoch", "seq", "replies", "origin")

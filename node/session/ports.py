@@ -48,6 +48,9 @@ class NodePort(Protocol):
             is_deferred: nobody waits for the command. It may leave with a later one, or after the next tick.
         """
 
+    def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
+        """Like `submit`, for commands without a reply. They leave now, but may wait for a tick at the leader."""
+
     def has_group(self, group: int) -> bool:
         """Whether there is such a group. Check this if the number comes from a client."""
 

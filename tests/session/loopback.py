@@ -74,6 +74,9 @@ class Loopback:
 
     # NodePort
 
+    def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
+        self.submit(group, parts)
+
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Queue a command of this node."""
         self.submitted += 1

@@ -1,7 +1,8 @@
 """Batches acks, so that a group gets many in one command.
 
 An ack has no reply, so nobody waits for it. The acks for a group leave together: when a consumer would otherwise run
-out of messages, before a client's request to the group, or with the next tick.
+out of messages, before a client's request to the group, or with the next tick. Those of a tick leave as a
+background batch, which shares a round with the next batch of the group.
 """
 
 from node.broker.queues import commands

@@ -151,7 +151,7 @@ class Consumers:
         for getter in list(self.getters.values()):
             getter.tick(now_ms)
         for group in self.ack_batcher.groups():
-            self.submit_settlements(group, is_deferred=False)
+            self.node.submit_background(group, self.ack_batcher.take(group))
         self.resume_awaiting()
 
     def resume_awaiting(self) -> None:

@@ -143,7 +143,7 @@ def test_a_malformed_frame_ends_its_stream_with_one_line(caplog: pytest.LogCaptu
         port = free_ports(1)[0]
         one = End(1, {2: ("127.0.0.1", free_ports(1)[0])}, port, 11, "c")
         await one.network.start()
-        good = to_bytes(Envelope(2, 22, 11, batches=[Batch(1, b"x" * 300)]))
+        good = to_bytes(Envelope(2, 22, 11, batches=[Batch(1, b"x" * 300, is_background=True)]))
         async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
             for bad in (b"\x12\x7f", b"\x12\x7f", good + b"\x1a\x01x"):
                 await stream(channel, good, bad)
@@ -155,7 +155,9 @@ def test_a_malformed_frame_ends_its_stream_with_one_line(caplog: pytest.LogCaptu
             await until(lambda: len(one.received) == 4)
             call.cancel()
         await one.network.close()
-        assert {tuple(envelope.batches) for envelope in one.received} == {(Batch(1, b"x" * 300),)}
+        assert {tuple(envelope.batches) for envelope in one.received} == {
+            (Batch(1, b"x" * 300, is_background=True),)
+        }
 
     with caplog.at_level(logging.WARNING):
         asyncio.run(run())
