@@ -123,6 +123,10 @@ def test_splitting_and_merging_lose_nothing() -> None:
     assert split.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
     merge(split.bulk, split.control)
     whole = full_envelope()
-    whole.rare = [*RARE[-6:-1], *RARE[:-6], RARE[-1]]  # what is large goes with the bulk
+    large = [
+        *[rare for rare in RARE if isinstance(rare, BackupReply)],
+        *RARE[-6:-1],
+    ]  # these go with the bulk
+    whole.rare = [*large, *[rare for rare in RARE if rare not in large]]
     assert split.bulk == whole
     assert split_by_lane(Envelope(1, 77, 78)).bulk is None

@@ -99,6 +99,8 @@ def test_data_is_in_the_order_of_the_envelope() -> None:
         b"batch",
         b"",
         b"frame",
+        b"",
+        b"frame",
         b"note",
         b"\x00" * 1000,
         b"",
