@@ -22,6 +22,8 @@ DRAIN_MS_MAX = 1000
 """A move is aborted if its queue is not empty, or a node has not fenced it, after so long."""
 CLAIM_MS_MAX = 8000
 """The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on."""
+STANDBY_MS = 3000
+"""After so long in one phase, every replica of the shard takes the steps: a leader with a stalled disk takes none."""
 SWEPT_MAX = 200
 """Commands of one sweep."""
 
@@ -63,7 +65,7 @@ class MoveCoordinator:
         self._shards = shards
         self._frontend = frontend
         self._pending: set[int] = set()
-        self._deadlines: dict[Move, int] = {}  # for its present phase
+        self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen
         self.moved = self.aborted = 0
 
     def begin(self, uid: int, *, source: int, target: int) -> None:
@@ -74,13 +76,13 @@ class MoveCoordinator:
         """Advance the active moves. Call this in every turn while there are any."""
         for uid, move in list(self._metadata.moves.active.items()):
             group = move.source if move.phase is Phase.DRAINING else move.target
-            if self._leads(group):
+            if self._leads(group) or (group in self._shards and self._is_overdue(move, STANDBY_MS)):
                 self._advance(group, uid)
 
     def sweep(self) -> None:
         """Clean up after ended moves, and finish those that a recovery has taken out of the metadata."""
         active = self._metadata.moves.active.values()
-        self._deadlines = {move: due_ms for move, due_ms in self._deadlines.items() if move in active}
+        self._seen_ms = {move: ms for move, ms in self._seen_ms.items() if move in active}
         for group, machine in self._shards.items():
             for uid in machine.moves.by_uid if self._leads(group) else ():
                 if len(self._pending) < SWEPT_MAX:
@@ -152,7 +154,7 @@ class MoveCoordinator:
             self._submit(uid, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0]))
 
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
-        return self._host.now_ms >= self._deadlines.setdefault(move, self._host.now_ms + limit_ms)
+        return self._host.now_ms >= self._seen_ms.setdefault(move, self._host.now_ms) + limit_ms
 
     def _report(self, record: QueueRecord, target: int, is_done: object, *, is_moved: bool) -> None:
         if is_done:

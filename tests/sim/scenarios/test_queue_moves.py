@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.metadata.records import Phase, QueueRecord
 from node.broker.queues.state.moves import Stage
-from node.control.queue_moves.coordinator import CLAIM_MS_MAX
+from node.control.queue_moves.coordinator import CLAIM_MS_MAX, STANDBY_MS
 from node.protocols.amqp091.wire import methods
 from node.session.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, Received, Replied
@@ -185,6 +185,17 @@ def test_queue_goes_on_although_a_living_node_never_claims_its_consumer(monkeypa
     monkeypatch.undo()
     wait(cluster, 300)
     assert isinstance(consumer.events[-1].method, methods.BasicCancel)
+
+
+def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
+    cluster, client = with_queue()
+    leader = cluster.cores[1].host.handles[record_of(cluster).group].leader
+    monkeypatch.setattr(cluster.cores[leader].mover, "_advance", lambda *_: None)
+    stream = Stream(client, client, period_ms=50)
+    begin(cluster)
+    wait(cluster, STANDBY_MS + 1_000)
+    assert is_at_rest(cluster) and sum(core.mover.aborted for core in cluster.cores.values()) == 1
+    stream.check()
 
 
 def test_queue_with_a_backlog_stays_and_its_publishers_go_on():
