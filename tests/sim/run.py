@@ -61,6 +61,8 @@ CHANGE_MS_PER_EVENT = 1.5
 CONVERGE_MS = 20_000
 REST_MS = 600
 """Longer than the pause between two passes of the planner."""
+LONG_REST_MS = 5_000
+"""Several periods of the reports of usage."""
 ELECTIONS_MAX = 30
 """Election timeouts within which a quorum in good health must serve."""
 
@@ -430,9 +432,17 @@ class Run:
                 audit(f"n{node}", machine)
         self._check_relay()
         if not self.has_fixed_members and self.model.roster != at_rest:
-            raise Violation("no rest", f"revision {self.model.roster.revision} follows {at_rest.revision}")
+            self._check_late_plan()
         if self.seed % NEWER_EVERY == 0:
             self._submit_newer()
+
+    def _check_late_plan(self) -> None:
+        """Some plans wait for the members' reports of their usage. After such a one, the roster rests for good."""
+        self._converge()
+        at_rest = self.model.roster
+        self.world.run(until_ms=self.world.now_ms + LONG_REST_MS)
+        if self.model.roster != at_rest:
+            raise Violation("no rest", f"revision {self.model.roster.revision} follows {at_rest.revision}")
 
     def _check_relay(self) -> None:
         if (checks := self.relay_checks) is not None:

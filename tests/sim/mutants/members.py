@@ -218,7 +218,7 @@ def the_plan_is_no_fixed_point(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_joint_commit_needs_only_the_new_voters, 2),
+    (a_joint_commit_needs_only_the_new_voters, 5),
     (a_joint_commit_needs_only_the_stores_that_leave, 5),
     (a_member_is_removed_once_no_vote_is_planned_for_it, 1),
     (a_member_is_removed_while_a_stale_leader_could_promote_it, 3),

@@ -140,7 +140,7 @@ def surplus_copies_stay(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_message_that_a_gateway_lacks_is_settled, 1),
+    (a_message_that_a_gateway_lacks_is_settled, 2),
     (a_gateway_passes_over_a_lost_frame, 4),
     (a_gateway_takes_a_late_frame_again, 4),
     (an_outbox_that_begins_late_claims_the_whole_epoch, 2),
@@ -149,7 +149,7 @@ MUTANTS = [
     (the_record_cache_counts_only_its_newest_payload, 2),
 ]
 MOVE_MUTANTS = [
-    (a_replica_takes_over_before_it_has_caught_up_with_its_gateway, 2),
+    (a_replica_takes_over_before_it_has_caught_up_with_its_gateway, 7),
     (the_relay_does_not_go_on_where_a_replica_stopped, 7),
     (a_replica_is_deleted_once_the_roster_does_not_want_it, 2),
     (a_replica_that_is_created_again_counts_at_once, 7),
