@@ -10,6 +10,7 @@ from cluster.replication.envelope import (
     HealthReport,
     Rare,
     RelayFrame,
+    RelayNote,
     RelayRequest,
     RelayStatus,
     ResyncVote,
@@ -91,6 +92,8 @@ def _rare(message: Rare) -> str:
         case RelayFrame():
             end = "over" if message.is_over else len(message.payload)
             return f"g{message.group}:frame(e{message.epoch & 0xFFFF} {message.after}-{message.upto} {end})"
+        case RelayNote():
+            return f"g{message.group}:note({len(message.payload)})"
         case RelayRequest():
             return f"g{message.group}:request(e{message.epoch & 0xFFFF} {message.cursor})"
         case RelayStatus():

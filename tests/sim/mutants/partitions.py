@@ -42,8 +42,8 @@ def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
 
 MUTANTS = [(a_refusal_stays_with_the_owner, 1)]
 LIVENESS_MUTANTS = [
-    (a_lease_never_lapses, 3),
-    (a_leader_stays_at_a_broken_link, 11),
     (a_node_that_is_cut_off_keeps_its_clients, 4),
-    (a_resource_alarm_is_not_broadcast, 2),
+    (a_leader_stays_at_a_broken_link, 1),
+    (a_lease_never_lapses, 3),
+    (a_resource_alarm_is_not_broadcast, 7),
 ]

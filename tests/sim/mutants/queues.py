@@ -341,14 +341,14 @@ def consumers_stay_paused(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Any, int]] = [
-    (dead_letters_of_another_leader_are_dropped, 4),
-    (dead_letters_are_not_deduplicated, 36),
-    (a_queue_keeps_one_too_many, 4),
-    (a_full_queue_takes_one_more, 18),
+    (dead_letters_of_another_leader_are_dropped, 45),
+    (dead_letters_are_not_deduplicated, 44),
+    (a_queue_keeps_one_too_many, 26),
+    (a_full_queue_takes_one_more, 14),
     (the_newest_is_dropped, 102),
     (refused_messages_are_confirmed, 14),
     (expired_messages_are_delivered, 74),
-    (messages_expire_early, 2),
+    (messages_expire_early, 12),
     (two_consumers_are_active, 2),
     (a_new_consumer_takes_over, 6),
     (delays_are_over_twice, 34),
