@@ -28,6 +28,7 @@ from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
@@ -88,6 +89,7 @@ class NodeCore:
             self.host, self.queues, self._reconciler, self.frontend.dead_lettering
         )
         self.mover = MoveCoordinator(self.host, self.metadata, self.shards, self.frontend)
+        self.move_policy = MovePolicy(self.host, self.metadata, self.shards, self.mover)
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
         self._ids = 0
@@ -233,6 +235,7 @@ class NodeCore:
             self.usage_reports.report()
             self._reconciler.start_pass()
             self.mover.sweep()
+            self.move_policy.start_pass()
         self._reconciler.sync_queues()
         if self.metadata.moves.active:
             self.mover.step()  # a deadline may have passed
@@ -272,6 +275,7 @@ class NodeCore:
                 break
         self._leader_tasks.run()
         if self.metadata.moves.active or self.frontend.moves.has_work:
+            self.move_policy.watch()
             self.frontend.moves.step()
             self.mover.step()
         if self._flows.is_urgent:

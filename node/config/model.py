@@ -194,6 +194,9 @@ class Config(BaseSettings):
         ge=64 << 10,
         description="rate limit of the snapshots that this node sends, and of those that it receives",
     )
+    move_queues: bool = Field(
+        True, description="the shards that this node leads give short queues to emptier or idle shards"
+    )
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")
     default_password: str = Field("guest", description="password of the first user of a new cluster")

@@ -38,7 +38,7 @@ def make_core(
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
     )
     rng = random.SystemRandom()
-    return NodeCore(
+    core = NodeCore(
         host,
         _session_options(config),
         store,
@@ -46,6 +46,8 @@ def make_core(
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
     )
+    core.move_policy.is_enabled = config.move_queues
+    return core
 
 
 def amqp_sessions(config: Config) -> Callable[..., AmqpSession]:

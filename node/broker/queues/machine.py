@@ -374,6 +374,13 @@ class QueueMachine:
         """Whether the queue is here, and could leave for another shard now."""
         return uid in self._queues and moving.is_drained(self._queues[uid])
 
+    def delivery_counts(self) -> dict[int, int]:
+        """By uid, about how many messages the present consumers of each queue have got so far."""
+        counts: dict[int, int] = {}
+        for consumer, queue in self._engine.consumers.by_key.values():
+            counts[queue.uid] = counts.get(queue.uid, 0) + consumer.next_id
+        return counts
+
     def source_uids(self) -> list[int]:
         """The uids of all queues that have sent dead letters to queues of this group."""
         return list(self._engine.targets)

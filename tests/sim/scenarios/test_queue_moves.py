@@ -254,3 +254,34 @@ def test_nothing_is_violated_while_queues_move(seed):
     report = moves.run(seed)
     assert not report.failure, f"{report.failure}\n{report.where}"
     assert report.changes["queues moved"]
+
+
+@pytest.mark.parametrize("is_grown", [False, True])
+def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
+    cluster = started(3, 2)
+    client = client_of(cluster, 1)
+    for number in range(6):
+        declare(cluster, client, f"q{number}", durable=True)
+    client.amqp.publish(1, "", "q0", b"backlog")
+    step(cluster, client, 100)
+    home = record_of(cluster, "q0").group
+    if is_grown:
+        for name in "abc":
+            cluster.join(name)
+        until(cluster, lambda: len(cluster.cores) == 6)
+    for core in cluster.cores.values():
+        core.move_policy.is_enabled = True
+
+    def counts() -> list[int]:
+        topology = cluster.cores[1].metadata.topology
+        return [len(topology.uids_in(gid)) for gid in range(1, cluster.roster.shard_count + 1)]
+
+    before = counts()
+    if is_grown:
+        until(cluster, lambda: max(counts()) == 1, limit_ms=60_000)
+    wait(cluster, 13_000)
+    moved = sum(core.mover.moved for core in cluster.cores.values())
+    assert moved == (sum(max(count - 1, 0) for count in before) if is_grown else 0)
+    assert record_of(cluster, "q0").group == home and not any(
+        core.mover.aborted for core in cluster.cores.values()
+    )

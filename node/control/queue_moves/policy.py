@@ -1,0 +1,181 @@
+"""Decides when the shards that this node leads give queues away. `choice` says which, and where to.
+
+The leader of a shard decides, because only a replica knows which queues are short, and how busy each is.
+"""
+
+from collections import Counter, deque
+from collections.abc import Mapping
+from itertools import islice
+
+from cluster.host import Host
+from cluster.roster import State
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import Move
+from node.broker.queues.machine import QueueMachine
+from node.broker.version import Behaviour
+from node.control.queue_moves.choice import BATCH_MAX, BUSY_PER_S, Shard, choose
+from node.control.queue_moves.coordinator import MoveCoordinator
+
+MEMBERS_MIN = 4
+STEADY_PASSES = 10
+"""Passes for which all members must have been well. A queue must be as old, and its rate is measured over them."""
+WAITING_MAX = 1000
+"""A queue with more messages is not tried, nor one with more than its consumers take in a second."""
+EXAMINED_MAX = 500
+"""Queues of a shard that one pass examines, beside the busy ones."""
+PAUSE_MS = 10_000
+"""After an aborted move, which has held publishers for a second, no queue of the cluster moves for so long."""
+BACKOFF_MS_MIN = 20_000
+BACKOFF_MS_MAX = 3_600_000
+"""Until the same queue is tried again. It doubles with each abort."""
+ARRIVAL_MS = 30_000
+"""A shard that has got a queue counts as busy for so long, until its measured load shows that queue."""
+
+
+class _Rates:
+    """The deliveries a second of a shard's queues."""
+
+    def __init__(self, machine: QueueMachine, now_ms: int) -> None:
+        self.by_uid: dict[int, float] | None = None
+        self._counts, self._since_ms, self._passes = machine.delivery_counts(), now_ms, 0
+
+    def update(self, machine: QueueMachine, now_ms: int) -> None:
+        self._passes += 1
+        if self._passes % STEADY_PASSES == 0:
+            counts, seconds = machine.delivery_counts(), max(now_ms - self._since_ms, 1) / 1000
+            # A queue that has arrived brings its counts along.
+            self.by_uid = {
+                uid: max(count - self._counts.get(uid, count), 0) / seconds for uid, count in counts.items()
+            }
+            self._counts, self._since_ms = counts, now_ms
+
+
+class MovePolicy:
+    """Every node notes the outcome of every move, so the backoffs outlast a change of leader.
+
+    Attributes:
+        is_enabled: the setting `move_queues`. Without it, this node begins no move, but takes part in those of others.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        metadata: MetadataMachine,
+        shards: Mapping[int, QueueMachine],
+        mover: MoveCoordinator,
+    ) -> None:
+        self.is_enabled = False
+        self._host = host
+        self._metadata = metadata
+        self._shards = shards
+        self._mover = mover
+        self._revisions: deque[int] = deque(
+            maxlen=STEADY_PASSES
+        )  # of the metadata, in the last steady passes
+        self._rates: dict[int, _Rates] = {}
+        self._watched: dict[int, Move] = {}
+        self._backoffs: dict[int, tuple[int, int]] = {}  # by uid: until when, and for how long
+        self._arrivals: dict[int, int] = {}  # by shard: until when it counts as busy
+        self._paused_until_ms = 0
+        self._passes = 0
+
+    def watch(self) -> None:
+        """Call this in each turn with an active move."""
+        self._watched |= self._metadata.moves.active
+
+    def start_pass(self) -> None:
+        """Call this about once a second."""
+        now_ms = self._host.now_ms
+        self._passes += 1
+        self._note_outcomes(now_ms)
+        if not (self.is_enabled and self._is_steady()):
+            self._revisions.clear()
+            self._rates.clear()
+            return
+        self._revisions.append(self._metadata.revision)
+        led = {gid: machine for gid, machine in self._shards.items() if self._host.handles[gid].leads}
+        self._rates = {gid: self._rates.get(gid) or _Rates(machine, now_ms) for gid, machine in led.items()}
+        for gid, machine in led.items():
+            self._rates[gid].update(machine, now_ms)
+        if self._metadata.moves.active or now_ms < self._paused_until_ms:
+            return
+        counts = {gid: len(self._metadata.topology.uids_in(gid)) for gid in self._host.handles if gid}
+        for gid in sorted(led, key=lambda gid: -counts[gid]):
+            if chosen := self._choose(gid, counts):
+                for uid, target in chosen.items():
+                    self._mover.begin(uid, source=gid, target=target)
+                return
+
+    def _note_outcomes(self, now_ms: int) -> None:
+        topology = self._metadata.topology
+        for uid in [uid for uid in self._watched if uid not in self._metadata.moves.active]:
+            move, record = self._watched.pop(uid), topology.queue_by_uid(uid)
+            _, before_ms = self._backoffs.pop(uid, (0, 0))
+            if record is not None and record.group == move.source:
+                wait_ms = min(max(2 * before_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
+                self._backoffs[uid], self._paused_until_ms = (now_ms + wait_ms, wait_ms), now_ms + PAUSE_MS
+            else:
+                self._arrivals[move.target] = now_ms + ARRIVAL_MS
+        self._backoffs = {
+            uid: each for uid, each in self._backoffs.items() if topology.queue_by_uid(uid) is not None
+        }
+
+    def _is_steady(self) -> bool:
+        """A move needs every member. And where each has a replica of every shard, it would gain little."""
+        host, roster = self._host, self._host.roster
+        members = len(roster.members)
+        if members < MEMBERS_MIN or members <= roster.voter_count or len(roster.ids(State.ACTIVE)) < members:
+            return False
+        return (
+            host.peers.keys() <= set(host.failure_detector.contacts)
+            and not (host.shortage or host.failure_detector.shortages())
+            and all(each.leader and each.version >= Behaviour.RELAY for each in host.handles.values())
+        )
+
+    def _choose(self, gid: int, counts: Mapping[int, int]) -> dict[int, int]:
+        measured, own = self._rates[gid].by_uid, self._metadata.topology.uids_in(gid)
+        if measured is None or len(own) < 2:
+            return {}
+        rates = {uid: rate for uid, rate in measured.items() if uid in own}
+        busy = [uid for uid, rate in rates.items() if rate >= BUSY_PER_S]
+        mean = sum(counts.values()) / len(counts)
+        if len(busy) < 2 and len(own) <= max(mean, min(counts.values()) + 1):
+            return {}
+        start = self._passes * EXAMINED_MAX % len(own) if len(own) > EXAMINED_MAX else 0
+        examined = dict.fromkeys([*busy[:EXAMINED_MAX], *islice(own, start, start + EXAMINED_MAX)])
+        machine = self._shards[gid]
+        movable = [uid for uid in examined if self._is_movable(machine, uid, rates.get(uid, 0))]
+        movable.sort(key=lambda uid: (uid not in busy, not machine.is_drained(uid)))
+        others = self._describe(counts)
+        return choose(others.pop(gid), mean, rates, movable[: 4 * BATCH_MAX], list(others.values()))
+
+    def _is_movable(self, machine: QueueMachine, uid: int, rate: float) -> bool:
+        record = self._metadata.topology.queue_by_uid(uid)
+        if (
+            record is None
+            or uid > self._revisions[0]
+            or self._host.now_ms < self._backoffs.get(uid, (0, 0))[0]
+        ):
+            return False
+        ready, unacked, consumers = machine.counts(uid)
+        if record.settings.expires_ms and not consumers:
+            return False  # it might expire while a use of it waits
+        return machine.is_drained(uid) or (
+            0 < ready + unacked <= min(rate, WAITING_MAX) and not machine.waiting(uid)[0]
+        )
+
+    def _describe(self, counts: Mapping[int, int]) -> dict[int, Shard]:
+        host = self._host
+        measured = host.membership.lifecycle.usage.load
+        loads = {
+            gid: max(measured.get(gid, BUSY_PER_S), BUSY_PER_S * (host.now_ms < self._arrivals.get(gid, 0)))
+            for gid in host.handles
+            if gid != METADATA_GROUP
+        }
+        led: Counter[int] = Counter()
+        for gid, load in loads.items():
+            led[host.handles[gid].leader] += round(load)
+        return {
+            gid: Shard(counts[gid], led[host.handles[gid].leader], load, gid) for gid, load in loads.items()
+        }
