@@ -75,8 +75,9 @@ class SnapshotSenders:
         key = (group.id, peer)
         if key in self._senders:
             return
-        if len(self._senders) >= SENDERS_MAX or group.compactor.is_writing:
-            if len(self._senders) < SENDERS_MAX:
+        is_busy = self._busy_count(peer) >= SENDERS_MAX
+        if is_busy or group.compactor.is_writing:
+            if not is_busy:
                 # On a slow disk one checkpoint may follow the other, and then no slow member would ever get a state.
                 self._pin(key)
             group.raft.report_snapshot(peer, ok=False)
@@ -86,6 +87,11 @@ class SnapshotSenders:
         self._senders[key] = SnapshotSender(group.id, peer, term, meta, self._begun, self._clock.now_ms)
         self._pin(key)
         self._envelope(peer).rare.append(SnapshotOffer(group.id, term, meta, self._begun))
+
+    def _busy_count(self, peer: int) -> int:
+        """The transfers that hold up a new one to a peer. One to a stuck member holds up no other member."""
+        since_ms = self._clock.now_ms - POSTPONE_MS_MAX
+        return sum([each.peer == peer or each.moved_at_ms >= since_ms for each in self._senders.values()])
 
     def send(self) -> None:
         now_ms = self._clock.now_ms

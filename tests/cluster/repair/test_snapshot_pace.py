@@ -1,16 +1,19 @@
 """Whole hosts copy a backlog to a member: how fast, with how much in memory, and what an interruption costs."""
 
 import random
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from cluster.cluster_time import Clock
 from cluster.host import Host, HostOptions
 from cluster.membership.placement import first_configuration
 from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX, part_bytes
-from cluster.repair.snapshot_senders import STALLED_MS_MAX
-from cluster.replication.envelope import Health, SnapshotOffer, SnapshotPart
+from cluster.repair.snapshot_senders import SENDERS_MAX, STALLED_MS_MAX, SnapshotSenders
+from cluster.replication.envelope import Envelope, Health, SnapshotOffer, SnapshotPart
 from cluster.replication.state_machine import Meta, Row
 from cluster.types import TRANSIENT_GROUP
 from tests.cluster.test_host_trouble import CountingMachine
@@ -213,3 +216,20 @@ def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
     copy.run(1000)
     assert leader.senders.is_busy and not leader.groups[1].compactor.is_pinned
     copy.finish(lambda: copy.write(PASS))
+
+
+def test_transfers_to_a_stuck_member_hold_up_no_other_member() -> None:
+    """A member with a stalled disk took all slots again and again, and two others never got the metadata."""
+    groups = {gid: Mock(id=gid, compactor=Mock(is_writing=False)) for gid in range(SENDERS_MAX + 1)}
+    clock, envelopes = Clock(1_000), defaultdict(lambda: Envelope(1, 1, 1))
+    senders = SnapshotSenders(
+        groups, Mock(), clock, bytes_per_s_max=0, entry=Mock(), envelope=envelopes.__getitem__
+    )
+    for group in groups.values():
+        senders.offer(group, 2)
+    senders.offer(groups[0], 3)
+    assert (len(envelopes[2].rare), len(envelopes[3].rare)) == (SENDERS_MAX, 0)
+    clock.advance(1_000 + STALLED_MS_MAX // 2)
+    for peer in (2, 3):
+        senders.offer(groups[SENDERS_MAX], peer)
+    assert (len(envelopes[2].rare), len(envelopes[3].rare)) == (SENDERS_MAX, 1)
