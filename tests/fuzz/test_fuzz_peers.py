@@ -19,11 +19,11 @@ def test_no_node_ends_whatever_a_peer_says(seed: int) -> None:
 
 
 def test_without_peer_validation_a_node_crashes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The fuzzer finds what was found in a running cluster: an unknown group. Nearly every seed comes upon it."""
+    """The fuzzer finds that a node takes over a term which it cannot encode once it has raised it."""
 
     def group(self: PeerValidator, number: int, _term: int) -> Group:
         return self._groups[number]
 
     monkeypatch.setattr(PeerValidator, "check_group", group)
-    with pytest.raises(KeyError):
+    with pytest.raises(ValueError, match="out of range"):
         _ = [one_seed(seed) for seed in range(1, 11)]

@@ -183,9 +183,10 @@ def test_node_that_dies_in_silence_is_no_partition():
 
 def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
     cluster = started(nodes=7, shards=1)
-    metadata, shard = (cluster.cores[1].host.handles[gid].configuration.voters for gid in (0, 1))
-    assert 1 not in shard
-    assert len(set(metadata) - set(shard)) >= 3, "it keeps a majority of the metadata's voters"
+    wait(cluster, 8_000)  # until the added shards are placed
+    metadata, *shards = (handle.configuration.voters for handle in cluster.cores[1].host.handles.values())
+    # Node 1 keeps a majority of the metadata's voters.
+    shard = next(each for each in shards if 1 not in each and len(set(metadata) - set(each)) >= 3)
     client = client_of(cluster, 1)
     cut(cluster, *[(1, voter) for voter in shard])
     wait(cluster, 12_000)

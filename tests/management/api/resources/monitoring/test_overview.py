@@ -106,7 +106,7 @@ def test_messages_are_counted_where_they_went(api: ApiDriver) -> None:
     client = api.connect()
     client.publish("jobs", b"a", b"b")
     client.send(1, m.BasicGet(queue="jobs", no_ack=True))
-    api.alone.wait(1)
+    api.alone.wait(2)  # an ack that nobody waits for takes two ticks
     queue = api("GET", "queues/%2F/jobs").json
     assert (queue["messages"], queue["message_stats"]["publish"]) == (1, 2)
     exchange = api("GET", "exchanges/%2F/amq.default").json
