@@ -264,9 +264,8 @@ class Group:
     def propose_gone(self, node: int, epoch: int) -> bool:
         """As the leader, propose that the process behind a stream has ended. False: not taken now, propose it again."""
         self.touch()
-        if (
-            self._held
-        ):  # its last acks still count; what the release would request of others is resent when overdue
+        if self._held:
+            # Its last acks still count. What the release would request of others is resent when overdue.
             self._release_held(GroupOutput())
         return self.raft.propose(EntryKind.ORIGIN_GONE, [GONE.pack(node, epoch)]) is not None
 

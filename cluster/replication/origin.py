@@ -76,12 +76,8 @@ class OriginStream:
     leader: int = 0
     resent_at_ms: int = 0
     resend_mark: int = 0  # seq of the oldest batch when the host last checked for overdue ones
-    expected: tuple[int, int, int, int] = (
-        0,
-        0,
-        0,
-        0,
-    )  # leader, term, epoch and seq of the last Expect acted upon
+    # Leader, term, epoch and seq of the last Expect acted upon.
+    expected: tuple[int, int, int, int] = (0, 0, 0, 0)
     pending: deque[PendingBatch] = field(default_factory=deque)
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
@@ -97,9 +93,7 @@ class OriginStream:
 
     @property
     def is_busy(self) -> bool:
-        """Whether commands are in flight, or will be once there is a leader. Deferred and background ones do not
-        count.
-        """
+        """Whether commands that somebody waits for are in flight, or will be once there is a leader."""
         return bool(self._turns_in_flight) or self._is_urgent
 
     @property
