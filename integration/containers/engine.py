@@ -149,7 +149,7 @@ class Containers(Cluster):
         self._client = client
         self._image = image
         self._lock, base = claim_ports(3)
-        self.nodes = []
+        self.nodes, self.storage_nodes, self._is_relayed = [], [], False
         self._volumes: list[Any] = []
         self._network = client.networks.create(self._prefix, driver="bridge", check_duplicate=True)
         try:

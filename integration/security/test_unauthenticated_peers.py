@@ -237,7 +237,7 @@ def test_peer_protocol_errors_crash_no_node(cluster: Cluster) -> None:
     """It knows the secret: its stream ends, a line says why, and the node goes on."""
     target = cluster.nodes[0]
     frames = {
-        "there is no group 999": to_bytes(Envelope(2, 1, 0, [(999, TimeoutNow(2, 1, 1))])),
+        "there is no shard 2000": to_bytes(Envelope(2, 1, 0, [(2000, TimeoutNow(2, 1, 1))])),
         "a batch without a header": to_bytes(Envelope(2, 1, 0, batches=[Batch(1, b"")])),
         "group 1048576 is not the transient group of node 2": to_bytes(
             Envelope(2, 1, 0, expects=[Expect(1 << 20, 1, 1, 1)])
