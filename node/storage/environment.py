@@ -129,16 +129,18 @@ class Environment:
             recovering: an earlier store of this node may have acknowledged entries of the group.
         """
         name = schema.log_table(group)
-        self.tables[name] = self.lmdb.open_db(name)
         first = schema.encode_snapshot(group, SnapshotMeta(0, 0, 0, configuration, 0))
         hard = schema.encode_hard_state(group, HardState(0, 0, 0, recovering))
         count = len(self.groups()) + 1
         with self.lmdb.begin(write=True) as txn:
+            # Without a transaction, `open_db` waits for the flusher's while it holds the GIL, which the flusher needs.
+            table = self.lmdb.open_db(name, txn=txn)
             txn.put(schema.group_key(group, schema.SNAPSHOT), first, db=self.tables[b"groups"])
             txn.put(schema.group_key(group, schema.HARD), hard, db=self.tables[b"groups"])
             compacted = schema.encode_compacted(group, 0, 0)
             txn.put(schema.group_key(group, schema.COMPACTED), compacted, db=self.tables[b"groups"])
             self.meta.put({b"groups": str(count)}, txn)
+        self.tables[name] = table
 
     @contextmanager
     def reading(self) -> Iterator[Any]:

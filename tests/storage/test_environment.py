@@ -122,3 +122,25 @@ def write_until_refused(path: Path) -> None:
     harness.write(GroupWrite(1, entries=entries(1, 50, b"x" * 100_000)))
     print(repr(harness.failures), flush=True)
     os._exit(0)
+
+
+def test_a_group_is_formed_while_another_thread_writes(tmp_path: Path) -> None:
+    """A node that got a new shard during a flush stood still for ever. It held the GIL, so this needs a process."""
+    script = f"""
+import threading, time
+from cluster.types import Configuration
+from node.storage.environment import Environment
+
+environment, has_begun = Environment({str(tmp_path / "data")!r}, cluster="c", node="n"), threading.Event()
+
+def flush():
+    with environment.lmdb.begin(write=True):
+        has_begun.set()
+        time.sleep(0.2)
+
+threading.Thread(target=flush).start()
+has_begun.wait()
+environment.form(1, Configuration((1,)))
+assert environment.groups() == [1] and environment.log_bytes(1) == 0
+"""
+    subprocess.run([sys.executable, "-c", script], check=True, timeout=30)
