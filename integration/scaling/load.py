@@ -134,7 +134,7 @@ class Load:
         await _until(lambda: all(each.is_closed for each in connections), "the connections are closed")
         if kind is None:  # else what is still in the queues would count as lost
             print(" ".join(f"{name}={value}" for name, value in self.history.line().items()))
-            assert self.history.check()[:10] == []
+            assert (violations := self.history.check()[:10]) == [], violations
             assert self.history.refused == 0
             nodes = self.cluster.nodes + self.cluster.former_nodes
             assert [node.name for node in nodes if "Traceback" in node.log()] == []
