@@ -5,7 +5,7 @@ synchronous, because reads come from memory or from a memory map. Writes are dat
 to the writer, and tells the host when they are durable.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -112,14 +112,17 @@ class LogStore(Protocol):
     def groups(self) -> list[int]:
         """The groups that were formed. One whose replica was deleted stays among them, empty."""
 
-    def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
-        """Create an empty group, durably. This blocks. Nothing happens if the group exists."""
+    def add(self, group: int, configuration: Configuration, *, recovering: bool) -> None:
+        """Create an empty group, without IO. It is durable before any later write. Nothing happens if it exists."""
 
     def view(self, group: int) -> LogView:
         """The log of one group."""
 
-    def note(self, writes: Iterable[GroupWrite]) -> None:
-        """Show these writes to readers from now on. Called when the writes are handed to the writer."""
+    def note(self, writes: list[GroupWrite]) -> None:
+        """Show these writes to readers from now on. Called before the list is handed to the writer.
+
+        The store may insert writes of its own, for the groups that were added.
+        """
 
     def data(self, group: int, index: int) -> bytes:
         """Data of an entry whose row exists, above or below the snapshot. Raises KeyError or DamagedRow."""

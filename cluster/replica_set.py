@@ -100,7 +100,7 @@ class ReplicaSet:
     def _add(self, gid: int, *, is_intact: bool) -> None:
         first = first_configuration_of(self._roster, gid)
         if self._node in first.voters and gid not in self._store.groups():
-            self._store.form(gid, first, recovering=not is_intact)
+            self._store.add(gid, first, recovering=not is_intact)
         stream = OriginStream(self._node, gid, self._epoch)
         group = self._open(stream) if gid == METADATA_GROUP or self._is_stored(gid) else None
         if group is None or (group.raft.recovering and gid != METADATA_GROUP):
@@ -137,8 +137,8 @@ class ReplicaSet:
         """The replica of a group; an empty one if there was none. None: there can be none yet."""
         if gid not in self.groups and gid in self.gateways and gid not in self._deleting:
             if self._store.is_full and gid not in self._store.groups():
-                return None  # `form` cannot wait for space; the leader tries again
-            self._store.form(gid, first_configuration_of(self._roster, gid), recovering=True)
+                return None  # the leader's next heartbeat tries again
+            self._store.add(gid, first_configuration_of(self._roster, gid), recovering=True)
             self._open(self.gateways[gid].stream).gateway = self.gateways[gid]
         return self.groups.get(gid)
 

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import Any, Protocol
 
+from cluster.types import Configuration
 from node.storage.checksum import Buffer
 from node.storage.delta import Delta, GroupDelta, UnflushedDeltas
 from node.storage.journal.record import RowLocation
@@ -29,6 +30,12 @@ class FlushTarget(Protocol):
     @property
     def is_flushing(self) -> bool:
         """Whether LMDB has only a part of a delta."""
+
+    def has_log(self, group: int) -> bool:
+        """Whether the group is formed."""
+
+    def form(self, group: int, configuration: Configuration, *, recovering: bool) -> None:
+        """Create an empty group, in a transaction of its own."""
 
     def log(self, group: int) -> Any:
         """Handle of the log table of a group."""
@@ -76,7 +83,8 @@ class DeltaWriter:
 
         The records of these trims are durable, so no start needs the rows any more.
         """
-        early = ((live, group, index) for group, index in trims for live in (False, True))
+        stored = (trim for trim in trims if self._environment.has_log(trim[0]))
+        early = ((live, group, index) for group, index in stored for live in (False, True))
         # An attempt that failed has left the same ones.
         self._trims = deque(dict.fromkeys((*self._trims, *early)))
         if not self.has_trims:
@@ -99,6 +107,7 @@ class DeltaWriter:
         self._is_retry, self._bytes = self._environment.is_flushing, 0
         self._deleted = self._environment.deleted
         if delta is not None and (deleted := {gid for gid, each in delta.groups.items() if each.is_deleted}):
+            self._form_added(delta)
             # These trims would hit the rows of the next replica.
             self._trims = deque([trim for trim in self._trims if trim[1] not in deleted])
         waiting = len(self._trims)
@@ -121,6 +130,12 @@ class DeltaWriter:
             raise
         for _ in range(min(TRIMS_MAX, len(self._trims))):
             self._trims.popleft()
+
+    def _form_added(self, delta: Delta) -> None:
+        """A group that was added at run time begins like a deleted replica. The delta then replaces its state."""
+        for group, changes in delta.groups.items():
+            if changes.is_deleted and changes.snapshot is not None and not self._environment.has_log(group):
+                self._environment.form(group, changes.snapshot.configuration, recovering=True)
 
     def _commit(self) -> None:
         if self._deleted != self._environment.deleted:

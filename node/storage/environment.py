@@ -1,7 +1,7 @@
 """Opens, locks and identifies a store: an LMDB environment and its WAL, the journal.
 
 No other package than `node.storage` uses LMDB. Reads are short transactions on any thread. Writes go through
-`writer.py` and `flusher.py`, except for new groups and for some rows of the meta table.
+`writer.py` and `flusher.py`, except for the groups of a new store and for some rows of the meta table.
 """
 
 import fcntl
@@ -133,7 +133,7 @@ class Environment:
         hard = schema.encode_hard_state(group, HardState(0, 0, 0, recovering))
         count = len(self.groups()) + 1
         with self.lmdb.begin(write=True) as txn:
-            # Without a transaction, `open_db` waits for the flusher's while it holds the GIL, which the flusher needs.
+            # Without a transaction, `open_db` waits for another thread's while it holds the GIL, which that one needs.
             table = self.lmdb.open_db(name, txn=txn)
             txn.put(schema.group_key(group, schema.SNAPSHOT), first, db=self.tables[b"groups"])
             txn.put(schema.group_key(group, schema.HARD), hard, db=self.tables[b"groups"])
@@ -162,6 +162,10 @@ class Environment:
         with self.reading() as txn, txn.cursor(self.tables[b"groups"]) as cursor:
             split = [schema.split_group_key(key) for key in cursor.iternext(values=False)]
         return [group for group, kind in split if kind == schema.SNAPSHOT]
+
+    def has_log(self, group: int) -> bool:
+        """False for a group that only the journal has so far."""
+        return schema.log_table(group) in self.tables
 
     def log(self, group: int) -> Any:
         """Handle of the log table of a group that exists."""
@@ -209,6 +213,8 @@ class Environment:
 
     def log_bytes(self, group: int) -> int:
         """Bytes on LMDB's pages for a group's log, with the rows below the snapshot."""
+        if not self.has_log(group):
+            return 0
         with self.lmdb.begin() as txn:
             return _pages(txn.stat(self.log(group)))
 

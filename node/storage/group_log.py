@@ -11,7 +11,7 @@ from array import array
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
-from functools import partial
+from functools import cached_property, partial
 from itertools import groupby
 from typing import Any, TypeVar
 
@@ -34,14 +34,21 @@ class GroupLog:
     """`cluster.ports.LogView` of one group.
 
     `cache` has the recent entries of all groups, and `warm` those that were lately read back from the disk.
+    `first` is the state of a group that LMDB does not have yet.
     """
 
-    def __init__(self, environment: Environment, group: int, cache: EntryCache, warm: EntryCache) -> None:
+    def __init__(
+        self,
+        environment: Environment,
+        group: int,
+        cache: EntryCache,
+        warm: EntryCache,
+        first: tuple[HardState, SnapshotMeta] | None = None,
+    ) -> None:
         self._environment = environment
         self._group = group
         self._cache = cache
         self._warm = warm
-        self._log = environment.log(group)
         self._hard = HardState(0, 0, 0)
         self._snapshot = SnapshotMeta(0, 0, 0, Configuration(()), 0)
         # _terms[i] is the term of all entries from _starts[i] to the next start. _starts[0] is the last compacted
@@ -56,7 +63,16 @@ class GroupLog:
         self._rows: dict[bytes, tuple[int, bytes | None]] = {}
         self._unflushed: Overlay = {}
         self._live: Overlay = {}  # the same for rows beside the log
-        self._load()
+        if first is None:
+            self._load()
+        else:
+            self._hard, self._snapshot = first
+            self._installing = self._deleting = sys.maxsize  # until its first write is noted
+
+    @cached_property
+    def _log(self) -> Any:
+        """The table in LMDB. It may be missing while `_is_deleted`."""
+        return self._environment.log(self._group)
 
     # -- LogView ---------------------------------------------------------------------------------------
 
@@ -148,6 +164,8 @@ class GroupLog:
         for table in (self._live, self._unflushed):
             if index in table and isinstance(location := table[index][1], RowLocation):
                 return bytes(self._environment.journal.read(location))
+        if self._is_deleted:
+            return b""
         live = self._environment.tables[b"live"]
         with self._environment.reading() as txn:
             pieces = [*_pieces(txn, self._log, partial(schema.log_key, index))]

@@ -8,7 +8,7 @@ and `flushed` when they are in LMDB.
 from collections.abc import Iterable, Iterator
 
 from cluster.ports import GroupWrite
-from cluster.types import Configuration, Entry
+from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
 from node.storage.errors import described
@@ -45,6 +45,7 @@ class LmdbStore:
         self._settled = 0
         self._flushed = 0
         self._logs: dict[int, GroupLog] = {}
+        self._added: list[GroupWrite] = []  # the first writes of new groups, until the next `note`
         self._times: dict[tuple[int, int], int] = {}
         try:
             recover(environment)
@@ -69,10 +70,20 @@ class LmdbStore:
         return any(log.has_unflushed_deletion for log in self._logs.values())
 
     def form(self, group: int, configuration: Configuration, *, recovering: bool = False) -> None:
-        """Create a group with its first configuration, durably. Nothing happens if the group exists."""
+        """Like `add`, but durable at once. It blocks and needs space, so it is for a node that does not run yet."""
         if group not in self._logs:
             self.environment.form(group, configuration, recovering=recovering)
             self._open(group)
+
+    def add(self, group: int, configuration: Configuration, *, recovering: bool) -> None:
+        """Create a group with its first configuration. Nothing happens if the group exists.
+
+        Its first write is that of a deleted replica, and goes through the journal. The flusher creates the table.
+        """
+        if group not in self._logs:
+            hard, snapshot = HardState(0, 0, 0, recovering), SnapshotMeta(0, 0, 0, configuration, 0)
+            self._logs[group] = GroupLog(self.environment, group, self._cache, self._warm, (hard, snapshot))
+            self._added.append(GroupWrite(group, install=snapshot, hard_state=hard))
 
     def groups(self) -> list[int]:
         return sorted(self._logs)
@@ -81,8 +92,10 @@ class LmdbStore:
         """The log of one group. Raises KeyError if it was never formed."""
         return self._logs[group]
 
-    def note(self, writes: Iterable[GroupWrite]) -> None:
-        """Show these writes to readers from now on. Called when the writes are handed to the writer."""
+    def note(self, writes: list[GroupWrite]) -> None:
+        """Show these writes to readers from now on. Those that create the added groups are inserted before them."""
+        if self._added:
+            writes[:0], self._added = self._added, []
         for write in writes:
             self._number += 1
             self._logs[write.group].note(self._number, write)

@@ -12,6 +12,7 @@ from typing import Any
 
 import lmdb
 
+from cluster.types import Configuration
 from node.storage.delta import UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.errors import damaged
@@ -87,6 +88,12 @@ class LegacyDirectory:
     def is_flushing(self) -> bool:
         with self.lmdb.begin() as txn:
             return txn.get(b"carrying", db=self.tables[b"meta"]) is not None
+
+    def has_log(self, group: int) -> bool:
+        return group in self.groups
+
+    def form(self, group: int, configuration: Configuration, *, recovering: bool) -> None:  # noqa: ARG002 - of the protocol
+        raise damaged(self._path, f"the journal adds group {group}, which its format cannot do")
 
     def log(self, group: int) -> Any:
         """Handle of the log table of a group. Raises DamagedStore."""

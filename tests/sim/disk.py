@@ -218,6 +218,9 @@ class Disk:
         self.durable[group] = image
         self.images[group] = image.copy()
 
+    def add(self, group: int, configuration: Configuration, *, recovering: bool) -> None:
+        self.form(group, configuration, recovering=recovering)
+
     def groups(self) -> list[int]:
         return sorted(self.images)
 

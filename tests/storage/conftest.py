@@ -84,14 +84,16 @@ class Harness:
 
     def note(self, *writes: GroupWrite) -> int:
         """Show writes without handing them to the writer yet."""
-        self.store.note(writes)
+        self.store.note(list(writes))
         self._number += 1
         return self._number
 
     def write(self, *writes: GroupWrite) -> None:
         """Note, write, and wait until it is durable."""
-        number = self.note(*writes)
-        self.writer.submit(number, writes)
+        turn = list(writes)
+        self.store.note(turn)
+        number = self._number = self._number + 1
+        self.writer.submit(number, turn)
         while not self.failures and (not self.durable or self.durable[-1] < number):
             self.wait()
 
