@@ -121,7 +121,10 @@ class Node:
 
     def status(self, timeout_s: float = ANSWER_S_MAX) -> dict[str, Any]:
         """The node's /status; OSError where it does not answer."""
-        with urllib.request.urlopen(f"http://{HOST}:{self.http}/status", timeout=timeout_s) as answer:
+        request = urllib.request.Request(
+            f"http://{HOST}:{self.http}/status", headers={"Prefer": "handling=lenient"}
+        )
+        with urllib.request.urlopen(request, timeout=timeout_s) as answer:
             result: dict[str, Any] = json.load(answer)
         return result
 

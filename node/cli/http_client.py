@@ -82,6 +82,7 @@ def open_request(
     request = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
         f"{target.where}{path}", data=body, headers=dict(headers or {}), method=method
     )
+    request.add_header("Prefer", "handling=lenient")  # the commands show which shards are out of reach
     if target.user is not None:
         login = f"{target.user}:{target.password}".encode()
         request.add_header("Authorization", f"Basic {b64encode(login).decode()}")

@@ -109,7 +109,7 @@ def _shard(shard: Json) -> list[str]:
         *numbers,
         ",".join(lags) or "0",
         f"{shard['queues']}",
-        "?" if shard["log_bytes"] is None else f"{shard['log_bytes']}",
+        f"{shard['log_bytes']}",
     ]
 
 

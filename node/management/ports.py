@@ -95,7 +95,7 @@ class ShardStatus:
     Args:
         leader: None while there is none.
         commit, applied: without a local replica, both are from the leader's last report.
-        log_bytes: of the local replica, or else of another one. None: none was asked, or none responded.
+        log_bytes: on this node; 0 without a replica.
     """
 
     group: int
@@ -104,13 +104,13 @@ class ShardStatus:
     commit: int
     applied: int
     queues: int
-    log_bytes: int | None
+    log_bytes: int
     replicas: list[ReplicaStatus] = field(default_factory=list)
 
 
 @dataclass(slots=True, frozen=True)
 class QueueStatus:
-    """A queue with its counts. They are None if no replica of its shard is in reach.
+    """A queue with its counts. They are None if no replica of its shard is in reach (partial.py).
 
     Args:
         delayed: messages that are not due yet.
@@ -188,7 +188,7 @@ class StatusSource(Protocol):
         """Everything but the queues, as far as this node knows it."""
 
     async def full_status(self) -> NodeStatus:
-        """With what only other nodes know: the sizes of their shards, and how much they have copied."""
+        """With what only others know: the logs of this node's other processes, and how much all have copied."""
 
     async def queues(self, start: int, count: int) -> list[QueueStatus]:
         """At most `count` queues from the `start`-th in the order of vhost and name."""

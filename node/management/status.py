@@ -5,6 +5,7 @@ import os
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict, replace
+from itertools import chain
 from typing import Any
 
 import node
@@ -87,9 +88,10 @@ class CoreStatus:
     async def full_status(self) -> NodeStatus:
         relayed = self._core.host.handles.keys() - self._core.host.groups.keys()
         sizes, _ = await asyncio.gather(
-            self._stats.query_shards(relayed, lambda _: {"about": "sizes"}), self._stats.update_copied()
+            self._stats.query_siblings({"about": "sizes", "shards": list(relayed)}),
+            self._stats.update_copied(),
         )
-        status, log_bytes = self.status(), dict(sizes.rows)
+        status, log_bytes = self.status(), dict(chain.from_iterable(sizes.values()))
         shards = [
             replace(each, log_bytes=log_bytes.get(each.group, each.log_bytes)) for each in status.shards
         ]
@@ -127,7 +129,7 @@ class CoreStatus:
             commit=handle.raft.commit if isinstance(handle, Group) else handle.applied,
             applied=handle.applied,
             queues=queues,
-            log_bytes=self._log_bytes(handle.id) if handle.id in self._core.host.groups else None,
+            log_bytes=self._log_bytes(handle.id) if handle.id in self._core.host.groups else 0,
             replicas=fold_replicas(self._replicas(handle)),
         )
 

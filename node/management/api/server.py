@@ -205,7 +205,10 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
         return web.json_response(result.body, status=503)
     value: object = result
     if isinstance(result, Listing):
-        value = await result.answer(query)
+        try:
+            value = await result.answer(query)
+        except UnansweredError as error:
+            raise errors.ApiError(503, "unanswered", str(error)) from None
         if query.get("format") == "csv" and isinstance(value, Iterator):
             body = await make_csv(value, query.get("columns", ""))
             return web.Response(body=body, content_type="text/csv", charset="utf-8")

@@ -83,10 +83,12 @@ def _node(core: NodeCore) -> list[Metric]:
 
 def _replication(core: NodeCore) -> list[Metric]:
     host, groups = core.host, core.host.groups
-    applied = [({"group": str(gid)}, float(group.applied)) for gid, group in groups.items()]
+    applied = [
+        ({"group": str(gid)}, float(groups[gid].applied if gid in groups else 0)) for gid in host.handles
+    ]
     shards = [group for gid, group in groups.items() if gid != METADATA_GROUP]
     return [
-        Metric("entries_applied", "Log entries applied, by group.", "counter", applied),
+        Metric("entries_applied", "Log entries applied, by group; 0 without a replica.", "counter", applied),
         _gauge("shards", "Shards of the cluster.", host.roster.shard_count),
         _gauge("shards_held", "Shards of which this node has a replica.", len(shards)),
         _gauge("shards_led", "Shards that this node leads.", sum([group.leads for group in shards])),

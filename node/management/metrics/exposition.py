@@ -89,8 +89,8 @@ def _families(status: NodeStatus) -> list[Family]:
                [([group], shard.commit) for group, shard in shards]),
         _gauge("shard_applied_index", "Index of the last applied entry.", ["shard"],
                [([group], shard.applied) for group, shard in shards]),
-        _gauge("raft_log_bytes", "Size of the shard's Raft log on this node; absent without a replica.", ["shard"],
-               [([group], shard.log_bytes) for group, shard in shards if shard.log_bytes is not None]),
+        _gauge("raft_log_bytes", "Size of the shard's Raft log on this node; 0 without a replica.", ["shard"],
+               [([group], shard.log_bytes) for group, shard in shards]),
         _gauge("replica_lag_entries", "Replication lag in entries; 100 ms worth of entries is normal.",
                ["shard", "member"],
                [([group, replica.node], replica.lag)

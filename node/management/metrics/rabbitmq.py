@@ -10,8 +10,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.metrics_core import Metric as Family
 
 import node
+from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.api.request import ManagedNode
+from node.management.health import own_processes
 from node.management.metrics.exposition import histogram
 from node.management.stats.message_stats import NONE, add
 from node.protocols.amqp091.connection.handshake import AmqpOptions
@@ -54,6 +56,15 @@ _CHURN: Final = (
     ("channels_opened", "channel_created"), ("channels_closed", "channel_closed"),
     ("queues_declared", "queue_declared"), ("queues_created", "queue_created"), ("queues_deleted", "queue_deleted"),
 )  # fmt: skip
+
+_RAFT: Final = (
+    ("raft_log_commit_index", "Commit index."),
+    ("raft_log_last_written_index", "Last persisted index; the commit index without a replica."),
+    ("raft_log_snapshot_index", "Last compacted index; the commit index without a replica."),
+    ("raft_entry_commit_latency_seconds", "Commit latency of the last entry."),
+    ("raft_commit_latency_seconds", "Commit latency of the last entry."),
+    ("raft_term", "Raft term."),
+)
 
 
 def identity(managed: ManagedNode, endpoint: str) -> Iterator[Family]:
@@ -158,22 +169,31 @@ def _messages(core: NodeCore) -> Iterator[Family]:
 
 
 def _raft(core: NodeCore) -> Iterator[Family]:
-    rafts = [(f"shard {gid}", core.host.groups[gid]) for gid in core.shards]
-    for name, text, values in (
-        ("raft_log_commit_index", "Commit index.", [each.raft.commit for _, each in rafts]),
-        ("raft_log_last_written_index", "Last persisted index.", [each.raft.log.persisted for _, each in rafts]),
-        ("raft_log_snapshot_index", "Last compacted index.",
-         [each.raft.log.first_index - 1 for _, each in rafts]),
-        ("raft_entry_commit_latency_seconds", "Commit latency of the last entry.",
-         [each.latencies.commits.last_ms / 1000 for _, each in rafts]),
-        ("raft_commit_latency_seconds", "Commit latency of the last entry.",
-         [each.latencies.commits.last_ms / 1000 for _, each in rafts]),
-        ("raft_term", "Raft term.", [each.raft.term for _, each in rafts]),
-    ):  # fmt: skip
+    rows = {f"shard {gid}": row for gid, row in _raft_rows(core)}
+    for column, (name, text) in enumerate(_RAFT):
         family = GaugeMetricFamily(PREFIX + name, text, labels=["queue"])
-        for (queue, _), value in zip(rafts, values, strict=True):
-            family.add_metric([queue], value)
+        for queue, row in rows.items():
+            family.add_metric([queue], row[column])
         yield family
+
+
+def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
+    """The values of `_RAFT` for each shard, unless another process of this node has its replica.
+
+    Without a replica, the log is an empty one at the commit index that the leader has reported. So the differences
+    that dashboards show are true: no entry is stored, and none is uncommitted.
+    """
+    siblings = set(own_processes(core.host)) - {core.node_id}
+    for gid, handle in core.host.handles.items():
+        if gid in core.shards:
+            group = core.host.groups[gid]
+            raft, latency_s = group.raft, group.latencies.commits.last_ms / 1000
+            yield (
+                gid,
+                (raft.commit, raft.log.persisted, raft.log.first_index - 1, latency_s, latency_s, raft.term),
+            )
+        elif gid != METADATA_GROUP and siblings.isdisjoint(handle.configuration.voters):
+            yield gid, (handle.applied, handle.applied, handle.applied, 0, 0, handle.term)
 
 
 def _count(counted: Counted, kind: str) -> int:

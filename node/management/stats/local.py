@@ -94,8 +94,7 @@ class LocalStats:
         """None stands for a skipped item, so that the caller can yield."""
         match query:
             case {"about": "sizes", "shards": list(gids)}:
-                held = [gid for gid in gids if gid in self.core.shards]
-                return iter([held, *[(gid, self.log_bytes(gid)) for gid in held]])
+                return iter([(gid, self.log_bytes(gid)) for gid in gids if gid in self.core.shards])
             case {"about": "copied"}:
                 return iter([self.copied_bytes()])
             case {"shards": list(gids)}:

@@ -20,7 +20,8 @@ UID_END: Final = 1 << 64
 class QueueReader:
     """Reads local replicas on demand. Other shards need `load` first.
 
-    A method returns None if no replica of the queue's shard is in reach. Another node's exclusive queues seem idle.
+    A method returns None if no replica of the queue's shard is in reach; `unreachable` has these shards.
+    Another node's exclusive queues seem idle.
     """
 
     def __init__(self, stats: ClusterStats) -> None:
@@ -28,7 +29,7 @@ class QueueReader:
         self._core = core = stats.local.core
         self._machines = dict(core.queues)  # a replica may leave during the request
         self._loaded: dict[int, QueueFacts] = {}
-        self._unreachable: set[int] = set()
+        self.unreachable: set[int] = set()
 
     async def load(self, records: Iterable[QueueRecord]) -> None:
         remote = self._core.host.handles.keys() - self._machines.keys() - {0}
@@ -42,10 +43,10 @@ class QueueReader:
         for record in records:
             uids.setdefault(record.group, []).append(record.uid)
         rows, unreachable = await self._stats.query_shards(
-            uids.keys() - self._unreachable,
+            uids.keys() - self.unreachable,
             lambda gids: {"about": "queues", "uids": {str(gid): uids[gid] for gid in gids}},
         )
-        self._unreachable.update(unreachable)
+        self.unreachable.update(unreachable)
         for uid, *values in rows:
             self._loaded[uid] = QueueFacts(*values[: len(IDLE)])  # a later release may send more
             await yield_if_due()
@@ -57,7 +58,7 @@ class QueueReader:
         machine = self._machines.get(record.group)
         if machine is not None:
             return read_facts(self._core, self._stats.local.samples, machine, record.group, record.uid)
-        return None if record.group in self._unreachable else self._loaded.get(record.uid, IDLE)
+        return None if record.group in self.unreachable else self._loaded.get(record.uid, IDLE)
 
     # These two are much cheaper than `facts`, which matters when all queues are sorted.
 

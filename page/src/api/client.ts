@@ -73,7 +73,8 @@ async function send(url: string, authorization: string, options: RequestOptions)
     return await fetch(url, {
       method: options.method ?? "GET",
       // Other sites cannot set X-Requested-With, so it identifies this page behind any proxy.
-      headers: { Authorization: authorization, "X-Requested-With": "warren" },
+      // Prefer: the page can show a queue or a total that lacks the numbers of a shard.
+      headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient" },
       // Otherwise a 401 opens the browser's own password dialog, which caches the credentials.
       credentials: "omit",
       body: options.body instanceof Blob ? options.body : options.body === undefined ? null : JSON.stringify(options.body),

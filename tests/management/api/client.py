@@ -172,15 +172,15 @@ class ApiDriver:
             async with client.request(method, url, data=data, headers=headers) as answer:
                 return Response(answer.status, await answer.read(), dict(answer.headers))
 
-    async def read(self, path: str) -> str:
+    async def read(self, path: str, status: int = 200, **headers: str) -> str:
         """GET a path without a login."""
         async with (
             TestClient[web.Request, web.Application](
                 TestServer(build(self.node.status, self.node))
             ) as client,
-            client.get(path) as answer,
+            client.get(path, headers=headers) as answer,
         ):
-            assert answer.status == 200
+            assert answer.status == status
             return await answer.text()
 
     def use_real_status(self) -> None:

@@ -14,10 +14,11 @@ from node.broker.metadata import changes
 from node.management.api.resources.messages import remote_search, search
 from node.management.stats import queue_reader
 from node.management.stats.sampler import sample
-from tests.management.api.simulated import apis_of
+from tests.management.api.simulated import SimulatedApi, apis_of
 from tests.sim.cluster import SimClient, SimCluster
 
 QUEUE = "queues/%2F/q"
+LENIENT = {"Prefer": "wait=5, handling=lenient"}
 LARGE = bytes(range(256)) * 2_000
 
 
@@ -190,12 +191,55 @@ def test_the_last_replica_answers_and_then_the_queue_is_down() -> None:
         world.crash(node)
     assert far("GET", QUEUE).json["messages"] == 12
     world.crash(last)
-    queue = far("GET", QUEUE).json
+    queue = far("GET", QUEUE, **LENIENT).json
     assert queue["state"] == "down"
     assert not {"messages", "messages_ready", "consumers"} & queue.keys()
-    assert cluster.shard in far("GET", "overview").json["unreachable_shards"]
-    assert far("GET", "queues?sort=messages").status == 200
-    assert json.loads(asyncio.run(far.read("/status")))["queues"][-1]["ready"] is None
+    assert cluster.shard in far("GET", "overview", **LENIENT).json["unreachable_shards"]
+    assert far("GET", "queues?sort=messages", **LENIENT).status == 200
+    assert json.loads(asyncio.run(far.read("/status", **LENIENT)))["queues"][-1]["ready"] is None
+
+
+def test_a_caller_that_expects_numbers_gets_them_or_an_error() -> None:
+    cluster = Cluster()
+    far, reason = cluster.far, rf"no replica of shard [0-9, ]*{cluster.shard}[0-9, ]* responds"
+    for node in cluster.holders:
+        cluster.sim.world.crash(node)
+    for path in (
+        QUEUE,
+        "queues",
+        "queues?page=1&sort=messages",
+        "queues?format=csv",
+        "overview",
+        "vhosts",
+        "vhosts/%2F",
+    ):
+        response = far("GET", path, Prefer="handling=strict")
+        assert response.status == 503 and re.match(reason, response.json["reason"]), path
+    assert re.match(reason, asyncio.run(far.read("/status", 503)))
+    for status in (json.loads(asyncio.run(far.read("/status?queues=0"))), far("GET", "status").json):
+        assert status["shards"][cluster.shard]["log_bytes"] == 0
+    assert _series_of_shards(far)["warren_raft_log_bytes", cluster.shard] == 0
+
+
+def _series_of_shards(api: SimulatedApi) -> dict[tuple[str, int], float]:
+    text = asyncio.run(api.read("/metrics"))
+    found = re.findall(r'^(\w+)\{(?:shard="|group="|queue="shard )(\d+)"\} (.*)', text, re.MULTILINE)
+    return {(name, int(gid)): float(value) for name, gid, value in found}
+
+
+def test_every_node_has_the_series_of_every_shard(unchanged: Cluster) -> None:
+    """As it had when every node had every shard."""
+    of_three, shards = _series_of_shards(Cluster(3).near), range(1, unchanged.sim.roster.shard_count + 1)
+    expected = {*of_three, *[(name, shard) for name, gid in of_three if gid for shard in shards]}
+    assert all(_series_of_shards(api).keys() == expected for api in unchanged.apis.values())
+    near, far = [
+        {name: value for (name, gid), value in _series_of_shards(api).items() if gid == unchanged.shard}
+        for api in (unchanged.near, unchanged.far)
+    ]
+    assert far["warren_raft_log_bytes"] == far["warren_entries_applied_total"] == 0
+    assert far["rabbitmq_raft_term"] == near["rabbitmq_raft_term"] > 0
+    indexes = {far[f"rabbitmq_raft_log_{name}_index"] for name in ("commit", "last_written", "snapshot")}
+    assert indexes == {near["warren_entries_applied_total"]} != {0}
 
 
 def test_a_replica_that_arrives_has_not_grown_and_one_that_leaves_lowers_no_counter() -> None:

@@ -129,7 +129,7 @@ async def _with_samples(request: ApiRequest, names: Sequence[str]) -> list[dict[
     shards = await count_shards(request.node.stats)
     rows = []
     for name in names:
-        shown = await show_vhost(request.node, name, traffic, shards)
+        shown = await show_vhost(request, name, traffic, shards)
         counters.add_to(shown["message_stats"], [("vhost", name)])
         rows.append(lengths.add_to(shown, lengths_keys([name])))
         await yield_if_due()
@@ -137,8 +137,9 @@ async def _with_samples(request: ApiRequest, names: Sequence[str]) -> list[dict[
 
 
 async def show_vhost(
-    node: ManagedNode, name: str, traffic: ClusterTraffic, shards: ShardTotals
+    request: ApiRequest, name: str, traffic: ClusterTraffic, shards: ShardTotals
 ) -> dict[str, Any]:
+    node = request.node
     totals = await count_vhost(node, name, traffic, shards)
     vhost_metadata = node.core.metadata.vhosts.metadata(name)
     described = {
@@ -155,7 +156,7 @@ async def show_vhost(
         "cluster_state": dict.fromkeys(map(node_name_of, node.names.values()), "running"),
         "queues": totals.queues,
         **show_lengths(totals.lengths),
-        **show_unreachable(totals.unreachable_shards),
+        **show_unreachable(request, totals.unreachable_shards),
         "message_stats": message_stats(traffic.vhosts([name])),
     }
 

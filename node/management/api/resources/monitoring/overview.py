@@ -93,5 +93,5 @@ async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any
         "queue_totals": await SampleRange(request, "lengths").fill(
             show_lengths(lengths), lengths_keys(vhosts)
         ),
-        **show_unreachable({gid for each in counted for gid in each.unreachable_shards}),
+        **show_unreachable(request, {gid for each in counted for gid in each.unreachable_shards}),
     }

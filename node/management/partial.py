@@ -1,0 +1,22 @@
+"""What a response does about the numbers of a shard that has no replica in reach.
+
+A program takes a missing count for 0, or crashes on it. So the request fails, unless the caller has said that it can
+handle gaps. It says so with the preference `handling=lenient` of RFC 7240.
+"""
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from node.management.ports import UnansweredError
+
+_LENIENT: Final = re.compile(r'(?:^|,)\s*handling\s*=\s*"?lenient"?\s*(?:$|[,;])', re.IGNORECASE)
+
+
+def check_reached(unreachable: Collection[int], headers: Mapping[str, str]) -> None:
+    """`unreachable`: the shards whose numbers the response would lack. Raises UnansweredError."""
+    if unreachable and not _LENIENT.search(headers.get("Prefer", "")):
+        raise UnansweredError(
+            f"no replica of shard {', '.join(map(str, sorted(unreachable)))} responds: see `warren status`, "
+            "or send the header `Prefer: handling=lenient` to get the other numbers"
+        )
