@@ -53,8 +53,12 @@ class Lifecycle:
 
     def next_roster(self, roster: Roster, now_ms: int) -> Roster:
         """What the roster should be now, at the same revision."""
+        # Judged by the committed roster: a removal in this very pass must not make room for the next one.
+        dead = [member.id for member in roster.members.values() if self._is_dead(roster, member, now_ms)]
         for member in list(roster.members.values()):
-            roster = self._advance(roster, member, now_ms)
+            roster = self._advance(roster, member)
+        for node in dead:
+            roster = roster_changes.set_state(roster, node, State.LEAVING, Departure.DEAD)
         unfit = self.unfit()
         # For the planner, a joining node is available as long as it is on its way.
         available = [n for n, m in roster.members.items() if n not in unfit or self._is_arriving(m)]
@@ -91,7 +95,7 @@ class Lifecycle:
             if gid != METADATA_GROUP
         )
 
-    def _advance(self, roster: Roster, member: Member, now_ms: int) -> Roster:
+    def _advance(self, roster: Roster, member: Member) -> Roster:
         node = member.id
         if member.departure is Departure.DEAD and self.is_running(node):
             return roster_changes.set_state(roster, node, State.ACTIVE)
@@ -104,10 +108,12 @@ class Lifecycle:
             return self._remove(roster, member, member.departure) if is_released else roster
         if member.state is State.JOINING and self._has_caught_up(node):
             return roster_changes.set_state(roster, node, State.ACTIVE)
-        is_dead = 0 < self.dead_node_ms <= self.silent_ms(node, now_ms)
-        if is_dead and not self.why_not_replaced(roster, member):
-            return roster_changes.set_state(roster, node, State.LEAVING, Departure.DEAD)
         return roster
+
+    def _is_dead(self, roster: Roster, member: Member, now_ms: int) -> bool:
+        """Whether a member is to be given up now."""
+        is_overdue = member.departure is None and 0 < self.dead_node_ms <= self.silent_ms(member.id, now_ms)
+        return is_overdue and not self.why_not_replaced(roster, member)
 
     def _remove(self, roster: Roster, member: Member, departure: Departure) -> Roster:
         """Remove a member that no group holds any more, but first make all groups pass one more fence.

@@ -7,6 +7,7 @@ import pytest
 from cluster.membership import manager
 from cluster.membership.reconfiguration import is_placed
 from cluster.membership.roster_changes import set_profile, set_replicas
+from cluster.raft.membership import is_voter
 from cluster.replication.envelope import Expect
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Profile, State
@@ -138,3 +139,21 @@ def test_expect_that_comes_before_the_first_raft_message_is_not_forgotten():
     group.receive_expect(leader, Expect(0, group.raft.term + 1, 0, 0), host.now_ms, GroupOutput())
     group.collect(1, host.now_ms, GroupOutput())
     assert group.raft.leader != leader == group.stream.leader
+
+
+def test_removal_of_a_dead_node_does_not_give_up_the_next_in_the_same_roster():
+    """Two of five are down: too many. One of four is not, but only once the first has gone."""
+    cluster = SimCluster(1, 5, 1, Limits(dead_node_ms=1_000))
+    wait(cluster, 8_000)
+    cluster.crash(1)
+    while cluster.roster.members[1].state is State.ACTIVE or any(
+        is_voter(group.configuration, 1) for group in cluster.cores[2].host.handles.values()
+    ):
+        wait(cluster, 10)
+    cluster.crash(2)
+    for node in (3, 4, 5):
+        cluster.cores[node].host.membership.lifecycle.dead_node_ms = 1
+    while 1 in cluster.roster.members:
+        cluster.world.run(steps=1)
+    assert cluster.roster.members[2].state is State.ACTIVE
+    settle(cluster, "n3", "n4", "n5")
