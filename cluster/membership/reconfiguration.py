@@ -1,7 +1,7 @@
 """Reconfiguration: each leader brings the members of its group to what the roster wants, one step at a time.
 
 1. Incoming voters become learners, and removed members are dropped. In the metadata group, all members are learners.
-2. A leader that is to lose its vote transfers its leadership.
+2. A leader that is to lose its vote transfers its leadership. If it has no successor yet, it stays for one more swap.
 3. Once all incoming voters have caught up, they and the outgoing ones are swapped in one joint change. So a group
    never has fewer voters, or a worse spread over zones, than before or after the move.
 4. Once all voters of a shard are in place and keep up, its learners are removed. They then delete their replicas.
@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leadership_transfers import LeadershipTransfers
+from cluster.membership.planner import crowding
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.group import Group
 from cluster.roster import Roster, State
@@ -62,20 +63,18 @@ class Reconfiguration:
         wanted = list(placement.voters)
         if len(wanted) < min(len(voters), roster.voter_count):
             return []  # the plan withdrew a vote that was being granted; the next plan keeps it
-        ready = [node for node in wanted if self._is_ready(group, node)]
+        ready = {node for node in (*wanted, self._node) if self._is_ready(group, node)}
         if self._node not in wanted:
-            if successors := [node for node in self._transfers.successors(group) if node in ready]:
+            if successors := [n for n in self._transfers.successors(group) if n in wanted and n in ready]:
                 self._transfer(
                     group, placement.leader if placement.leader in successors else successors[0], now_ms
                 )
                 return []
-            # Nobody can take over yet. This node keeps its vote for one more step.
-            wanted.append(self._node)
-            ready.append(self._node)
+            wanted = _interim_voters(roster, wanted, voters, self._node)
         incoming = [node for node in wanted if node not in voters]
         # A placement may lag behind a drain. But lifecycle.py relies on it that a leaving member gains no vote.
         can_promote = all(node in ready and roster.members[node].state is State.ACTIVE for node in incoming)
-        if not can_promote or 2 * len(ready) <= len(wanted):
+        if not can_promote or 2 * len(ready.intersection(wanted)) <= len(wanted):
             return []
         outgoing = [node for node in voters if node not in wanted]
         return [(Operation.ADD_VOTER, node) for node in incoming] + [
@@ -117,6 +116,24 @@ def is_placed(roster: Roster, group: Group) -> bool:
         and not configuration.outgoing
         and not _learner_changes(roster, group)
         and not _surplus(roster, group)
+    )
+
+
+def _interim_voters(roster: Roster, wanted: list[int], voters: tuple[int, ...], leader: int) -> list[int]:
+    """The voters for one more step, while nobody can take over from a leader that is to lose its vote.
+
+    The leader stands in for the incoming voter that is closest to it. Beside that one, the loss of their common node,
+    host or zone could cost the majority. A single voter cannot wait, since it is the only successor.
+    """
+    choices = [
+        [leader if node == waiting else node for node in wanted]
+        for waiting in wanted
+        if waiting not in voters and len(wanted) > 1
+    ]
+    return min(
+        choices,
+        key=lambda each: (-len(roster.nodes_of(each)), crowding(roster, each)),
+        default=[*wanted, leader],
     )
 
 

@@ -128,10 +128,9 @@ class MemberChecks:
         for node in configuration.voters:
             if self._model.roster.has_removed(node):
                 raise Violation("removed node promoted", f"n{node} in g{gid}: {configuration}")
-        # A leader that is to go keeps its vote for one step, if all other voters are new.
-        self._check_apart(
-            gid, [node for node in configuration.voters if node in roster.placements[gid].voters]
-        )
+        # A single vote can pass between two processes of a node only if both vote for one step.
+        if len(configuration.voters) > 2 or 1 not in self._voter_counts(gid):
+            self._check_apart(gid, configuration.voters)
         if configuration.voters == before.voters:
             return
         self._counts["joint changes" if configuration.outgoing else "single changes"] += 1
@@ -145,6 +144,11 @@ class MemberChecks:
             self._placed[gid] = (configuration.voters, roster.revision)
             self._check_spread(gid, placed, configuration, rosters)
             self._placed_ms[gid] = self._world.now_ms
+
+    def _voter_counts(self, gid: int) -> list[int]:
+        """How many voters the rosters have wanted since the group last had them."""
+        rosters = [each for each in self._model.rosters.values() if each.revision >= self._placed[gid][1]]
+        return [len(each.placements[gid].voters) for each in rosters]
 
     def _check_apart(self, gid: int, voters: Iterable[int]) -> None:
         names = [self._model.roster.members[node].profile.node_name for node in voters]

@@ -1,5 +1,6 @@
 """Nodes join and leave a cluster that has clients, with the product's own times."""
 
+from dataclasses import replace
 from functools import partial
 
 import pytest
@@ -157,3 +158,25 @@ def test_removal_of_a_dead_node_does_not_give_up_the_next_in_the_same_roster():
         cluster.world.run(steps=1)
     assert cluster.roster.members[2].state is State.ACTIVE
     settle(cluster, "n3", "n4", "n5")
+
+
+@pytest.mark.parametrize("seed", [1, 2, 3])
+def test_leader_that_outstays_all_other_voters_takes_the_place_of_the_new_one_in_its_zone(seed):
+    """As a fourth voter, it would let the loss of that zone stop the group."""
+    cluster = SimCluster(seed, shards=1)
+    wait(cluster, 1_500)
+    for node, zone in zip((1, 2, 3), "xyz", strict=True):
+        cluster.register(node, replace(cluster.profiles[node], zone=zone))
+        cluster.join(zone, zone=zone)
+    settle(cluster, "n1", "n2", "n3", *"xyz")
+    zones = {node: member.profile.zone for node, member in cluster.roster.members.items()}
+    seen = set()
+
+    def watch() -> None:
+        for core in cluster.cores.values():
+            seen.update(group.raft.configuration.voters for gid, group in core.host.groups.items() if gid)
+
+    cluster.world.on_step.append(watch)
+    drain(cluster, 4, "n1", "n2", "n3")
+    settle(cluster, *"xyz")
+    assert {"".join(sorted(map(zones.get, voters))) for voters in seen if voters} == {"xyz"}
