@@ -5,10 +5,13 @@ import traceback
 from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from cluster.membership import planner
+from cluster.membership.lifecycle import REVIEW_MS
+from cluster.membership.usage import Usage
 from cluster.replication.envelope import PeerProtocolError
-from cluster.roster import State
+from cluster.roster import Roster, State
 from node.broker.errors import UnknownCommand
 from node.broker.version import NEWEST
 from node.message.field_types import Table
@@ -61,8 +64,8 @@ CHANGE_MS_PER_EVENT = 1.5
 CONVERGE_MS = 20_000
 REST_MS = 600
 """Longer than the pause between two passes of the planner."""
-LONG_REST_MS = 5_000
-"""Several periods of the reports of usage."""
+LONG_REST_MS = 2 * REVIEW_MS
+"""Long enough for the metadata leader to review the usage again."""
 ELECTIONS_MAX = 30
 """Election timeouts within which a quorum in good health must serve."""
 
@@ -432,12 +435,21 @@ class Run:
                 audit(f"n{node}", machine)
         self._check_relay()
         if not self.has_fixed_members and self.model.roster != at_rest:
-            self._check_late_plan()
+            self._check_late_plan(at_rest)
         if self.seed % NEWER_EVERY == 0:
             self._submit_newer()
 
-    def _check_late_plan(self) -> None:
-        """Some plans wait for the members' reports of their usage. After such a one, the roster rests for good."""
+    def _check_late_plan(self, before: Roster) -> None:
+        """Only the reports of usage may explain a plan that follows the rest. After it, the roster rests for good.
+
+        Shards are gathered on fewer copysets only once they are known to be small, and the metadata leader reviews
+        the reports only every `REVIEW_MS`. To wait for that in every run would double its cost.
+        """
+        self.changes["late plans"] += 1
+        voting = {gid: placement.voters for gid, placement in enumerate(before.placements)}
+        planned = replace(before, placements=planner.plan(before, before.members, voting))
+        if planner.refine(planned, voting, Usage()) != before or self.model.roster.members != before.members:
+            raise Violation("no rest", f"no report explains what follows revision {before.revision}")
         self._converge()
         at_rest = self.model.roster
         self.world.run(until_ms=self.world.now_ms + LONG_REST_MS)
