@@ -31,6 +31,7 @@ from tests.sim.mutants import (
 )
 from tests.sim.recovery import failure as recovery_failure
 from tests.sim.run import EVENTS, Run
+from tests.sim.scripts import CalmDrain, StaleNode
 
 MUTANTS = {
     "cluster": [
@@ -43,6 +44,8 @@ MUTANTS = {
     ],
     "liveness": partitions.LIVENESS_MUTANTS,
     "members": [*members.MUTANTS, *relay.MOVE_MUTANTS],
+    "stale": partitions.STALE_NODE_MUTANTS,
+    "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
     "backup": backups.MUTANTS,
@@ -105,6 +108,8 @@ RUNS = {
     "cluster": _cluster_failure,
     "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
+    "stale": lambda seed: StaleNode(seed).execute().failure,
+    "drain": lambda seed: CalmDrain(seed).execute().failure,
     "moves": move_failure,
     "relay": _relay_failure,
     "backup": backup_failure,

@@ -1,16 +1,14 @@
 """Planted bugs of nodes that are alive and do not all reach each other."""
 
-import pytest
-
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leader_balancer import LeaderBalancer
 from cluster.membership.leases import Leases
 from cluster.replication.transient_group import TransientLink
 from node.session.frontend import Frontend
+from tests.sim.mutants.members import Patch, found_as
 
-Patch = pytest.MonkeyPatch
 
-
+@found_as("duplicate without redelivered")
 def a_lease_never_lapses(patch: Patch) -> None:
     """A node that comes back delivers what it was assigned before it went away."""
     patch.setattr(Leases, "update", lambda leases: leases.lapsed.clear())
@@ -44,6 +42,6 @@ MUTANTS = [(a_refusal_stays_with_the_owner, 1)]
 LIVENESS_MUTANTS = [
     (a_node_that_is_cut_off_keeps_its_clients, 4),
     (a_leader_stays_at_a_broken_link, 1),
-    (a_lease_never_lapses, 3),
     (a_resource_alarm_is_not_broadcast, 7),
 ]
+STALE_NODE_MUTANTS = [(a_lease_never_lapses, 1)]

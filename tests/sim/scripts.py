@@ -1,0 +1,69 @@
+"""Runs that stage a story which chance rarely tells. They have the product's bounds, and all checks of a random run."""
+
+from functools import partial
+
+from tests.sim.clients.actors import Consumer, Publisher
+from tests.sim.limits import Limits
+from tests.sim.run import Run
+
+GRACE_MS = 1_000
+QUEUE = "q0"
+
+
+class ScriptedRun(Run):
+    """No faults but those of `_play`, and no features."""
+
+    def __init__(self, seed: int, *, nodes: int, is_calm: bool) -> None:
+        super().__init__(seed, has_fixed_members=not is_calm, nodes=nodes)
+        self.limits = Limits(silent_ms_max=GRACE_MS, actor_ms=50)
+        self.features = []
+        self.is_calm, self.is_upgraded = is_calm, False
+
+    def _wait(self, ms: int) -> None:
+        self.world.run(until_ms=self.world.now_ms + ms)
+
+
+class StaleNode(ScriptedRun):
+    """A node stands still while it is assigned messages, and goes on when they have gone to other consumers.
+
+    It is cut off by then: otherwise it would learn of the assignments and of their end in the same turn.
+    """
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=3, is_calm=False)
+
+    def _create_clients(self) -> None:
+        cores = self.cluster.cores
+        leader = cores[1].host.handles[self.groups[QUEUE]].leader
+        self._stale = next(node for node in cores if node != leader)
+        self.actors += [
+            Publisher(self, "publisher", [("", QUEUE, (QUEUE,))], (leader,)),
+            *[Consumer(self, f"steady{n}", QUEUE, mode="drain", nodes=(n,)) for n in (leader, self._stale)],
+        ]
+
+    def _play(self, events: int) -> None:
+        world, node = self.world, self._stale
+        self._wait(500)
+        world.pause(node)
+        self._wait(GRACE_MS // 2)
+        world.isolate(node)
+        self._wait(2 * GRACE_MS)
+        with self._step_of_its_own():
+            world.heal()  # only so that it reads what has arrived before the cut
+            world.resume(node)
+            world.isolate(node)
+        self._wait(200)
+
+
+class CalmDrain(ScriptedRun):
+    """One of four nodes is drained while the others have clients, and nothing fails."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=4, is_calm=True)
+
+    def _play(self, events: int) -> None:
+        assert self.faults.members is not None
+        self.faults.members.stop()
+        self._wait(500)
+        self.cluster.request(1, partial(self.cluster.cores[1].host.membership.drain, names=["n4"]))
+        self._until(lambda: self.model.roster.has_removed(4), "the drain ends")
