@@ -25,6 +25,8 @@ logger = logging.getLogger(__name__)
 TICK_S = 0.05
 LATE_S = (COMMIT_MS_MAX + 1) / 1000
 """A commit that has not come after this time is late."""
+OUTPUTS_FIRST_MAX = 4
+"""In a turn without a write, so many outputs go before the envelopes: together they take as long as one envelope."""
 
 
 class Core(Protocol):
@@ -225,7 +227,11 @@ class Driver:
         turn = self._core.flush(self._clock.now_ms())
         if turn.roster is not None:
             self._on_roster(turn.roster)
-        # Envelopes go first: the peers need more time for them than the disk here needs for its write.
+        outputs = turn.outputs
+        if 0 < len(outputs) <= OUTPUTS_FIRST_MAX and not turn.writes:
+            self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
+            outputs = []
+        # The peers need more time for their envelopes than the disk here needs for its write.
         if turn.envelopes:
             self._send(turn.envelopes)
         if turn.writes:
@@ -235,8 +241,8 @@ class Driver:
         elif self._stall_timer is not None:
             self._stall_timer.cancel()
             self._stall_timer = None
-        if turn.outputs:
-            self._execute(self._core.revoke_stale(turn.outputs, self._clock.now_ms()))
+        if outputs:
+            self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
         for group, node, reason in turn.expired_sessions:
             logger.debug("group %d: the sessions of node %d end: %s", group, node, reason)
         for divergence in turn.divergences:

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from cluster.driver import LATE_S, TICK_S, Driver, ProcessClock
+from cluster.driver import LATE_S, OUTPUTS_FIRST_MAX, TICK_S, Driver, ProcessClock
 from cluster.ports import GroupWrite
 from cluster.replication.envelope import Envelope, PeerProtocolError
 from cluster.replication.turn import Turn
@@ -139,6 +139,20 @@ def test_turn_is_sent_before_it_is_written_and_answered() -> None:
         return shells.done
 
     assert asyncio.run(run()) == ["send [2]", "write 1 1", "carry out ['x']"]
+
+
+@pytest.mark.parametrize(("count", "first"), [(OUTPUTS_FIRST_MAX, "carry"), (OUTPUTS_FIRST_MAX + 1, "send")])
+def test_a_few_clients_are_answered_before_the_peers_when_nothing_is_written(count: int, first: str) -> None:
+    async def run() -> list[str]:
+        core = RecordingCore()
+        core.turns = [Turn(1, [], {2: Envelope(1, 1, 1)}, outputs=["x"] * count)]
+        shells = Shells(core)
+        shells.driver.wake()
+        await asyncio.sleep(0)
+        return [step.split()[0] for step in shells.done]
+
+    steps = asyncio.run(run())
+    assert (steps[0], sorted(steps)) == (first, ["carry", "send"])
 
 
 @pytest.mark.parametrize("turns", [0, 1])
