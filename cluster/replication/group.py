@@ -87,6 +87,7 @@ class Group:
         self._held: list[tuple[int, int, int, bytes]] = []  # background batches that wait for another batch
         self._held_at = 0  # the tick in which the first of them came
         self._requested_ms = 0
+        self._turn = 0  # the last one in which this group took part
         self._load()
 
     @property
@@ -327,6 +328,7 @@ class Group:
 
     def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:
         """Do this group's share of a turn, with at most one Ready."""
+        self._turn = turn
         if self._postponed:
             self._apply(self._postponed, output)
             self._postponed = []
@@ -470,7 +472,9 @@ class Group:
             self.stream.accept_applied(seq)
             if self.raft.recovering and (epoch, seq) >= self._first_batch:
                 recovering.finish(self.raft)
-            if self.stream.can_form or self._barriers.waiting:
+            if self.stream.linger(self._turn):
+                output.goes_on = True
+            elif self.stream.can_form or self._barriers.waiting:
                 self.touch()
         self.publish_effects(effects, output)
 

@@ -84,6 +84,7 @@ class OriginStream:
     _bytes: int = 0
     _unapplied_bytes: int = 0
     _turns_in_flight: int = 0  # number of turns from which the pending batches come, but for background ones
+    _linger_turn: int = -1  # no batch is formed in this turn
     _is_urgent: bool = False  # somebody waits for what was gathered
     _is_due: bool = False  # what was gathered leaves now, even if nobody waits for it
 
@@ -135,9 +136,19 @@ class OriginStream:
         self.submit(parts, is_deferred=True)
         self._is_due = True
 
+    def linger(self, turn: int) -> bool:
+        """Keep a small batch back in the turn that answers the one before it. Returns whether there is such a batch.
+
+        Clients that wait for each answer can then join it. Otherwise they would form two cohorts that take turns, and
+        each message would bear twice its share of a round.
+        """
+        if self.can_form and self._bytes < BATCH_BESIDE_BYTES_MIN:
+            self._linger_turn = turn
+        return self._linger_turn == turn
+
     def form(self, turn: int) -> list[PendingBatch]:
         """Make numbered batches of the gathered commands, unless enough is in flight already."""
-        if not self.can_form:
+        if not self.can_form or turn == self._linger_turn:
             return []
         formed: list[PendingBatch] = []
         start = start_bytes = done = 0
