@@ -55,7 +55,7 @@ def answer(host: Host, request: Message, repairs: Repairs) -> Message:
 
 
 def _describe(group: Group, roster: Roster) -> Replica:
-    replica = replace(describe(group.raft, group.version), loss=loss_of(group, roster))
+    replica = replace(describe(group.raft, group.id, group.version), loss=loss_of(group, roster))
     if group.gateway is not None and not replica.last_index:
         return replace(replica, configurations=(group.gateway.configuration,))
     return replica

@@ -11,7 +11,7 @@ from cluster.raft.membership import is_voter
 from cluster.raft.quorum import joint_value
 from cluster.recovery.survey import Loss, Replica
 from cluster.replication import version
-from cluster.roster import GENERATION_SHIFT, NODE_ID_MAX, Departure, Roster, State
+from cluster.roster import GENERATION_SHIFT, NODE_ID_MAX, Departure, Placement, Roster, State
 from cluster.types import METADATA_GROUP, Configuration
 
 
@@ -72,6 +72,8 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
     lost = _lost_members(roster, names, reports)
     survivors = [node for node in roster.members if node not in lost]
     _check_survivors(roster, survivors, reports)
+    if lost:
+        roster = _with_logged_shards(roster, [reports[node].replicas[METADATA_GROUP] for node in survivors])
     by_group = [
         [reports[node].replicas[gid] for node in survivors if gid in reports[node].replicas]
         for gid in range(len(roster.placements))
@@ -135,6 +137,13 @@ def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int,
             "this cluster cannot be recovered, because not all of its nodes ever ran this release: "
             "bring a lost node back, or restore the data directories (docs/operations/recovery.md)"
         )
+
+
+def _with_logged_shards(roster: Roster, metadata: Sequence[Replica]) -> Roster:
+    """A restart commits the whole log, which may have queues in shards that no survivor's roster has yet."""
+    added = max([roster.added_shards, *[replica.added_shards for replica in metadata]], key=len)
+    unplaced = (Placement((), 0),) * (len(added) - len(roster.added_shards))
+    return replace(roster, added_shards=added, placements=roster.placements + unplaced)
 
 
 def _plan_group(gid: int, replicas: Sequence[Replica], survivors: Sequence[int]) -> Restart | None:

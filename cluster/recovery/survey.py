@@ -10,8 +10,8 @@ from cluster.ports import RepairPending
 from cluster.raft import membership
 from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog
-from cluster.replication import version
-from cluster.types import Configuration, Entry, EntryKind
+from cluster.replication import roster_register, version
+from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
 
 SCAN_BYTES_MAX = 1 << 20
 
@@ -36,6 +36,7 @@ class Replica:
         is_whole: it has all that it has ever acknowledged, so it is not recovering (cluster/raft/recovering.py).
         version: the highest that its state or its log names.
         loss: what the group has lost in the present recovery already.
+        added_shards: of the newest roster in the metadata's log that is not applied. Later entries may use them.
     """
 
     node: int
@@ -47,6 +48,7 @@ class Replica:
     is_whole: bool
     version: int
     loss: Loss = Loss.NONE
+    added_shards: tuple[tuple[int, ...], ...] = ()
 
     @property
     def end(self) -> tuple[int, int]:
@@ -79,10 +81,11 @@ class Replica:
             is_whole=fields["is_whole"],
             version=fields["version"],
             loss=Loss(fields.get("loss", Loss.NONE)),
+            added_shards=tuple(map(tuple, fields.get("added_shards", ()))),
         )
 
 
-def describe(raft: Raft, applied_version: int) -> Replica:
+def describe(raft: Raft, group: int, applied_version: int) -> Replica:
     """It reads the entries that are not applied: after a restart, a replica may not know that they are committed."""
     log = raft.log
     terms, configurations, newest = (
@@ -90,11 +93,14 @@ def describe(raft: Raft, applied_version: int) -> Replica:
         [raft.configuration],
         applied_version,
     )
+    added_shards: tuple[tuple[int, ...], ...] = ()
     for entry in _unapplied(log):
         if entry.index > log.commit and entry.term != terms[-1][1]:
             terms.append((entry.index, entry.term))
         if entry.kind == EntryKind.VERSION:
             newest = max(newest, version.decode(entry.data))
+        elif entry.kind == EntryKind.ROSTER and group == METADATA_GROUP:
+            added_shards = roster_register.decode(entry.data).added_shards
         elif entry.kind == EntryKind.MEMBERSHIP:
             with suppress(membership.MembershipRefused):
                 changed = membership.changed(configurations[-1], membership.decode_change(entry.data))
@@ -108,6 +114,7 @@ def describe(raft: Raft, applied_version: int) -> Replica:
         tuple(configurations),
         not raft.recovering,
         newest,
+        added_shards=added_shards,
     )
 
 

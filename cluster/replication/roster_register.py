@@ -18,13 +18,18 @@ def encode(group: int, roster: Roster) -> bytes:
     return _REVISION.pack(roster.revision) + (roster.encode() if group == METADATA_GROUP else b"")
 
 
+def decode(data: bytes) -> Roster:
+    """The roster in an entry of the metadata."""
+    return Roster.decode(data[_REVISION.size :])
+
+
 def is_valid(group: int, data: bytes) -> bool:
     if len(data) < _REVISION.size:
         return False
     if group != METADATA_GROUP:
         return len(data) == _REVISION.size and _REVISION.unpack(data)[0] <= REVISION_MAX
     try:
-        return bool(Roster.decode(data[_REVISION.size :]).revision == _REVISION.unpack_from(data)[0])
+        return bool(decode(data).revision == _REVISION.unpack_from(data)[0])
     except ValueError:
         return False
 

@@ -1,10 +1,13 @@
 """Recoveries of clusters in which the survivors have only some shards, and the metadata may have its majority."""
 
+from dataclasses import replace
 from functools import partial
 
 from cluster.membership.roster_changes import set_replicas
-from cluster.raft.rpc import AppendEntries
+from cluster.raft.rpc import AppendEntries, Heartbeat
 from cluster.replication.envelope import Envelope
+from cluster.roster import Placement, Roster
+from node.broker.metadata.changes import declare_queue
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.recovery import depths, recover, shown_at
@@ -119,3 +122,39 @@ def test_restarted_shard_is_copied_only_to_the_nodes_that_should_have_it() -> No
     run_until(cluster, cluster.is_placed)
     assert having == {source, *cluster.roster.placements[gid].voters}
     assert [depths(cluster, node)[uid] for node in cluster.replicas(gid)] == [3] * 3
+
+
+def test_shard_that_the_survivor_has_only_in_its_log_stays() -> None:
+    """The log also has a queue of that shard. The survivor does not know that either entry is committed."""
+    cluster = placed(3, replicas=3)
+    survivor = cluster.cores[1].host.groups[0].raft.leader % 3 + 1
+    known, gid = cluster.cores[survivor].host.groups[0].raft.commit, cluster.roster.shard_count + 1
+    lost = tuple(node for node in cluster.running() if node != survivor)
+
+    def hide_commits(_sim: SimNode, envelope: Envelope) -> None:
+        for group, message in envelope.messages:
+            if not group and message.target == survivor and isinstance(message, AppendEntries | Heartbeat):
+                message.leader_commit = min(message.leader_commit, known)
+                if isinstance(message, AppendEntries):
+                    message.commit_offer = 0
+
+    def add_shard(roster: Roster) -> Roster:
+        placements = (*roster.placements, Placement((1, 2, 3), lost[0]))
+        return replace(roster, placements=placements, added_shards=(*roster.added_shards, (1, 2, 3)))
+
+    cluster.world.on_send.append(hide_commits)
+    cluster.request(lost[0], add_shard)
+    wait(cluster, 300)
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    cluster.cores[lost[0]].submit(0, declare_queue(0, "/", "q", group=gid, session=0, arguments={}, **flags))
+    wait(cluster, 500)
+    assert cluster.cores[lost[0]].metadata.topology.queue("/", "q").group == gid
+    lose(cluster, *lost)
+    cluster.world.on_send.remove(hide_commits)
+    assert gid not in cluster.cores[survivor].host.handles
+
+    at_risk = recover(cluster, survivor, *names(lost))["queues_at_risk"]
+    assert at_risk == [{"vhost": "/", "name": "q", "shard": gid, "loses_all": True}]
+    client = client_of(cluster, survivor)
+    assert publish(cluster, client, "q") == [True]
+    assert received(cluster, client, "q") == [b"x"]
