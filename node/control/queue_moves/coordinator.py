@@ -108,6 +108,8 @@ class MoveCoordinator:
             self._drain(record, move, mark)
         elif mark.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
+        elif move.phase is Phase.DRAINING and self._metadata.uid_gaps.is_before_loss(move.id):
+            self._settle_with_target(record, move, mark)
         elif move.phase is not Phase.ENDED:
             self._end(record, move, mark)
 
@@ -121,20 +123,37 @@ class MoveCoordinator:
             self._submit(uid, group, lambda number: moving.seal_queue(number, uid, move.id, move.target))
 
     def _hand_over(self, record: QueueRecord, mark: MoveMark) -> None:
-        uid, source, target = record.uid, record.group, mark.target
-
-        def switch(_reply: object) -> None:
+        if mark.target in self._host.handles:
             self._submit(
-                uid,
-                METADATA_GROUP,
-                lambda number: changes.switch_move(number, uid, mark.move, source=source, target=target),
-                lambda is_done: self._report(record, target, is_done, is_moved=True),
+                record.uid,
+                mark.target,
+                lambda number: moving.import_queue(number, record.uid, mark.move, mark.exported),
+                lambda _: self._switch(record, mark.move, mark.target),
             )
 
-        if target in self._host.handles:
+    def _settle_with_target(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
+        """A recovery may have lost the seal and the switch of an aborted move. Then the target has the newer queue."""
+
+        def decide(last_move: object) -> None:
+            if isinstance(last_move, int) and last_move >= move.id:
+                self._switch(record, move.id, move.target)
+            else:
+                self._end(record, move, mark)
+
+        if move.target in self._host.handles:
             self._submit(
-                uid, target, lambda number: moving.import_queue(number, uid, mark.move, mark.exported), switch
+                record.uid, move.target, lambda number: moving.query_mark(number, record.uid), decide
             )
+        else:
+            self._end(record, move, mark)
+
+    def _switch(self, record: QueueRecord, move: int, target: int) -> None:
+        self._submit(
+            record.uid,
+            METADATA_GROUP,
+            lambda number: changes.switch_move(number, record.uid, move, source=record.group, target=target),
+            lambda is_done: self._report(record, target, is_done, is_moved=True),
+        )
 
     def _end(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
         """End an aborted move, or a switched one whose consumers are all claimed."""

@@ -36,6 +36,10 @@ class UidGaps:
     def __contains__(self, uid: int) -> bool:
         return self._gap_of(uid) is not None
 
+    def is_before_loss(self, uid: int) -> bool:
+        """Whether entries may have been lost since this uid was given out."""
+        return any(uid < first for first in self._gaps)
+
     def _gap_of(self, uid: int) -> int | None:
         return next((first for first, last in self._gaps.items() if first <= uid <= last), None)
 

@@ -1,6 +1,7 @@
 """The commands that move a queue between shards (`Behaviour.RELAY`); see docs/internals/queue-moves.md.
 
-All begin with a request id, the uid of the queue and the id of the move. All are idempotent, and their reply is None.
+All begin with a request id, the uid of the queue and the id of the move. All are idempotent. Their reply is the id of
+the queue's last move that the shard has taken part in.
 """
 
 import struct
@@ -40,6 +41,11 @@ def claim_consumers(request_id: int, uid: int, move: int, windows: Iterable[tupl
 def drop_unclaimed(request_id: int, uid: int, move: int, node: int) -> Parts:
     """To the target: end the consumers of a node that has died before its claim."""
     return frame(CommandKind.DROP_UNCLAIMED, MOVE.pack(request_id, uid, move) + U64.pack(node))
+
+
+def query_mark(request_id: int, uid: int) -> Parts:
+    """Changes nothing: no node has the id 0."""
+    return drop_unclaimed(request_id, uid, 0, 0)
 
 
 def trim_mark(request_id: int, uid: int, move: int) -> Parts:

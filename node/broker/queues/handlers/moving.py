@@ -22,7 +22,7 @@ def handler(step: Step) -> Callable[[Engine, Meta, bytes, int, int], None]:
         request_id, uid, move, rest = decode_move(data, body, end)
         if engine.version >= Behaviour.RELAY:
             step(engine, meta.origin, uid, move, rest)
-            engine.effects.reply(meta, request_id)
+            engine.effects.reply(meta, request_id, engine.moves.get(uid).move)
 
     return apply
 
