@@ -15,6 +15,7 @@ from node.session.ports import NO_SOCKET
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from node.errors import AmqpError
     from node.session.context import SessionContext
     from node.session.token_scopes import Grant, Identity
 
@@ -76,6 +77,13 @@ class ClientSession(ClientConnection):
     @abstractmethod
     def counted(self, vhost: str, refusal: object) -> None:
         """Continue `enter` after the check of the connection limits. `refusal` is None or an AmqpError."""
+
+    @abstractmethod
+    def close(self, error: "AmqpError", timeout_ms: int) -> None:
+        """Like `fail`, but the client learns of it only when the groups have released what it held, or after a timeout.
+
+        Otherwise it could consume through another node first, and get later messages before those that return.
+        """
 
     @abstractmethod
     def lose(self) -> None:

@@ -16,6 +16,7 @@ from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChange
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.errors import ConnectionForced, InternalError
+from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.session.connection_limits import count_open
 from node.session.context import SessionContext, SessionOptions
 from node.session.dead_lettering import DeadLetterForwarders
@@ -190,7 +191,8 @@ class Frontend:
         """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
         self._is_cut_off = is_cut_off
         if is_cut_off and self._sessions:
-            self.close_all(CUT_OFF)
+            self.lag_control.release_all()
+            self._force_close(self._sessions.values(), CUT_OFF)
 
     def fence(self, groups: "Container[int]") -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
@@ -223,14 +225,16 @@ class Frontend:
         self._context.counters.churn.queue_deleted += 1
 
     def close(self, conn: int, text: str) -> None:
-        """Close a connection with 320. Confirms that wait are sent first."""
+        """Close a connection with 320, once its messages are back in their queues. Confirms that wait go first."""
         self.lag_control.release_all()
-        self._force_close([self._sessions[conn]] if conn in self._sessions else [], text)
+        if conn in self._sessions:
+            self._sessions[conn].close(ConnectionForced(text), RELEASE_TIMEOUT_MS)
 
     def close_all(self, text: str) -> None:
-        """Close every connection with 320, because the node stops or is cut off."""
+        """`close` every connection, because the node stops."""
         self.lag_control.release_all()  # without its confirm, a publisher would send a stored message again
-        self._force_close(self._sessions.values(), text)
+        for session in self.sessions():
+            session.close(ConnectionForced(text), SHUTDOWN_RELEASE_TIMEOUT_MS)
 
     @property
     def has_work(self) -> bool:

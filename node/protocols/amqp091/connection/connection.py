@@ -235,6 +235,24 @@ class Connection:
             self.state = ConnectionState.RUNNING
             self._deadline_ms = NEVER_MS
 
+    def close_later(self, error: AmqpError, deadline_ms: int) -> None:
+        """Take no more methods, and emit no event. Close with an error at `finish`, or at the deadline.
+
+        A connection that is already leaving keeps its reason, and one that is not open yet closes at once.
+        """
+        if self.state is _RUNNING:
+            self._close_reason = CloseReason(error, client_sent_close=False)
+            self.state = ConnectionState.LEAVING
+        if self.state is ConnectionState.LEAVING:
+            self._deadline_ms = min(self._deadline_ms, deadline_ms)
+        else:
+            self.fail(error)
+
+    @property
+    def is_leaving(self) -> bool:
+        """Whether the connection waits for `finish`."""
+        return self.state is ConnectionState.LEAVING
+
     def finish(self) -> None:
         """The reply to ConnectionClosing: all earlier events are answered."""
         close_reason = self._close_reason

@@ -11,6 +11,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
 from node.broker.metadata.records import Scope
+from node.broker.queues import commands
 from node.errors import AmqpError, CommandInvalid, InternalError, NotAllowed
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
@@ -61,7 +62,7 @@ _UPDATE_SECRET_IDS = (ConnectionUpdateSecret.class_id, ConnectionUpdateSecret.me
 class AmqpSession(ClientSession):
     """The `ClientSession` of AMQP 0-9-1. `certified_user` and `options` are passed to its `Connection`."""
 
-    __slots__ = ("_closing", "_starting", "amqp", "channels", "is_updating_secret")
+    __slots__ = ("_closing", "_releases", "_starting", "amqp", "channels", "is_updating_secret")
 
     def __init__(
         self,
@@ -77,6 +78,7 @@ class AmqpSession(ClientSession):
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.amqp)
         self.channels: dict[int, ChannelSession] = {}
         self._closing: ConnectionClosing | None = None
+        self._releases = 0  # replies of groups that `close` waits for
         self._starting: deque[ChannelSession] = deque()
         self.is_updating_secret = False  # a new token is being checked
 
@@ -147,6 +149,46 @@ class AmqpSession(ClientSession):
             self.amqp.fail(error)
             self.touch()
             self._set_timer()
+        elif self._releases:
+            self._send_close()
+        self._abandon()
+
+    def close(self, error: AmqpError, timeout_ms: int) -> None:
+        was_leaving = self.amqp.is_leaving
+        self.amqp.close_later(error, self.node.now_ms() + timeout_ms)
+        self.touch()
+        self._set_timer()
+        if was_leaving:  # it waits for the groups already
+            return
+        groups = {group: None for channel in self.channels.values() for group in channel.groups}
+        may_own = self.may_own
+        self._abandon()
+        # A group applies the commands of a node in order, so these replies follow all that was just released.
+        for group in groups:
+            self.node.submit(group, commands.fence(self._await_release(group)))
+        if may_own:
+            request_id = self._await_release(METADATA_GROUP)
+            self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
+        if not self._releases:
+            self._send_close()
+
+    def _await_release(self, group: int) -> int:
+        self._releases += 1
+        return self.requests.issue(PendingRelease(self, self._released), group, has_deadline=False)
+
+    def _released(self) -> None:
+        self._releases -= 1
+        if not self._releases:
+            self._send_close()
+
+    def _send_close(self) -> None:
+        if self.amqp.is_leaving:
+            self.amqp.finish()
+            self.touch()
+            self._set_timer()
+
+    def _abandon(self) -> None:
+        """End the session and its channels, without finishing their requests."""
         self.end()
         channels = list(self.channels.values())
         for channel in channels:
@@ -159,6 +201,7 @@ class AmqpSession(ClientSession):
         """The client is gone: execute its earlier requests without replies, and then free everything."""
         self.context.timers.drop(self)
         if self.ended:
+            self.amqp.lose()  # `close` may still wait
             return
         self.end()
         self.amqp.lose()

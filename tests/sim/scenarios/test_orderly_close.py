@@ -1,0 +1,147 @@
+"""A consumer whose connection the broker closes reconnects to another node at once, and sees the queue's order."""
+
+from collections.abc import Callable
+
+import pytest
+
+from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
+from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, Received
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_membership import drain
+from tests.sim.scenarios.test_partitions import client_of, close_reason, declare, publish, started, wait
+from tests.sim.scenarios.test_queue_moves import begin, record_of
+from tests.sim.scenarios.test_relay import until
+
+SLOW_MS = 300
+
+
+def slow_down(cluster: SimCluster, node: int) -> None:
+    """What a node sends takes long."""
+    for (source, _), rules in cluster.world.rules.items():
+        if source == node:
+            rules.delay_ms = (SLOW_MS, SLOW_MS)
+
+
+def on_close(client: SimClient, action: Callable[[], None]) -> None:
+    def on_event(event: ClientEvent) -> None:
+        client.events.append(event)
+        if isinstance(event, ConnectionGone):
+            action()
+
+    client.on_event = on_event
+
+
+def bodies(client: SimClient) -> list[int]:
+    return [int(event.body) for event in client.events if isinstance(event, Received)]
+
+
+def by_operator(cluster: SimCluster, client: SimClient) -> None:
+    cluster.cores[client.node].frontend.close(client.conn, "go")
+    cluster.world.wake(cluster.world.nodes[client.node])
+
+
+def by_shutdown(cluster: SimCluster, client: SimClient) -> None:
+    cluster.cores[client.node].frontend.close_all("go")
+    cluster.world.wake(cluster.world.nodes[client.node])
+
+
+def by_drain(cluster: SimCluster, client: SimClient) -> None:
+    drain(cluster, client.node % 4 + 1, cluster.roster.members[client.node].name)
+
+
+class Scene:
+    """Four nodes and the queue q. The consumer's node has no replica of it; `spare` is connected to its leader."""
+
+    def __init__(self) -> None:
+        self.cluster = cluster = SimCluster(1, nodes=4, shards=4)
+        until(cluster, cluster.is_placed)
+        declare(cluster, client_of(cluster, 1), "q", durable=True)
+        self.gid = record_of(cluster).group
+        (self.node,) = cluster.gateways(self.gid)
+        self.leader = cluster.cores[self.node].host.handles[self.gid].leader
+        self.consumer, self.spare = client_of(cluster, self.node), client_of(cluster, self.leader)
+        self.consumer.amqp.qos(1, 3)
+        self.consumer.amqp.consume(1, "q")
+        step(cluster, self.consumer, 100)
+
+    def fill(self) -> None:
+        for number in range(10):
+            self.spare.amqp.publish(1, "", "q", b"%d" % number)
+        step(self.cluster, self.spare, 100)
+        assert bodies(self.consumer) == [0, 1, 2]
+
+    def resume(self) -> None:
+        self.spare.amqp.consume(1, "q")
+        self.spare.flush()
+
+
+@pytest.mark.parametrize("close", [by_operator, by_shutdown, by_drain])
+def test_consumer_goes_on_in_order(close: Callable[[SimCluster, SimClient], None]) -> None:
+    scene = Scene()
+    scene.fill()
+    on_close(scene.consumer, scene.resume)
+    slow_down(scene.cluster, scene.node)
+    close(scene.cluster, scene.consumer)
+    until(scene.cluster, lambda: len(bodies(scene.spare)) == 10)
+    assert [code for code, _ in close_reason(scene.consumer)] == [320]
+    assert bodies(scene.spare) == list(range(10))
+
+
+@pytest.mark.parametrize("after_ms", range(0, 1_800, SLOW_MS))
+def test_consumer_goes_on_in_order_while_its_queue_moves(after_ms: int) -> None:
+    scene = Scene()
+    cluster = scene.cluster
+    slow_down(cluster, scene.node)
+    on_close(scene.consumer, scene.resume)
+    _, target = begin(cluster)
+    until(cluster, lambda: cluster.cores[scene.leader].metadata.moves.active)
+    for number in range(10):
+        scene.spare.amqp.publish(1, "", "q", b"%d" % number)
+    step(cluster, scene.spare, after_ms)
+    by_operator(cluster, scene.consumer)
+    until(cluster, lambda: len(bodies(scene.spare)) == 10)
+    assert record_of(cluster).group == target
+    assert bodies(scene.spare) == list(range(10))
+
+
+def test_exclusive_queue_can_be_declared_again_at_once() -> None:
+    cluster = started()
+    leader = cluster.cores[1].host.groups[0].leader
+    owner, spare = client_of(cluster, leader % 3 + 1), client_of(cluster, leader)
+    declare(cluster, owner, "mine", exclusive=True)
+
+    def declare_again() -> None:
+        spare.amqp.declare(1, "mine", exclusive=True)
+        spare.flush()
+
+    on_close(owner, declare_again)
+    slow_down(cluster, owner.node)
+    by_operator(cluster, owner)
+    wait(cluster, 2_000)
+    assert not [event for event in spare.events if isinstance(event, ChannelGone)]
+    assert publish(cluster, spare, "mine") == [True]
+
+
+@pytest.mark.parametrize(
+    ("close", "timeout_ms"), [(by_operator, RELEASE_TIMEOUT_MS), (by_shutdown, SHUTDOWN_RELEASE_TIMEOUT_MS)]
+)
+def test_close_comes_although_the_shard_does_not_answer(
+    close: Callable[[SimCluster, SimClient], None], timeout_ms: int
+) -> None:
+    scene = Scene()
+    scene.fill()
+    scene.cluster.replicas(scene.gid)[scene.leader].freeze()
+    close(scene.cluster, scene.consumer)
+    wait(scene.cluster, timeout_ms - 100)
+    assert close_reason(scene.consumer) == []
+    wait(scene.cluster, 600)
+    assert close_reason(scene.consumer) == [(320, "CONNECTION_FORCED - go")]
+
+
+def test_node_that_is_cut_off_meanwhile_waits_no_longer() -> None:
+    scene = Scene()
+    scene.cluster.world.isolate(scene.node)
+    by_operator(scene.cluster, scene.consumer)
+    wait(scene.cluster, 6_000)
+    assert close_reason(scene.consumer) == [(320, "CONNECTION_FORCED - go")]
