@@ -1,9 +1,9 @@
 """Readiness: whether a node can serve clients, and how many failures its cluster tolerates.
 
 A node that is alive but partitioned must disconnect its clients, or they wait for ever although other nodes would
-serve them. It is cut off in two ways: it has no contact with a majority of the metadata's voters, or it lacks a
-leader that a peer has. Shards that have no leader anywhere cut nobody off: no other node would do better, and the
-other shards still work.
+serve them. It is cut off in two ways: it has no contact with a majority of the metadata's voters, or it lacks the
+leader of one group, which a peer has. Shards that have no leader anywhere cut nobody off: no other node would do
+better, and the other shards still work.
 """
 
 from collections.abc import Mapping
@@ -46,7 +46,9 @@ class Availability:
         self.readiness = Readiness.STARTING
         self.since_ms = now_ms
         self._awake_ms = now_ms  # the node has been running without a pause since then
-        self._not_behind_ms = now_ms  # when last no peer was better off than this node
+        self._behind_ms: dict[
+            int, int
+        ] = {}  # by group: since when a peer has had the lease that this node lacks
         self._minority_ms = now_ms  # when it last had no majority
 
     @property
@@ -59,7 +61,8 @@ class Availability:
 
     def resume(self, now_ms: int) -> None:
         """This node stood still until now. Perhaps all did, so its silent peers get a new grace period."""
-        self._awake_ms = self._not_behind_ms = now_ms
+        self._awake_ms = now_ms
+        self._behind_ms = {}
 
     def update(self, now_ms: int) -> None:
         readiness = self._readiness(now_ms)
@@ -70,14 +73,17 @@ class Availability:
         detector = self._detector
         grace_ms = detector.grace_ms
         if not self.has_majority:
-            self._not_behind_ms = self._minority_ms = now_ms
+            self._behind_ms, self._minority_ms = {}, now_ms
             is_over = (
                 now_ms - max(detector.majority_ms(self._metadata_voters, now_ms), self._awake_ms) > grace_ms
             )
             return Readiness.NO_MAJORITY if is_over else self.readiness
         if self._leases.lapsed and any(detector.reports_health(n, Health.LEASED) for n in detector.contacts):
-            return Readiness.NO_LEADER if now_ms - self._not_behind_ms > grace_ms else self.readiness
-        self._not_behind_ms = now_ms
+            # Each group counts alone: while leaderships move one after the other, some lease is always being renewed.
+            self._behind_ms = {gid: self._behind_ms.get(gid, now_ms) for gid in self._leases.lapsed}
+            is_over = now_ms - min(self._behind_ms.values()) > grace_ms
+            return Readiness.NO_LEADER if is_over else self.readiness
+        self._behind_ms = {}
         may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
         return self.readiness if may_be_electing else Readiness.SERVING
 
