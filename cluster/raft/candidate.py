@@ -188,6 +188,7 @@ def step_request_vote(raft: "Raft", message: RequestVote) -> None:
     )
     if granted and not message.pre:
         raft.voted_for = message.source
+        raft.awaits_winner_until = raft.ticks + raft.options.election_ticks
         raft.reset_election_timer()
 
 

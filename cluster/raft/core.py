@@ -81,6 +81,7 @@ class Raft:
     __slots__ = (
         "applying",
         "applying_bytes",
+        "awaits_winner_until",
         "campaign_in",
         "clock",
         "commit_offer",
@@ -131,6 +132,7 @@ class Raft:
         self.time = LogTime(clock)
         self.ticks = 0
         self.no_campaign_until = 0  # this member does not campaign before this tick; see damaged_entries.py
+        self.awaits_winner_until = 0  # the tick until which the candidate that got its vote may need to win
         self.role = Role.FOLLOWER
         self.term, self.voted_for = self.stored.term, self.stored.vote
         self.recovering = self.stored.recovering
@@ -184,8 +186,8 @@ class Raft:
 
     @property
     def is_idle(self) -> bool:
-        """Whether this member knows no leader and does not campaign."""
-        return self.role is Role.FOLLOWER and self.leader == 0
+        """Whether this member knows no leader, does not campaign, and has not just voted for another."""
+        return self.role is Role.FOLLOWER and self.leader == 0 and self.ticks >= self.awaits_winner_until
 
     @property
     def progress(self) -> dict[int, Progress]:

@@ -420,6 +420,10 @@ def step_heartbeat_reply(raft: "Raft", message: HeartbeatReply) -> None:
     elif progress.flow is ProgressState.REPLICATE and progress.match_index < raft.log.last_index:
         progress.wants_echo = True
         lead.wants_broadcast = True
+    if lead.transferee == progress.id:
+        _send_timeout_now(
+            raft, progress
+        )  # it ignores one that comes before it has applied a membership change
     if lead.reads.acknowledged(message.source, message.token):
         _answer_reads(raft, lead)
 

@@ -1,0 +1,117 @@
+"""Planned changes of leadership on slow or paused nodes, with the election timeout of the product."""
+
+from itertools import cycle
+
+import pytest
+
+from cluster.cluster_time import TICK_MS
+from cluster.membership.availability import Readiness
+from cluster.raft.membership import MembershipChange, Operation
+from cluster.replication.group import Group
+from tests.sim.cluster import SimCluster
+from tests.sim.limits import Limits
+from tests.sim.scenarios.test_partitions import client_of, declare, publish, wait
+from tests.sim.scenarios.test_relay import until
+
+ELECTION_MS = 2_000
+
+
+def placed(nodes: int, shards: int) -> SimCluster:
+    limits = Limits(election_ticks=ELECTION_MS // TICK_MS, heartbeat_ticks=4)
+    cluster = SimCluster(1, nodes, shards, limits)
+    until(cluster, cluster.is_placed)
+    wait(cluster, 1_000)
+    return cluster
+
+
+def leader_of(cluster: SimCluster, gid: int) -> Group | None:
+    return next((group for group in cluster.replicas(gid).values() if group.leads), None)
+
+
+def transfer(cluster: SimCluster, leader: Group, target: int) -> None:
+    assert leader.raft.transfer_leader(target)
+    leader.touch()
+    cluster.world.wake(cluster.world.nodes[leader.node])
+
+
+def test_wanted_leader_does_not_campaign_against_the_candidate_that_it_voted_for() -> None:
+    cluster = placed(3, 1)
+    old = leader_of(cluster, 1)
+    assert old is not None and old.node == cluster.roster.placements[1].leader
+    for sim in cluster.world.nodes.values():
+        sim.sync_ms = (600, 600)
+    term, target = old.term, old.node % 3 + 1
+    transfer(cluster, old, target)
+    until(cluster, lambda: old.term > term)
+    while not old.leader:
+        assert old.raft.role.name == "FOLLOWER"
+        cluster.world.run(steps=1)
+    assert (old.leader, old.term) == (target, term + 1)
+
+
+def test_transfer_to_a_node_that_has_yet_to_apply_a_membership_change() -> None:
+    """After a short pause, it reads the commit of the change and the request to campaign in one turn."""
+    cluster = placed(4, 4)
+    old = leader_of(cluster, 1)
+    assert old is not None
+    target = next(node for node in old.configuration.voters if node != old.node)
+    (learner,) = cluster.gateways(1)
+    cluster.cores[old.node].host.membership.tick = lambda _: None  # it would take the change back
+    index = old.raft.propose_membership(MembershipChange(((Operation.ADD_LEARNER, learner),)))
+    old.touch()
+    cluster.world.nodes[old.node].sync_ms = (50, 50)
+    (third,) = set(old.configuration.voters) - {old.node, target}
+    cluster.world.nodes[third].sync_ms = (50, 50)
+    until(cluster, lambda: old.raft.progress[target].match_index == index)
+    cluster.world.pause(target)
+    until(cluster, lambda: old.applied == index)
+    transfer(cluster, old, target)
+    wait(cluster, 100)
+    cluster.world.resume(target)
+    wait(cluster, ELECTION_MS // 2)
+    assert old.leader == target
+
+
+def test_clients_stay_while_one_leadership_after_the_other_moves() -> None:
+    """The voters lack some lease all the time, but none for long. A node without replicas keeps all of its leases."""
+    cluster = placed(4, 20)
+    for core in cluster.cores.values():
+        core.host.balancer.rebalance = lambda *_: None
+    idle = 4
+    moving = list(cluster.cores[idle].relayed)
+    clients = [client_of(cluster, node) for node in (1, 2, 3)]
+    for node in (1, 2, 3):
+        cluster.world.nodes[node].sync_ms = (200, 200)
+    gids = cycle(moving)
+    for _ in range(30):
+        if (leader := leader_of(cluster, next(gids))) is not None and not leader.raft.transferee:
+            transfer(cluster, leader, leader.node % 3 + 1)
+        wait(cluster, 250)
+        assert {core.host.availability.readiness for core in cluster.cores.values()} == {Readiness.SERVING}
+    assert all(client.is_open for client in clients)
+
+
+@pytest.mark.parametrize("moment", ["planned", "formed", "voted"])
+def test_added_shard_elects_although_all_its_founders_crash_first(moment: str) -> None:
+    cluster = SimCluster(1, nodes=4, shards=1)
+
+    def replicas() -> list[Group]:
+        return [core.host.groups[2] for core in cluster.cores.values() if 2 in core.host.groups]
+
+    has_come = {
+        "planned": lambda: cluster.roster.added_shards,
+        "formed": lambda: len(replicas()) == 3,
+        "voted": lambda: any(group.term for group in replicas()),
+    }
+    until(cluster, has_come[moment])
+    assert not any(group.leads for group in replicas())
+    founders = cluster.roster.added_shards[0]
+    for node in founders:
+        cluster.world.crash(node, kept=0)
+    for node in founders:
+        cluster.world.start(node)
+    until(cluster, lambda: cluster.roster.added_shards and cluster.is_placed())
+    until(cluster, lambda: not any(core.host.leases.lapsed for core in cluster.cores.values()))
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    assert publish(cluster, client, "q") == [True]
