@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 from types import ModuleType
 
+from bench.micro.timing import best_us
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import codec, reference
 from node.protocols.amqp091.wire.methods import BasicAck, BasicPublish, frame, method_frame
@@ -37,16 +38,7 @@ def publish(body: bytes) -> bytes:
 
 def best_ns(call: Callable[[], object], messages: int, rounds: int) -> float:
     """Nanoseconds a message in the best round; each round takes about 20 ms."""
-    began = time.perf_counter()
-    call()
-    calls = max(1, int(0.02 / (time.perf_counter() - began + 1e-9)))
-    best = float("inf")
-    for _ in range(rounds):
-        began = time.perf_counter()
-        for _ in range(calls):
-            call()
-        best = min(best, time.perf_counter() - began)
-    return best / calls / messages * 1e9
+    return best_us(call, rounds) / messages * 1e3
 
 
 def cold_ns(call: Callable[[bytes], object], data: bytes, messages: int, rounds: int) -> float:

@@ -9,7 +9,7 @@ import gc
 import time
 from itertools import count
 
-from bench.micro.deliver import Deaf
+from bench.micro.deliver import DiscardingLoopback
 from cluster.replication.state_machine import Meta
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
@@ -19,6 +19,7 @@ from tests.session.client import Client
 
 HEADER = bytes(18)
 ARGUMENTS = {"x-queue-type": "quorum"}
+EXISTING = 10_000
 REQUESTS = 500
 BEST_OF = 7
 
@@ -55,7 +56,7 @@ def _command(number: int) -> bytes:
 
 def requests_us(existing: int) -> tuple[float, float, float]:
     """Microseconds for queue.declare, queue.bind and queue.delete of a node that commits at once."""
-    broker = Deaf()
+    broker = DiscardingLoopback()
     client = broker.connect().login().open()
     broker.is_deaf = True
     _send(
@@ -89,7 +90,7 @@ def main() -> None:
     """One line for each number of queues that are there already."""
     gc.disable()  # a node collects rarely; here it would hit whichever row is at hand
     print(f"{'queues':>8} {'apply':>9} {'declare':>9} {'bind':>9} {'delete':>9}   (us a request)")
-    for existing in (0, 10_000):
+    for existing in (0, EXISTING):
         declare, bind, delete = requests_us(existing)
         print(f"{existing:>8} {apply_us(existing):>9.1f} {declare:>9.1f} {bind:>9.1f} {delete:>9.1f}")
 

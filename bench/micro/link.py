@@ -34,7 +34,7 @@ class Leader:
         self._up = asyncio.Event()
         self._answered = asyncio.Event()
         self._missing = 0
-        events = LinkEvents(lambda _node, _boot: self._up.set(), lambda _node, _refused: None)
+        events = LinkEvents(lambda _node, _boot, _version: self._up.set(), lambda _node, _refused: None)
         address = ("127.0.0.1", ports[0])
         peers = {THERE: ("127.0.0.1", ports[1])}
         self.network = Network(
@@ -72,7 +72,7 @@ async def follow(ports: list[int]) -> None:
         ]
         network.send(HERE, Envelope(THERE, 1, 1, list(replies)))
 
-    events = LinkEvents(lambda _node, _boot: None, lambda _node, _refused: None)
+    events = LinkEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
     peers = {HERE: ("127.0.0.1", ports[0])}
     network = Network(
         PeerIdentity("bench", THERE, 1, secret=SECRET), ("127.0.0.1", ports[1]), peers, receive, events

@@ -18,6 +18,7 @@ MESSAGES = 64
 RECORDS = (b"\0\0\0\0\0\0\0\0") * MESSAGES
 ONE = commands.targets([1])  # the one queue
 ROUNDS = 20_000
+LONG_RUNS = 1_000_000
 BEST_OF = 3
 
 
@@ -130,7 +131,7 @@ def main() -> None:
     batched, single = memory(MESSAGES, ROUNDS), memory(1, ROUNDS)
     print(f"memory, runs of {MESSAGES}: {batched:.0f} B/run, {batched / MESSAGES:.1f} B/message")
     print(f"memory, runs of 1: {single:.0f} B/run")
-    long_queue(1_000_000)
+    long_queue(LONG_RUNS)
 
 
 if __name__ == "__main__":

@@ -10,13 +10,16 @@ from itertools import count
 
 from bench.micro.timing import best_us
 from cluster.replication.state_machine import Meta
+from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata import changes as commands
 from node.broker.metadata.machine import MetadataMachine
+from node.message.properties import BasicProperties
 from node.session.publishing.route_cache import PlanCache, RoutePlan
 
 HEADER = bytes(18)
 VHOST = "/"
 KEYS = 1000
+MESSAGE = DecodedMessage(BasicProperties(), bytes)
 
 
 class Topology:
@@ -56,18 +59,18 @@ class Topology:
 
     def cost_us(self, exchange: str, key: str) -> tuple[float, float, int]:
         """Of `route` for {} = a new number each time, and the same; and how many queues it finds."""
-        route = self.machine.route
+        route = self.machine.topology.route
         numbers = _endless()
 
         def first() -> object:
-            return route(VHOST, exchange, key.format(*next(numbers)), dict)
+            return route(VHOST, exchange, key.format(*next(numbers)), MESSAGE)
 
         same = key.format(KEYS // 2, 0)
-        queues = route(VHOST, exchange, same, dict) or ()
+        queues = route(VHOST, exchange, same, MESSAGE) or ()
         text = best_us(lambda: key.format(*next(numbers)))
         return (
             best_us(first) - text,
-            best_us(lambda: route(VHOST, exchange, same, dict)),
+            best_us(lambda: route(VHOST, exchange, same, MESSAGE)),
             len(list(queues)),
         )
 
