@@ -99,6 +99,7 @@ def test_two_processes_look_like_one_node(single: Cluster) -> None:
     assert node.metric("rabbitmq_queue_messages_ready") == len(QUEUES) * MESSAGES
     with urllib.request.urlopen(f"http://{HOST}:{node.http}/metrics/queues") as answer:
         assert answer.read().count(b"warren_queue_messages_ready{") == len(QUEUES)
+    assert all(shard["log_bytes"] for shard in node.status()["shards"] if shard["queues"])
     assert {each["node"] for each in node.api("GET", "queues")} == {"n1"}
     header, row, *_ = node.command("nodes").stdout.splitlines()
     assert (header.split()[-1], row.split()[0], row.split()[-1]) == ("PROCESSES", "n1", "2")
