@@ -34,15 +34,15 @@ def test_last_member_commits_its_whole_log_and_leads() -> None:
 def test_restart_before_the_write_changes_nothing_and_after_it_undoes_nothing() -> None:
     group = Network(3)
     group.elect(2)
-    before = describe(group[1].raft, 0)
+    before = describe(group[1].raft, 1, 0)
     force(group, 1)
     group[1].pump()
     group[1].restart(kept=0)
-    assert describe(group[1].raft, 0).configurations == before.configurations
+    assert describe(group[1].raft, 1, 0).configurations == before.configurations
     force(group, 1)
     group[1].pump()
     group[1].restart(kept=1)
-    assert describe(group[1].raft, 0).configurations == (Configuration((1,)),)
+    assert describe(group[1].raft, 1, 0).configurations == (Configuration((1,)),)
     group.tick(2 * ELECTION_TICKS)
     assert group.leaders == [1]
 
@@ -93,6 +93,6 @@ def test_survey_sees_a_change_that_is_only_in_the_log() -> None:
     group.isolate(1)
     leader.change((Operation.REMOVE, 3))
     group.settle()
-    replica = describe(leader.raft, 0)
+    replica = describe(leader.raft, 1, 0)
     assert [each.voters for each in replica.configurations] == [(1, 2, 3), (1, 2)]
     assert (replica.commit, replica.end) == (1, (1, 2))
