@@ -31,7 +31,7 @@ from tests.sim.mutants import (
 )
 from tests.sim.recovery import failure as recovery_failure
 from tests.sim.run import EVENTS, Run
-from tests.sim.scripts import CalmDrain, StaleNode
+from tests.sim.scripts import SCRIPTS
 
 MUTANTS = {
     "cluster": [
@@ -45,6 +45,8 @@ MUTANTS = {
     "liveness": partitions.LIVENESS_MUTANTS,
     "members": [*members.MUTANTS, *relay.MOVE_MUTANTS],
     "stale": partitions.STALE_NODE_MUTANTS,
+    "old-disk": disks.OLDER_DISK_MUTANTS,
+    "outage": members.OUTAGE_MUTANTS,
     "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
@@ -108,8 +110,7 @@ RUNS = {
     "cluster": _cluster_failure,
     "liveness": lambda seed: Run(seed, EVENTS, "liveness", has_fixed_members=True).execute().failure,
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
-    "stale": lambda seed: StaleNode(seed).execute().failure,
-    "drain": lambda seed: CalmDrain(seed).execute().failure,
+    **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
     "moves": move_failure,
     "relay": _relay_failure,
     "backup": backup_failure,

@@ -11,10 +11,10 @@ QUEUE = "q0"
 
 
 class ScriptedRun(Run):
-    """No faults but those of `_play`, and no features."""
+    """No features, and no faults but damaged rows, the disk faults of its seed, and those of `_play`."""
 
-    def __init__(self, seed: int, *, nodes: int, is_calm: bool) -> None:
-        super().__init__(seed, has_fixed_members=not is_calm, nodes=nodes)
+    def __init__(self, seed: int, *, nodes: int, has_fixed_members: bool, is_calm: bool = False) -> None:
+        super().__init__(seed, has_fixed_members=has_fixed_members, nodes=nodes)
         self.limits = Limits(silent_ms_max=GRACE_MS, actor_ms=50)
         self.features = []
         self.is_calm, self.is_upgraded = is_calm, False
@@ -30,7 +30,7 @@ class StaleNode(ScriptedRun):
     """
 
     def __init__(self, seed: int) -> None:
-        super().__init__(seed, nodes=3, is_calm=False)
+        super().__init__(seed, nodes=3, has_fixed_members=True)
 
     def _create_clients(self) -> None:
         cores = self.cluster.cores
@@ -55,11 +55,53 @@ class StaleNode(ScriptedRun):
         self._wait(200)
 
 
+class OlderDisk(ScriptedRun):
+    """Of the two nodes that have the newest messages, one stops, and one comes back with an older disk."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=3, has_fixed_members=True)
+
+    def _create_clients(self) -> None:
+        self.actors.append(Publisher(self, "publisher", [("", QUEUE, (QUEUE,))], (1,)))
+
+    def _play(self, events: int) -> None:
+        world = self.world
+        self.faults.stop()
+        self.faults.copy_disk(2)
+        self._wait(GRACE_MS)
+        world.isolate(3)
+        self._wait(2 * GRACE_MS)
+        with self._step_of_its_own():
+            world.reconnect(3)
+            self.faults.old_disk(2)
+            world.crash(1)
+        self._wait(2 * GRACE_MS)
+
+
+class Outage(ScriptedRun):
+    """Two of five nodes are down for longer than it takes to replace a single one."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=5, has_fixed_members=False)
+        self.limits.dead_node_ms = 3 * GRACE_MS // 2
+
+    def _create_clients(self) -> None:
+        self.actors.append(Publisher(self, "publisher", [("", QUEUE, (QUEUE,))]))
+
+    def _play(self, events: int) -> None:
+        self.faults.stop()
+        self._wait(GRACE_MS)
+        with self._step_of_its_own():
+            self.world.crash(4)
+            self.world.crash(5)
+        self._wait(3 * GRACE_MS)
+
+
 class CalmDrain(ScriptedRun):
     """One of four nodes is drained while the others have clients, and nothing fails."""
 
     def __init__(self, seed: int) -> None:
-        super().__init__(seed, nodes=4, is_calm=True)
+        super().__init__(seed, nodes=4, has_fixed_members=False, is_calm=True)
 
     def _play(self, events: int) -> None:
         assert self.faults.members is not None
@@ -67,3 +109,7 @@ class CalmDrain(ScriptedRun):
         self._wait(500)
         self.cluster.request(1, partial(self.cluster.cores[1].host.membership.drain, names=["n4"]))
         self._until(lambda: self.model.roster.has_removed(4), "the drain ends")
+
+
+SCRIPTS = {"stale": StaleNode, "old-disk": OlderDisk, "outage": Outage, "drain": CalmDrain}
+"""By their names in hunt.py."""

@@ -4,14 +4,13 @@ import os
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from tests.sim.hunt import PLANTED, hunt
 from tests.sim.run import Run
-from tests.sim.scripts import CalmDrain, StaleNode
+from tests.sim.scripts import SCRIPTS
 from tests.sim.trace import digest
 
 SEEDS = 30
@@ -47,9 +46,9 @@ def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
     assert changes["joined"] and changes["joint changes"] and changes["stopped as removed"], changes
 
 
-@pytest.mark.parametrize("script", [StaleNode, CalmDrain])
-def test_nothing_is_violated_in_a_scripted_run(script: Callable[[int], Run]) -> None:
-    report = script(1).execute()
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_nothing_is_violated_in_a_scripted_run(script: str) -> None:
+    report = SCRIPTS[script](1).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 

@@ -111,7 +111,6 @@ def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Mutant, int]] = [
-    (older_disk_goes_unnoticed, 1049),
     (empty_disk_is_taken_for_a_new_one, 7),
     (recovery_ends_with_a_batch_of_an_earlier_process, 7),
     (damaged_message_is_passed_over, 4),
@@ -122,3 +121,4 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (full_disk_acknowledges_what_it_declines, 26),
 ]
 """The mutants, each with a seed that once detected it."""
+OLDER_DISK_MUTANTS = [(older_disk_goes_unnoticed, 1)]

@@ -230,8 +230,8 @@ MUTANTS = [
     (the_planner_prefers_shared_hosts_and_zones, 23),
     (a_node_that_loses_its_vote_loses_its_sessions, 7),
     (a_removed_node_is_heard_and_needs_no_pre_vote, 47),
-    (silent_members_are_replaced_however_many_they_are, 138),
     (the_oldest_voter_leads, 2),
     (the_plan_is_no_fixed_point, 1),
 ]
 DRAIN_MUTANTS = [(a_drain_closes_the_clients_of_all_nodes, 1)]
+OUTAGE_MUTANTS = [(silent_members_are_replaced_however_many_they_are, 1)]
