@@ -34,6 +34,7 @@ class Gateways:
         self._envelope = envelope
         self._dispatch = dispatch
         self._delete = delete
+        self.postponed: dict[int, tuple[int, RelayStatus]] = {}  # by group: the sender and its status
 
     def handlers(self) -> Mapping[type, Handler]:
         return {RelayStatus: self._receive_status, RelayFrame: self._receive_frame}
@@ -59,6 +60,21 @@ class Gateways:
             self._carry_out(gateway, output)
 
     def _receive_status(self, node: int, status: RelayStatus) -> None:
+        """A surplus replica first gets a turn to apply what is committed: the relay may not reach back so far."""
+        group = self._replicas.groups.get(status.group)
+        if group is not None and group.gateway is None and group.applied < group.raft.log.commit:
+            self.postponed[group.id] = (node, status)
+            group.touch()
+        else:
+            self._follow_status(node, status)
+
+    def follow_postponed(self) -> None:
+        """Call this between two turns."""
+        postponed, self.postponed = self.postponed, {}
+        for node, status in postponed.values():
+            self._follow_status(node, status)
+
+    def _follow_status(self, node: int, status: RelayStatus) -> None:
         group = self._replicas.groups.get(status.group)
         if group is not None and self._replicas.is_surplus(group, status):
             self._delete(group)

@@ -693,6 +693,8 @@ class Host:
         self.active.clear()
         self._touched.update(self._touched_next)
         self._touched_next.clear()
+        if self.gateways.postponed:
+            self.gateways.follow_postponed()
         turn.awaits_commit, turn.more = bool(self._uncommitted), self.has_work()
         return turn
 

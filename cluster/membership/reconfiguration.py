@@ -34,6 +34,7 @@ class Reconfiguration:
         self._detector = detector
         self._transfers = transfers
         self._attempts: dict[int, tuple[int, int]] = {}  # group -> own term and time of the last transfer
+        self._lagging_ms: dict[tuple[int, int], int] = {}  # (group, learner) -> since when its removal waits
 
     def tick(self, roster: Roster, now_ms: int) -> bool:
         """Take the next step in each group that this node leads. Returns whether any of them has steps left."""
@@ -43,6 +44,8 @@ class Reconfiguration:
             if group.leads and (group.register.revision < fence or not is_placed(roster, group)):
                 is_busy = True
                 self._step(roster, group, now_ms)
+        if not is_busy:
+            self._lagging_ms.clear()
         return is_busy
 
     def _step(self, roster: Roster, group: Group, now_ms: int) -> None:
@@ -52,7 +55,7 @@ class Reconfiguration:
             operations = (
                 _learner_changes(roster, group)
                 or self._voter_changes(roster, group, now_ms)
-                or self._surplus_changes(roster, group)
+                or self._surplus_changes(roster, group, now_ms)
             )
             if operations:
                 group.raft.propose_membership(MembershipChange(tuple(operations)))
@@ -81,19 +84,25 @@ class Reconfiguration:
             (Operation.ADD_LEARNER, node) for node in outgoing
         ]
 
-    def _surplus_changes(self, roster: Roster, group: Group) -> list[tuple[Operation, int]]:
+    def _surplus_changes(self, roster: Roster, group: Group, now_ms: int) -> list[tuple[Operation, int]]:
         """A surplus copy goes only while the shard has all the others."""
         voters = group.configuration.voters
         if not all(self._is_ready(group, node) for node in voters):
             return []
-        return [(Operation.REMOVE, node) for node in _surplus(roster, group) if self._can_relay(group, node)]
+        surplus = _surplus(roster, group)
+        return [(Operation.REMOVE, node) for node in surplus if self._can_relay(group, node, now_ms)]
 
-    def _can_relay(self, group: Group, node: int) -> bool:
-        """Whether the relay can go on where a learner's replica stops, or whether waiting would not help."""
+    def _can_relay(self, group: Group, node: int, now_ms: int) -> bool:
+        """Whether the relay can go on where a learner's replica stops, or whether waiting would not help.
+
+        A learner that lags gets a grace period to catch up. Without that, its clients would be closed.
+        """
         progress, outbox = group.raft.progress[node], group.outboxes.get(node)
-        if outbox is None or node not in self._detector.contacts or not group.raft.keeps_up(node):
+        if outbox is None or node not in self._detector.contacts or progress.recovering:
             return True
-        return min(progress.match_index, progress.commit_sent) >= outbox.floor
+        if min(progress.match_index, progress.commit_sent) >= outbox.floor:
+            return True
+        return now_ms - self._lagging_ms.setdefault((group.id, node), now_ms) > self._detector.grace_ms
 
     def _is_ready(self, group: Group, node: int) -> bool:
         if node == self._node:
