@@ -36,6 +36,8 @@ IS_RELAYED = bool(os.environ.get("TEST_RELAYED"))
 """Whether every cluster keeps its shards on three further nodes, so that all clients use them through the relay."""
 RELAYED_PROGRAM = (str(Path(__file__).parent / "helpers" / "relayed_node.py"),)
 STORAGE_OFFSETS = range(BLOCK - 4, BLOCK - 1)
+NOT_FOR_STORAGE = dict.fromkeys(("amqps", "https", "metrics", "processes"))
+"""Settings of a cluster that would make its storage nodes listen on ports which are not theirs."""
 READY_S_MAX = 60.0
 END_S_MAX = 30.0
 ANSWER_S_MAX = 30.0
@@ -81,6 +83,12 @@ class Node:
     def log(self) -> str:
         """All that the node ever printed."""
         return (self.home / "warren.log").read_text(errors="replace")
+
+    def last_words(self) -> str:
+        """Why the process ended. A crash leaves its traceback in the data directory, and nothing in the log."""
+        faults = "".join(file.read_text(errors="replace") for file in self.home.glob("data/**/faults"))
+        code = self.process and self.process.returncode
+        return f"{self.name} ended with {code}:\n{self.log()[-2000:]}{faults}"
 
     def start(self) -> None:
         """Start the process; does not wait."""
@@ -195,6 +203,16 @@ class Cluster:
         for node in self.nodes:
             self._write(node, {"peers": peers, **self._settings})
 
+    @property
+    def members(self) -> list[Node]:
+        """`nodes`, to which clients connect, and the storage nodes of a relayed cluster."""
+        return self.nodes + self.storage_nodes
+
+    @property
+    def holders(self) -> list[Node]:
+        """The nodes that may hold replicas of shards."""
+        return self.storage_nodes or self.nodes
+
     def _node(self, offset: int) -> Node:
         assert offset < BLOCK
         port = self._base + offset
@@ -235,7 +253,9 @@ class Cluster:
         first = self.nodes[0]
         shared = {k: v for k, v in tomllib.loads(first.file.read_text()).items() if k.startswith("cluster_")}
         for node in self.storage_nodes:
-            self._write(node, {"seeds": f"{HOST}:{first.cluster}", **self._settings, **shared})
+            self._write(
+                node, {"seeds": f"{HOST}:{first.cluster}", **self._settings, **shared, **NOT_FOR_STORAGE}
+            )
             node.start()
         self.wait_ready(self.storage_nodes)
         names = {node.name for node in self.storage_nodes}
@@ -255,7 +275,7 @@ class Cluster:
 
     def close(self) -> None:
         """End every process: kindly first, surely in the end."""
-        running = [node for node in self.nodes + self.storage_nodes + self.former_nodes if node.is_running]
+        running = [node for node in self.members + self.former_nodes if node.is_running]
         for node in running:
             assert node.process is not None
             node.resume()
@@ -272,7 +292,7 @@ class Cluster:
         self._lock.close()
 
     def __getitem__(self, name: str) -> Node:
-        return next(node for node in self.nodes if node.name == name)
+        return next(node for node in self.members if node.name == name)
 
     def add(self, count: int = 1) -> list[Node]:
         """Let so many nodes join, and wait until they serve and have their votes."""
@@ -309,7 +329,7 @@ class Cluster:
 
     def wait_settled(self, timeout_s: float = READY_S_MAX) -> None:
         """Wait until each running node has exactly `nodes` as members, and knows of no move."""
-        names = sorted(node.name for node in self.nodes + self.storage_nodes)
+        names = sorted(node.name for node in self.members)
 
         def is_settled(node: Node) -> bool:
             status = node.status(POLL_S)
@@ -329,14 +349,14 @@ class Cluster:
     def wait_ready(self, nodes: list[Node] | None = None, timeout_s: float = READY_S_MAX) -> None:
         """Wait until the nodes serve and know a leader of every group."""
         deadline = time.monotonic() + timeout_s
-        wanted = nodes or self.nodes
+        wanted = nodes or self.members
         for node in wanted:
             while not _is_ready(node):
                 ended = next((each for each in wanted if not each.is_running), None)
                 if ended is not None:
-                    raise NotReady(f"{ended.name} ended:\n{ended.log()[-2000:]}")
+                    raise NotReady(ended.last_words())
                 if time.monotonic() > deadline:
-                    logs = "\n".join(f"{each.name}: {each.log()[-2000:]}" for each in self.nodes)
+                    logs = "\n".join(f"{each.name}: {each.log()[-2000:]}" for each in self.members)
                     raise NotReady(f"{node.name} is not ready after {timeout_s:.0f} s; {_seen(node)}\n{logs}")
                 time.sleep(0.05)
 
@@ -356,7 +376,7 @@ class Cluster:
                     for shard in node.status(POLL_S)["shards"]:
                         if shard["group"] == group and (name := shard["leader"]):
                             votes[name] = votes.get(name, 0) + 1
-        named = [node for node in self.nodes + self.storage_nodes if node.name in votes]
+        named = [node for node in self.members if node.name in votes]
         return max(named, key=lambda node: votes[node.name], default=None)
 
     def wait_leader(self, group: int, timeout_s: float = 20.0) -> Node:
@@ -384,7 +404,7 @@ class Cluster:
 
         def is_whole() -> bool:
             return not any(
-                alarm["name"] == "healing" for node in self.nodes for alarm in node.status()["alarms"]
+                alarm["name"] == "healing" for node in self.members for alarm in node.status()["alarms"]
             )
 
         assert wait_for(is_whole, timeout_s), f"a node is not whole after {timeout_s:.0f} s"
@@ -460,11 +480,12 @@ def _is_ready(node: Node) -> bool:
 
 def claim_ports(nodes: int) -> tuple[Any, int]:
     """A block of ports that nobody uses, locked for as long as the returned file is open."""
+    offsets = [*range(nodes), *STORAGE_OFFSETS]
     for base in range(FIRST_PORT, FIRST_PORT + 1000 - BLOCK, BLOCK):
         lock = open(Path(tempfile.gettempdir()) / f"warren-ports-{base}.lock", "wb")  # noqa: SIM115 - kept open
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            for port in (base + kind + i for kind in range(0, 5000, 1000) for i in range(nodes)):
+            for port in (base + kind + i for kind in range(0, 5000, 1000) for i in offsets):
                 with socket.socket() as probe:
                     probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                     probe.bind((HOST, port))

@@ -6,14 +6,16 @@ from dataclasses import replace
 from cluster.membership.lifecycle import Lifecycle
 from cluster.roster import Placement, State
 
+STORAGE = ("s1", "s2", "s3")
+
 next_roster = Lifecycle.next_roster
 
 
 def next_roster_with_storage_nodes(self, roster, now_ms):
     wanted = next_roster(self, roster, now_ms)
-    if wanted.named("s1") is None:
+    if not any(map(wanted.named, STORAGE)):  # they join in any order
         return wanted
-    storage = tuple(node for node in wanted.ids(State.ACTIVE) if wanted.members[node].name.startswith("s"))
+    storage = tuple(node for node in wanted.ids(State.ACTIVE) if wanted.members[node].name in STORAGE)
     placements = roster.placements
     if len(storage) == 3:
         shards = [Placement(storage, storage[gid % 3]) for gid in range(1, len(placements))]
