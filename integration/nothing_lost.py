@@ -234,7 +234,7 @@ class Run:
                 last_at = time.monotonic()  # some traffic between one standstill and the next
 
     def _hit(self, count: int) -> None:
-        nodes = self.cluster.nodes
+        nodes = self.cluster.members
         leader = self.cluster.leader(self._groups[0])
         if self.options.pause_leader_s:
             if leader is not None:
@@ -292,7 +292,7 @@ class Run:
         """One follower away for most of the run; then it must carry a majority with one other."""
         cluster, group = self.cluster, self._groups[0]
         leader = await asyncio.to_thread(cluster.wait_leader, group)
-        follower = next(node for node in cluster.nodes if node is not leader)
+        follower = next(node for node in cluster.holders if node is not leader)
         follower.kill()
         self.result.kills += 1
         most = self.options.messages * 0.8
@@ -309,7 +309,7 @@ class Run:
         if not self.result.snapshots:
             self.result.errors.append(f"{follower.name} came level by the log alone: publish more")
         # The third one goes: from here on nothing is confirmed without the follower that came back.
-        other = next(node for node in cluster.nodes if node not in (leader, follower))
+        other = next(node for node in cluster.holders if node not in (leader, follower))
         self._target = max(self._target, self.history.confirmed + self.options.messages // 10)
         other.kill()
         self.result.kills += 1

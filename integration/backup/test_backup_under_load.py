@@ -12,7 +12,7 @@ import pytest
 
 from cluster.replication.checkpoint import GroupState, restore
 from integration.backup.commands import FEW_SHARDS, api_url, channel_of, restored, succeed, take_all
-from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, IS_RELAYED, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.history import History
 from integration.helpers.traffic import Publisher, decode
 from node.backup.catalog import Catalog
@@ -26,6 +26,8 @@ CHAIN = ("first", "second", "third", "end")
 PUBLISHERS = {"direct": "plain", "a": "first", "b": "second"}
 RATE = 500
 BACKUPS_MAX = 20
+SHARDS_MIN = FEW_SHARDS["shards"] + (0 if IS_RELAYED else 1)
+"""The planner of a relayed cluster adds no shards."""
 
 Message = tuple[str, int, int]
 
@@ -43,12 +45,12 @@ class Taken:
 def taken(tmp_path_factory: pytest.TempPathFactory) -> Taken:
     directory = tmp_path_factory.mktemp("source")
     with Cluster(directory, 5, FEW_SHARDS) as cluster:
-        assert wait_for(lambda: len(shards_of(cluster.nodes[0])) > FEW_SHARDS["shards"], READY_S_MAX)
+        assert wait_for(lambda: len(shards_of(cluster.nodes[0])) >= SHARDS_MIN, READY_S_MAX)
         cluster.wait_settled()
         for place, queue in enumerate((*CHAIN, "plain")):
             onward = {"x-message-ttl": 1, "x-dead-letter-exchange": ""}
             arguments = onward | {"x-dead-letter-routing-key": CHAIN[place + 1]} if place < 3 else {}
-            with channel_of(cluster.nodes[place].url) as channel:
+            with channel_of(cluster.holders[place % len(cluster.holders)].url) as channel:
                 channel.queue_declare(queue, durable=True, arguments=arguments)
         assert len({cluster.group_of(queue) for queue in CHAIN}) >= 3
         return asyncio.run(back_up_under_load(cluster, directory / "backups"))
@@ -102,7 +104,7 @@ def dead_letters_on_their_way(target: Path) -> int:
 def has_its_copies(cluster: Cluster) -> bool:
     """The founder has begun with every shard."""
     counts = [len(shard["replicas"]) for shard in shards_of(cluster.nodes[0])]
-    return len(counts) > FEW_SHARDS["shards"] and set(counts) == {min(3, len(cluster.nodes))}
+    return len(counts) >= SHARDS_MIN and set(counts) == {min(3, len(cluster.holders))}
 
 
 @pytest.mark.parametrize("nodes", [5, 1, *[pytest.param(n, marks=pytest.mark.long) for n in (3, 9)]])

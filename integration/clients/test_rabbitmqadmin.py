@@ -37,8 +37,9 @@ def test_session_is_as_it_is_written(tmp_path: Path) -> None:
                     ["bash", "-c", command], cwd=tmp_path, env=environment,
                     stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False,
                 )  # fmt: skip
-                lines.append(f"{PROMPT}{command}\n{done.stdout}")
-    assert "".join(lines) == SESSION
+                lines += [f"{PROMPT}{command}\n", *done.stdout.splitlines(keepends=True)]
+        storage_rows = tuple(f"| {each.name}   | disc |" for each in cluster.storage_nodes)
+    assert "".join(line for line in lines if not line.startswith(storage_rows)) == SESSION
 
 
 def test_session_has_each_command() -> None:

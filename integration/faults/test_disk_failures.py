@@ -9,6 +9,7 @@ import pytest
 
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.disk_damage import flip_a_bit, flip_bodies, lose_disk, truncate_table
+from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 
 CHANCE = random.Random(1)
@@ -50,11 +51,11 @@ def test_node_without_its_data_gets_them_back_by_itself(tmp_path: Path, damage: 
 def test_confirmed_message_outlives_a_flipped_bit_and_a_node_that_missed_it(tmp_path: Path) -> None:
     """Two nodes have the message, one of their journals is damaged, and the third node knows nothing of it."""
     with Cluster(tmp_path) as cluster:
-        one, two, three = cluster.nodes
-        publish(one, 10)
+        one, two, three = cluster.holders
+        publish(cluster.nodes[0], 10)
         group = cluster.group_of("kept")
         three.kill()
-        publish(one, 10)
+        publish(cluster.nodes[0], 10)
         one.kill()
         two.kill()
         flip_a_bit(two, CHANCE)
@@ -69,6 +70,7 @@ def test_confirmed_message_outlives_a_flipped_bit_and_a_node_that_missed_it(tmp_
         assert [kept(node) for node in cluster.nodes] == [20, 20, 20]
 
 
+@not_relayed("it damages the replica on the consumer's own node")
 def test_consumer_gets_messages_whose_rows_are_damaged_on_its_node(tmp_path: Path) -> None:
     """The other nodes give them back one by one; the node keeps its store, and its clients notice nothing."""
     bodies = [b"message %06d " % number + CHANCE.randbytes(3_000) for number in range(200)]
@@ -90,6 +92,7 @@ def test_consumer_gets_messages_whose_rows_are_damaged_on_its_node(tmp_path: Pat
         assert "this node resyncs" not in two.log()
 
 
+@not_relayed("it needs a cluster of one member")
 def test_cluster_of_one_node_grows_when_its_configuration_names_three(tmp_path: Path) -> None:
     """The new nodes start first, and must not found an empty cluster beside the only node with data. They join it."""
     cluster = Cluster(tmp_path, nodes=3)  # gives files and ports; it is never started as a whole

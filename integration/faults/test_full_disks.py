@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
+from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 
 SETTINGS = {"shards": 1, "disk_free_bytes_min": "40MiB"}
@@ -51,6 +52,7 @@ def disk_alarm(node: Node) -> str:
     return "".join(alarm["text"] for alarm in node.status()["alarms"] if alarm["name"] == "disk")
 
 
+@not_relayed("it fills the disk under the replica on the client's own node")
 def test_node_starts_purges_and_recovers_without_a_free_byte(tmp_path: Path, small_disk: Path) -> None:
     """It is killed with a journal that LMDB lacks. After the purge, the free pages of LMDB end the alarm."""
     cluster = Cluster(tmp_path / "cluster", nodes=1, settings={**SETTINGS, "disk_free_bytes_min": 0})

@@ -11,6 +11,7 @@ import pytest
 
 from integration.docs.test_operations_pages import commands
 from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 
 SETTINGS = {"shards": 4}
@@ -61,6 +62,7 @@ def await_members(node: Node, count: int) -> None:
     assert wait_for(lambda: node.metric("warren_failures_tolerated") == 1, READY_S_MAX)
 
 
+@not_relayed("one member of three survives, with a replica of each shard")
 def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None:
     """The survivor was down for the last messages, and is restarted alone. With -s it prints what the operator sees."""
     with Cluster(tmp_path, settings=SETTINGS) as cluster:
@@ -108,9 +110,10 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
             assert take_all(lost[1], queue) == [*range(50), *range(100, 110)]
 
 
+@not_relayed("it needs the real planner to put shards on different nodes")
 def test_shard_without_any_copy_goes_on_empty(tmp_path: Path) -> None:
     """The definitions keep their majority. With -s it prints what the operator sees."""
-    with Cluster(tmp_path, 5, SETTINGS | {"replicas": 2}, is_relayed=False) as cluster:
+    with Cluster(tmp_path, 5, SETTINGS | {"replicas": 2}) as cluster:
         assert wait_for(lambda: len(cluster.nodes[0].status()["shards"]) > 5, READY_S_MAX)
         cluster.wait_settled()
         for node, queue in zip(cluster.nodes, QUEUES, strict=False):

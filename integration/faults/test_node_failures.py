@@ -77,7 +77,8 @@ def test_two_nodes_down_nothing_is_promised(tmp_path: Path) -> None:
         assert "no_majority" in [alarm["name"] for alarm in survivor.status()["alarms"]]
         with socket.create_connection((HOST, survivor.amqp), RETURN_S_MAX) as refused:
             assert refused.recv(1) == b""
-        other.resume()
+        for node in cluster.members:
+            node.resume()
         cluster.wait_ready([survivor, other])
         assert wait_for(lambda: _probe(survivor, "stoppable") == 503, RETURN_S_MAX)
         cluster.restart(third)
@@ -92,7 +93,8 @@ async def _publish_without_majority(cluster: Cluster) -> None:
         channel = await connection.channel(publisher_confirms=True)
         await channel.declare_queue("two-down", durable=True)
         await channel.default_exchange.publish(aio_pika.Message(b"confirmed"), "two-down")
-        other.pause()
+        for node in (other, *cluster.storage_nodes[1:]):
+            node.pause()
         third.kill()
         with pytest.raises(aio_pika.exceptions.ConnectionClosed, match="cut off from its cluster") as closed:
             await channel.default_exchange.publish(
@@ -115,8 +117,8 @@ def test_all_nodes_stopped_and_started(tmp_path: Path) -> None:
             channel.confirm_delivery()
             for number in range(100):
                 channel.basic_publish("", "kept", b"%d" % number)
-        assert [node.stop() for node in cluster.nodes] == [0, 0, 0]
-        for node in cluster.nodes:
+        assert {node.stop() for node in cluster.members} == {0}
+        for node in cluster.members:
             node.start()
         cluster.wait_ready()
         with connected(cluster.nodes[2]) as channel:

@@ -21,7 +21,7 @@ def test_pause_outlives_its_leader_and_a_restart(tmp_path: Path) -> None:
     got: list[str] = []
     with Cluster(tmp_path, settings={"shards": 1}) as cluster:
         leader = cluster.wait_leader(1)
-        first, second = [node for node in cluster.nodes if node is not leader]
+        first, second = [node for node in cluster.nodes if node is not leader][:2]
         consuming, other = connect(first), connect(second)
         publishing = confirming(other)
         declare(publishing, "jobs")
@@ -49,9 +49,9 @@ def test_pause_outlives_its_leader_and_a_restart(tmp_path: Path) -> None:
         consuming.close()
         other.close()
         second.api("PUT", PAUSE)
-        for node in cluster.nodes:
+        for node in cluster.members:
             node.kill()
-        for node in cluster.nodes:
+        for node in cluster.members:
             node.start()
         cluster.wait_ready()
         wait_for(lambda: state(leader)[0] == "paused", ARRIVED_S_MAX)

@@ -9,6 +9,7 @@ import pytest
 from integration.faults.test_disk_failures import kept, publish
 from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import lose_disk, store_of
+from integration.helpers.relayed_mode import not_relayed
 
 SETTINGS = {"shards": 1}
 
@@ -40,16 +41,16 @@ def put_back(node: Node) -> None:
 def test_cluster_without_an_intact_store_waits_for_its_operator(tmp_path: Path) -> None:
     """The first node has lost its whole volume, and the others quarantine their stores."""
     with Cluster(tmp_path, settings=SETTINGS) as cluster:
-        one, *others = cluster.nodes
+        one, *others = cluster.members
         publish(one, 10)
-        for node in cluster.nodes:
+        for node in cluster.holders:
             assert cluster.wait_caught_up(1, node)
-        for node in cluster.nodes:
+        for node in cluster.members:
             node.kill()
         lose_disk(one, random.Random(1))
         for node in others:
             hide_a_file(node)
-        for node in cluster.nodes:
+        for node in cluster.members:
             node.start()
         assert waits(one, "bootstraps no new cluster: n2 has been a member")
         for node in others:
@@ -87,6 +88,7 @@ def test_trusted_stores_are_used_though_a_node_remembers_newer_ones(tmp_path: Pa
         assert not (store_of(others[0]) / "trust").exists()
 
 
+@not_relayed("it needs a cluster of one member")
 def test_single_node_with_only_its_identity_bootstraps_no_cluster(tmp_path: Path) -> None:
     with Cluster(tmp_path, nodes=1, settings=SETTINGS) as cluster:
         (node,) = cluster.nodes

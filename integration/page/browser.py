@@ -21,12 +21,13 @@ needs_browser = pytest.mark.skipif(
 
 
 def run_scenario(
-    scenario: str, node: Node, commands: Mapping[str, Callable[[], object]] | None = None
+    scenario: str, node: Node, commands: Mapping[str, Callable[[], object]] | None = None, **variables: str
 ) -> None:
     """Run page/browser/SCENARIO.test.ts against a node. Raises AssertionError with its output.
 
     Args:
         commands: what the scenario can request with `control` of page/browser/harness.ts.
+        variables: for its environment.
     """
     # Tests that run side by side must not write the files that the other one reads.
     built = f"node_modules/.browser{os.environ.get('PYTEST_XDIST_WORKER', '')}"
@@ -36,7 +37,7 @@ def run_scenario(
     output: list[str] = []
     with subprocess.Popen(
         ["node", f"{built}/{scenario}.test.mjs"],
-        env={**os.environ, "PAGE": f"http://{HOST}:{node.http}/", "CHROMIUM": str(CHROMIUM)},
+        env={**os.environ, **variables, "PAGE": f"http://{HOST}:{node.http}/", "CHROMIUM": str(CHROMIUM)},
         cwd=PAGE,
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,

@@ -48,13 +48,14 @@ def make_dead_letter(node: Node) -> None:
 @needs_browser
 def test_failover_is_shown(cluster: Cluster) -> None:
     """Charts begin with the nodes' history. Others lead the shards of a dead node, and it gets some back."""
-    first, _, third = cluster.nodes
+    first, victim = cluster.nodes[0], cluster.holders[2]
     first.api("PUT", "queues/%2F/flow", {"durable": True, "arguments": {"x-max-length": 10}})
     with publishing(first, "flow"):
         run_scenario(
             "overview",
             first,
-            {"kill n3": third.kill, "start n3": lambda: cluster.restart(third)},
+            {"kill": victim.kill, "start": lambda: cluster.restart(victim)},
+            VICTIM=victim.name,
         )
 
 

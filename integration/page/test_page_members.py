@@ -5,11 +5,13 @@ from pathlib import Path
 import pytest
 
 from integration.harness import Cluster
+from integration.helpers.relayed_mode import not_relayed
 from integration.page.browser import needs_browser, run_scenario
 
 
 @pytest.mark.timeout(300)
 @needs_browser
+@not_relayed("it counts the members, and needs the real planner to move replicas")
 def test_drain_is_shown_cancelled_and_refused(tmp_path: Path) -> None:
     """With one replica, a drain is accepted while a node is down, and then waits for that node's shard."""
     settings = {"shards": 4, "replicas": 1, "host": "rack-7", "zone": "east"}

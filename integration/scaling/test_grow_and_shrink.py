@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.relayed_mode import not_relayed
 from integration.scaling.load import Load
 
 Victim = Callable[[Cluster, list[Node]], Node]
@@ -82,6 +83,7 @@ async def resize(cluster: Cluster, sizes: Sequence[int], victim: Victim | None) 
     assert [member["votes"] for member in status["members"]] == [len(status["shards"])] * 3
 
 
+@not_relayed("it counts the members, and wants a replica of each shard on each")
 def test_one_node_grows_and_is_drained(tmp_path: Path) -> None:
     with Cluster(tmp_path, 1, {"shards": 4}) as cluster:
         asyncio.run(resize(cluster, (3, 4, 3), None))

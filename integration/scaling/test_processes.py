@@ -14,7 +14,18 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import END_S_MAX, HOST, PROGRAM, READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import (
+    END_S_MAX,
+    HOST,
+    IS_RELAYED,
+    PROGRAM,
+    READY_S_MAX,
+    SECRET,
+    Cluster,
+    Node,
+    wait_for,
+)
+from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 from integration.scaling.load import Load
 
@@ -76,14 +87,15 @@ def serve(node: Node, *flags: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.fixture(scope="module")
 def single(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    """One node of two processes, without a secret."""
-    alone = settings(2, cluster_secret=None, peers=None)
+    """One node of two processes, without a secret unless storage nodes must join it."""
+    alone = settings(2, cluster_secret=SECRET if IS_RELAYED else None, peers=None)
     with Cluster(tmp_path_factory.mktemp("single"), 1, alone) as cluster:
         cluster.wait_settled()
         fill(cluster.nodes[0])
         yield cluster
 
 
+@not_relayed("it counts the members")
 def test_two_processes_look_like_one_node(single: Cluster) -> None:
     (node,) = single.nodes
     with ExitStack() as stack:
@@ -179,7 +191,7 @@ def test_a_host_is_killed_under_load(tmp_path: Path) -> None:
                 await load.during("n1 returns", come_back)
 
         asyncio.run(run())
-        assert all(each["leader"] in ("n1", "n2", "n3") for each in victim.status()["shards"])
+        assert {each["leader"] for each in victim.status()["shards"]} <= {n.name for n in cluster.members}
 
 
 @pytest.mark.long

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import Cluster, Node, wait_for
+from integration.helpers.relayed_mode import not_relayed
 from integration.scaling.load import Load
 
 MOVES = "warren_queue_moves_total"
@@ -14,8 +15,9 @@ SPREAD_S_MAX = 180
 
 
 @pytest.mark.timeout(400)
+@not_relayed("it needs the real planner to add shards")
 def test_queues_under_traffic_spread_over_the_new_shards(tmp_path: Path) -> None:
-    with Cluster(tmp_path, 3, {"shards": 1}, is_relayed=False) as cluster:
+    with Cluster(tmp_path, 3, {"shards": 1}) as cluster:
         queues = [f"load-{node.name}" for node in cluster.nodes]
 
         def grow() -> list[Node]:

@@ -130,8 +130,8 @@ def test_an_unauthenticated_peer_gets_nothing_in_any_way(cluster: Cluster) -> No
             while untrusted.recv(4096):
                 pass
     assert target.is_running
-    members = [(each["name"], each["is_up"]) for each in target.status()["members"]]
-    assert members == [(node.name, True) for node in cluster.nodes]
+    members = sorted((each["name"], each["is_up"]) for each in target.status()["members"])
+    assert members == [(node.name, True) for node in cluster.members]
     with connected(target) as channel:
         channel.queue_declare("undisturbed", durable=True)
         channel.confirm_delivery()
@@ -238,7 +238,7 @@ def test_peer_protocol_errors_crash_no_node(cluster: Cluster) -> None:
     target = cluster.nodes[0]
     frames = {
         "there is no shard 2000": to_bytes(Envelope(2, 1, 0, [(2000, TimeoutNow(2, 1, 1))])),
-        "a batch without a header": to_bytes(Envelope(2, 1, 0, batches=[Batch(1, b"")])),
+        "a batch without a header": to_bytes(Envelope(2, 1, 0, batches=[Batch(0, b"")])),
         "group 1048576 is not the transient group of node 2": to_bytes(
             Envelope(2, 1, 0, expects=[Expect(1 << 20, 1, 1, 1)])
         ),

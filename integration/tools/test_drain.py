@@ -4,9 +4,11 @@ import json
 from pathlib import Path
 
 from integration.harness import END_S_MAX, HOST, Cluster, Node
+from integration.helpers.relayed_mode import not_relayed
 from integration.tools.test_dev import run
 
 
+@not_relayed("it drains a cluster down to one member")
 def test_drain_through_a_node_that_is_drained_itself(tmp_path: Path) -> None:
     """It also reports the drain of another node, and the remaining one knows of both at once."""
 

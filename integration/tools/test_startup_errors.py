@@ -183,7 +183,7 @@ def test_emptied_queue_lets_publishers_go_on(tmp_path: Path) -> None:
         (node,) = cluster.nodes
 
         def alarms() -> list[str]:
-            return [alarm["name"] for alarm in node.status()["alarms"]]
+            return [alarm["name"] for each in cluster.holders for alarm in each.status()["alarms"]]
 
         def publish() -> None:
             with connected(node) as channel:

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import Cluster
+from integration.harness import IS_RELAYED, SECRET, Cluster
 from integration.nothing_lost import connected
 from integration.released_stores import (
     ACKED,
@@ -31,7 +31,8 @@ def test_each_release_has_left_both_stores() -> None:
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name.removesuffix(".tar.xz"))
 def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
     """Messages with their properties and order, acks, dead letters, delays, arguments, exchanges and bindings."""
-    cluster = Cluster(tmp_path, nodes=1, settings=SETTINGS)
+    secret = {"cluster_secret": SECRET} if IS_RELAYED else {}  # storage nodes join, and copy the shards
+    cluster = Cluster(tmp_path, nodes=1, settings=SETTINGS | secret)
     (node,) = cluster.nodes
     unpack(archive, node.home)
     numbers = range(LIVES * COUNT)

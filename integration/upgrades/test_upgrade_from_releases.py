@@ -9,6 +9,7 @@ import pytest
 import node as present
 from integration import nothing_lost
 from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
+from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 
@@ -68,6 +69,7 @@ def check_upgraded(cluster: Cluster) -> None:
 
 
 @pytest.mark.timeout(300)
+@not_relayed("the release has no relay")
 def test_rolling_upgrade_from_the_newest_release(tmp_path: Path) -> None:
     """The first node goes back to the release once. integration/helpers/history.py says what is checked of each
     message.
@@ -87,6 +89,7 @@ def test_rolling_upgrade_from_the_newest_release(tmp_path: Path) -> None:
         check_upgraded(cluster)
 
 
+@not_relayed("the release has no relay")
 def test_nodes_of_the_first_release_restart_together_with_a_secret(tmp_path: Path) -> None:
     old = program(check_out_or_skip("0.1.0", tmp_path / "release"))
     cluster = Cluster(tmp_path, settings={"cluster_secret": None, "rejoin": False})

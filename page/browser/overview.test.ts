@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkPage, control, openAndLogIn, page, problems, setPreference } from "./harness";
 
+const { VICTIM = "" } = process.env;
 const rates = () => page.locator("figure").filter({ hasText: "Message rates (per second)" });
 const published = () => rates().getByRole("button", { name: /^Publish/ });
 const drawn = () => page.evaluate<string>("new Promise(requestAnimationFrame).then(() => document.querySelector('canvas').toDataURL())");
@@ -65,17 +66,17 @@ test("the time of charts goes along to other pages, and survives a reload", asyn
 
 test("a node dies, others lead its shards, and the page says what to do until it is back", async () => {
   await page.getByText("No alarms.").waitFor();
-  await control("kill n3");
+  await control("kill");
   const alarms = page.locator(".alarms");
-  await alarms.getByText("Node n3 is unreachable.").waitFor();
+  await alarms.getByText(`Node ${VICTIM} is unreachable.`).waitFor();
   await alarms.getByText("restart it").waitFor();
-  await page.getByText(/^n3 until /).first().waitFor();
-  await page.locator(".tiles strong", { hasText: "n3" }).waitFor({ state: "detached" });
+  await page.getByText(new RegExp(`^${VICTIM} until `)).first().waitFor();
+  await page.locator(".tiles strong", { hasText: VICTIM }).waitFor({ state: "detached" });
   await checkPage("failover");
-  await control("start n3");
+  await control("start");
   await page.getByText("No alarms.").waitFor();
-  await page.getByRole("row").filter({ hasText: "n3" }).getByText("running").waitFor();
-  await page.locator(".tiles strong", { hasText: "n3" }).first().waitFor();
+  await page.getByRole("row").filter({ hasText: VICTIM }).getByText("running").waitFor();
+  await page.locator(".tiles strong", { hasText: VICTIM }).first().waitFor();
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));
