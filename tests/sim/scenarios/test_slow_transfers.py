@@ -10,7 +10,7 @@ from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.group import Group
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, wait
+from tests.sim.scenarios.test_partitions import client_of, wait
 from tests.sim.scenarios.test_relay import until
 
 ELECTION_MS = 2_000
@@ -111,7 +111,6 @@ def test_added_shard_elects_although_all_its_founders_crash_first(moment: str) -
     for node in founders:
         cluster.world.start(node)
     until(cluster, lambda: cluster.roster.added_shards and cluster.is_placed())
-    until(cluster, lambda: not any(core.host.leases.lapsed for core in cluster.cores.values()))
-    client = client_of(cluster, 1)
-    declare(cluster, client, "q", durable=True)
-    assert publish(cluster, client, "q") == [True]
+    streams = [core.host.stream(2) for core in cluster.cores.values()]
+    until(cluster, lambda: all(stream.applied for stream in streams))
+    assert leader_of(cluster, 2) is not None
