@@ -88,9 +88,25 @@ def tls_failure(details: str) -> str:
 
 
 def _credentials(current: PeerCertificate) -> grpc.ServerCredentials:
-    def newest() -> grpc.ServerCertificateConfiguration:
-        """Called by gRPC for each connection, in a thread of its own."""
-        certificate, key, ca = current.content
+    in_use = current.content
+
+    def configuration() -> grpc.ServerCertificateConfiguration:
+        certificate, key, ca = in_use
         return grpc.ssl_server_certificate_configuration([(key, certificate)], ca)
 
-    return grpc.dynamic_ssl_server_credentials(newest(), newest, require_client_authentication=True)
+    def renewed() -> grpc.ServerCertificateConfiguration | None:
+        """Called by gRPC for each connection, in a thread of its own. None: nothing has changed.
+
+        For each configuration, gRPC frees its TLS context while another thread may use it (grpc/grpc#36693).
+        """
+        nonlocal in_use
+        if current.content == in_use:
+            return None
+        in_use = current.content
+        return configuration()
+
+    return grpc.dynamic_ssl_server_credentials(
+        configuration(),
+        renewed,  # type: ignore[arg-type]  # the stubs lack the None that gRPC documents
+        require_client_authentication=True,
+    )
