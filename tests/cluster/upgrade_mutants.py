@@ -41,8 +41,8 @@ def a_restart_brings_the_newest_version(patch: Patch) -> None:
     """What stands in the log from before the rise is applied in the new way."""
     original = Group.__init__
 
-    def begin(group: Any, *parts: Any, newest: int) -> None:
-        original(group, *parts, newest=newest)
+    def begin(group: Any, *parts: Any, newest: int, **options: Any) -> None:
+        original(group, *parts, newest=newest, **options)
         group.machine.version = newest
 
     patch.setattr(Group, "__init__", begin)

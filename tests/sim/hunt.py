@@ -47,6 +47,8 @@ MUTANTS = {
     "stale": partitions.STALE_NODE_MUTANTS,
     "old-disk": disks.OLDER_DISK_MUTANTS,
     "outage": members.OUTAGE_MUTANTS,
+    "removed": members.REMOVED_NODE_MUTANTS,
+    "calm": members.CALM_MUTANTS,
     "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,

@@ -97,6 +97,39 @@ class Outage(ScriptedRun):
         self._wait(3 * GRACE_MS)
 
 
+class RemovedNode(ScriptedRun):
+    """A node is replaced behind a partition, which then ends."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=4, has_fixed_members=False)
+        self.limits.dead_node_ms = GRACE_MS
+
+    def _create_clients(self) -> None:
+        self.actors.append(Publisher(self, "publisher", [("", QUEUE, (QUEUE,))], (2,)))
+
+    def _play(self, events: int) -> None:
+        self.faults.stop()
+        self._wait(GRACE_MS)
+        self.world.isolate(1)
+        self._until(lambda: self.model.roster.has_removed(1), "the node is replaced")
+        self._wait(2 * GRACE_MS)
+        self.world.heal()
+        self._wait(GRACE_MS)
+        self.world.reconnect(1)
+
+
+class CalmFounders(ScriptedRun):
+    """Three nodes have three shards, and nothing happens to them."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=3, has_fixed_members=False, is_calm=True)
+        self.shards = 3
+
+    def _play(self, events: int) -> None:
+        self.faults.stop()
+        self._wait(GRACE_MS)
+
+
 class CalmDrain(ScriptedRun):
     """One of four nodes is drained while the others have clients, and nothing fails."""
 
@@ -104,12 +137,18 @@ class CalmDrain(ScriptedRun):
         super().__init__(seed, nodes=4, has_fixed_members=False, is_calm=True)
 
     def _play(self, events: int) -> None:
-        assert self.faults.members is not None
-        self.faults.members.stop()
+        self.faults.stop()
         self._wait(500)
         self.cluster.request(1, partial(self.cluster.cores[1].host.membership.drain, names=["n4"]))
         self._until(lambda: self.model.roster.has_removed(4), "the drain ends")
 
 
-SCRIPTS = {"stale": StaleNode, "old-disk": OlderDisk, "outage": Outage, "drain": CalmDrain}
+SCRIPTS = {
+    "stale": StaleNode,
+    "old-disk": OlderDisk,
+    "outage": Outage,
+    "removed": RemovedNode,
+    "calm": CalmFounders,
+    "drain": CalmDrain,
+}
 """By their names in hunt.py."""

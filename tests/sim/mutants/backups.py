@@ -80,14 +80,14 @@ def a_restore_keeps_the_old_roster(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (groups_are_cut_independently, 6),
+    (groups_are_cut_independently, 7),
     (a_cut_trusts_the_freeze, 1),
     (a_cut_has_only_the_shards_of_the_first_roster, 1),
     (a_checkpoint_changes_under_a_backup, 2),
-    (entries_are_trimmed_under_a_backup, 6),
+    (entries_are_trimmed_under_a_backup, 8),
     (gathered_rows_miss_the_next_checkpoint, 1),
     (a_backup_is_never_released, 1),
-    (old_origins_outlive_a_restore, 2),
-    (a_restore_keeps_old_epochs, 2),
+    (old_origins_outlive_a_restore, 4),
+    (a_restore_keeps_old_epochs, 4),
     (a_restore_keeps_the_old_roster, 1),
 ]

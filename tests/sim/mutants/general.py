@@ -436,7 +436,7 @@ def connections_open_at_once(patch: Patch) -> None:
 
 MUTANTS: list[tuple[Mutant, int]] = [
     (everything_is_sent_before_it_is_durable, 1),
-    (failed_sync_is_tried_again, 1),
+    (failed_sync_is_tried_again, 2),
     (turns_are_durable_when_they_are_handed_over, 1),
     (boot_epoch_is_reused, 1),
     (messages_for_an_earlier_process_are_read, 1),
@@ -444,13 +444,13 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (term_is_not_stored, 1),
     (append_after_nothing_is_accepted, 2),
     (new_leaders_append_nothing, 1),
-    (older_snapshot_is_installed, 42),
+    (older_snapshot_is_installed, 24),
     (checkpoint_lacks_the_streams, 2),
     (checkpoint_lacks_the_members, 2),
     (checkpoint_rows_are_lost, 2),
     (live_bodies_are_trimmed, 2),
     (bodies_are_trimmed_before_the_checkpoint, 25),
-    (snapshot_brings_no_bodies, 2),
+    (snapshot_brings_no_bodies, 5),
     (any_later_batch_is_accepted, 1),
     (duplicates_are_accepted, 1),
     (streams_are_forgotten_at_failover, 5),
@@ -467,7 +467,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (confirm_comes_before_commit, 1),
     (confirm_comes_with_the_first_group, 3),
     (bursts_are_sorted_whatever_queues_they_share, 3),
-    (cancel_forgets_who_waits, 43),
+    (cancel_forgets_who_waits, 1),
     (connections_open_at_once, 23),
 ]
 """Each with a seed that once detected it: tried first, so that a test of it is quick. 0: search from seed 1 on."""

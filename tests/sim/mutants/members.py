@@ -218,20 +218,20 @@ def the_plan_is_no_fixed_point(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_joint_commit_needs_only_the_new_voters, 5),
+    (a_joint_commit_needs_only_the_new_voters, 3),
     (a_joint_commit_needs_only_the_stores_that_leave, 3),
     (a_member_is_removed_once_no_vote_is_planned_for_it, 1),
     (a_member_is_removed_while_a_stale_leader_could_promote_it, 3),
     (a_member_is_removed_before_its_demotion_is_known_to_the_disks, 1),
-    (the_id_of_a_removed_member_is_free, 4),
-    (a_proposal_need_not_follow_the_newest_roster, 2),
-    (every_replica_counts_as_caught_up, 21),
+    (the_id_of_a_removed_member_is_free, 6),
+    (a_proposal_need_not_follow_the_newest_roster, 4),
+    (every_replica_counts_as_caught_up, 10),
     (a_move_demotes_before_it_promotes, 1),
     (the_planner_prefers_shared_hosts_and_zones, 23),
     (a_node_that_loses_its_vote_loses_its_sessions, 7),
-    (a_removed_node_is_heard_and_needs_no_pre_vote, 47),
-    (the_oldest_voter_leads, 2),
     (the_plan_is_no_fixed_point, 1),
 ]
 DRAIN_MUTANTS = [(a_drain_closes_the_clients_of_all_nodes, 1)]
 OUTAGE_MUTANTS = [(silent_members_are_replaced_however_many_they_are, 1)]
+REMOVED_NODE_MUTANTS = [(a_removed_node_is_heard_and_needs_no_pre_vote, 1)]
+CALM_MUTANTS = [(the_oldest_voter_leads, 1)]

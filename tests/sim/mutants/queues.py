@@ -342,9 +342,9 @@ def consumers_stay_paused(patch: Patch) -> None:
 
 MUTANTS: list[tuple[Any, int]] = [
     (dead_letters_of_another_leader_are_dropped, 45),
-    (dead_letters_are_not_deduplicated, 44),
-    (a_queue_keeps_one_too_many, 26),
-    (a_full_queue_takes_one_more, 14),
+    (dead_letters_are_not_deduplicated, 4),
+    (a_queue_keeps_one_too_many, 16),
+    (a_full_queue_takes_one_more, 28),
     (the_newest_is_dropped, 102),
     (refused_messages_are_confirmed, 14),
     (expired_messages_are_delivered, 74),
@@ -357,7 +357,7 @@ MUTANTS: list[tuple[Any, int]] = [
     (dedup_ids_are_ignored, 24),
     (requeued_messages_lose_their_priority, 34),
     (lanes_are_in_reverse_order, 12),
-    (failures_are_not_counted, 48),
+    (failures_are_not_counted, 40),
     (one_more_failure_is_allowed, 48),
     (timers_are_forgotten_at_restore, 14),
     (consumers_time_out_early, 12),
@@ -365,9 +365,9 @@ MUTANTS: list[tuple[Any, int]] = [
     (commits_come_in_pieces, 10),
     (settlements_do_not_wait_for_the_commit, 22),
     (argument_changes_are_not_reconciled, 13),
-    (messages_keep_their_time_to_live, 29),
-    (message_operations_leave_the_messages, 75),
-    (moved_messages_are_forgotten, 75),
+    (messages_keep_their_time_to_live, 61),
+    (message_operations_leave_the_messages, 27),
+    (moved_messages_are_forgotten, 43),
     (consumers_stay_paused, 23),
 ]
 """As those of `tests.sim.mutants.general`. Each needs a seed with the feature: see `tests.sim.features`."""
