@@ -17,6 +17,8 @@ from tests.sim.world import SimNode, World
 NEWER = FIRST + 1
 NEW_COMMAND = 1 << 63
 """Only programs that know the newer version understand commands with this bit."""
+LATE_ROLLBACK_EVERY = 8
+"""Every so many stories begin with a rollback that comes too late, which chance rarely brings about."""
 
 
 class Machine(ListMachine):
@@ -102,9 +104,12 @@ class Upgrades(MixedCluster):
         super().__init__(seed)
         self.rng = random.Random(seed)
         self.were_all_new = False
+        self.is_rollback_late = seed % LATE_ROLLBACK_EVERY == 5
 
     def play(self, steps: int = 60) -> None:
         """Exchange programs and fail for a while; then all nodes get the new program, and must agree."""
+        if self.is_rollback_late:
+            self._roll_back_late()
         for _ in range(steps):
             self.rng.choice((self._tell, self._tell, self._exchange, self._fail, self._save))()
             self.world.run(until_ms=self.world.now_ms + self.rng.choice((5, 200, 2_000)))
@@ -117,6 +122,23 @@ class Upgrades(MixedCluster):
         self.rest()
         assert self.versions() == {NEWER}
         self.check()
+
+    def _roll_back_late(self) -> None:
+        """A node goes back to the old program after the version has risen, but before its disk knows that."""
+        slow = self.world.nodes[3]
+        sync_ms = slow.sync_ms
+        self.exchange(1, NEWER)
+        self.exchange(2, NEWER)
+        self.rest(2)
+        slow.sync_ms = (5_000, 5_000)
+        self.exchange(3, NEWER)
+        self.rest(3)
+        self._judge()
+        self.world.crash(3, kept=0)
+        slow.sync_ms = sync_ms
+        self.tell(1)
+        self.exchange(3, FIRST)
+        self.rest(3)
 
     def _judge(self) -> None:
         self.were_all_new |= set(self.newest.values()) == {NEWER}
