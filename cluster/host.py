@@ -470,6 +470,14 @@ class Host:
         for group in self.groups.values():
             if group.leads:
                 self._envelope(node).expects.append(group.expect_of(node))
+        for handle in self.handles.values():
+            stream = handle.stream
+            if (
+                stream.pending and stream.leader == node
+            ):  # the leader's link to this node may have been up first
+                output = GroupOutput()
+                handle.resend(stream.pending[0].seq, self.now_ms, output)
+                self._dispatch_any(handle, output)
 
     def peer_down(self, node: int, *, refused: bool) -> None:
         """The link broke. `refused`: the peer's address refuses connections, so its process has ended."""

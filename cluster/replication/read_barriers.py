@@ -7,7 +7,7 @@ from cluster.raft.ready import ReadState
 from cluster.replication.origin import OriginStream
 
 BARRIER_RETRY_MS = 500
-"""A ReadIndex without an answer by then may be lost with its leader. It is repeated under a new token."""
+"""A ReadIndex without an answer by then may be lost. It is repeated under a new token, and at once for a new leader."""
 
 
 @dataclass(slots=True, eq=False)
@@ -18,6 +18,7 @@ class Barrier:
     first_token: int = 0  # of its first ReadIndex; the answer to this or a later one will do
     token: int = 0  # of the ReadIndex in flight; 0: none
     requested_ms: int = 0
+    asked: tuple[int, int] = (0, 0)  # term and leader at that time
 
 
 class ReadBarriers:
@@ -44,17 +45,18 @@ class ReadBarriers:
 
     def request_index(self, now_ms: int) -> None:
         """Send one ReadIndex for all barriers that need one."""
-        token = 0
+        token, asked = 0, (self._raft.term, self._raft.leader)
         for barrier in self.waiting:
             if barrier.index or self._stream.applied < barrier.submitted:
                 continue
-            if barrier.token and now_ms - barrier.requested_ms < BARRIER_RETRY_MS:
+            is_in_flight = barrier.token and (barrier.asked == asked or not self._raft.leader)
+            if is_in_flight and now_ms - barrier.requested_ms < BARRIER_RETRY_MS:
                 continue
             if not token:
                 token = self._next_token
                 self._next_token += 1
                 self._raft.read_index(token)
-            barrier.token, barrier.requested_ms = token, now_ms
+            barrier.token, barrier.requested_ms, barrier.asked = token, now_ms, asked
             barrier.first_token = barrier.first_token or token
 
     def on_read_state(self, state: ReadState) -> None:

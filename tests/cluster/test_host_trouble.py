@@ -10,10 +10,12 @@ from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, OriginStream
+from cluster.replication.read_barriers import BARRIER_RETRY_MS
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
+from tests.cluster.test_host import Cluster
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
@@ -293,3 +295,32 @@ def test_a_member_that_does_not_ask_again_holds_up_no_checkpoint_for_long() -> N
     one.host.clock.now_ms += 1
     one.host.senders.drop_stalled(is_low_on_disk=False)
     assert not group.compactor.is_pinned
+
+
+def test_barrier_that_was_lost_with_its_leader_is_repeated_to_the_next_at_once() -> None:
+    cluster = Cluster(1)
+    world, gid = cluster.world, 1
+    world.run(until_ms=world.now_ms + 5000)
+    asking, successor, leader = sorted(cluster.hosts.values(), key=lambda host: host.groups[gid].leads)
+    passed: list[int] = []
+    world.on_turn.append(lambda _, turn: passed.extend(turn.passed))
+    asking.barrier(gid, 7)
+    turn = asking.flush(asking.now_ms)
+    turn.envelopes.clear()
+    world.carry_out(world.nodes[asking.node], turn)
+    leader.groups[gid].raft.transfer_leader(successor.node)
+    leader.groups[gid].touch()
+    world.wake(world.nodes[leader.node])
+    world.run(until_ms=world.now_ms + BARRIER_RETRY_MS // 2)
+    assert passed == [7]
+
+
+def test_batch_that_found_no_link_to_its_leader_leaves_when_the_link_is_up() -> None:
+    cluster = Cluster(1)
+    world, gid = cluster.world, 1
+    world.run(until_ms=world.now_ms + 5000)
+    origin, _, leader = sorted(cluster.hosts.values(), key=lambda host: host.groups[gid].leads)
+    origin.submit(gid, (bytes(8),))
+    (lost,) = origin.flush(origin.now_ms).envelopes[leader.node].batches
+    origin.peer_up(leader.node, leader.options.boot, leader.options.version)
+    assert lost in origin.flush(origin.now_ms).envelopes[leader.node].batches
