@@ -111,8 +111,8 @@ def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Mutant, int]] = [
-    (empty_disk_is_taken_for_a_new_one, 7),
-    (recovery_ends_with_a_batch_of_an_earlier_process, 7),
+    (empty_disk_is_taken_for_a_new_one, 5),
+    (recovery_ends_with_a_batch_of_an_earlier_process, 11),
     (damaged_message_is_passed_over, 4),
     (damaged_entry_is_not_applied, 4),
     (former_member_bootstraps_again, 5),
