@@ -470,11 +470,10 @@ class Host:
         for group in self.groups.values():
             if group.leads:
                 self._envelope(node).expects.append(group.expect_of(node))
+        # The leader's link to this node may have been up first, and its request has found no way back.
         for handle in self.handles.values():
             stream = handle.stream
-            if (
-                stream.pending and stream.leader == node
-            ):  # the leader's link to this node may have been up first
+            if stream.pending and stream.leader == node:
                 output = GroupOutput()
                 handle.resend(stream.pending[0].seq, self.now_ms, output)
                 self._dispatch_any(handle, output)

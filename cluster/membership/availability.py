@@ -46,9 +46,8 @@ class Availability:
         self.readiness = Readiness.STARTING
         self.since_ms = now_ms
         self._awake_ms = now_ms  # the node has been running without a pause since then
-        self._behind_ms: dict[
-            int, int
-        ] = {}  # by group: since when a peer has had the lease that this node lacks
+        # By group: since when a peer has had the lease that this node lacks.
+        self._behind_ms: dict[int, int] = {}
         self._minority_ms = now_ms  # when it last had no majority
 
     @property

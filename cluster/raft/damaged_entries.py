@@ -13,16 +13,34 @@ An entry that is not known to be committed may be on this disk alone. If it is d
 damaged.
 """
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
+
+from cluster.ports import RepairPending
+from cluster.types import Entry
 
 if TYPE_CHECKING:
     from cluster.raft.core import Raft
+    from cluster.raft.log import RaftLog
 
 
 STUCK_MS = 2_000
 """A leader that cannot read an entry steps down when it has committed nothing for this long."""
 NO_CAMPAIGN_TIMEOUTS = 4
 """For so many election timeouts it then lets the others campaign. Each of them tries at least twice in that time."""
+SCAN_BYTES_MAX = 1 << 20
+
+
+def intact_entries(log: "RaftLog", first: int, last: int) -> Iterator[Entry]:
+    """The entries from `first` to `last`, without the committed ones whose rows are damaged."""
+    while first <= last:
+        try:
+            entries = log.entries(first, last + 1, SCAN_BYTES_MAX)
+        except RepairPending:
+            first += 1
+        else:
+            yield from entries
+            first += len(entries)
 
 
 def blocks_followers(raft: "Raft") -> bool:

@@ -1,19 +1,15 @@
 """What a node reports of its replicas for a recovery. Reports travel as JSON."""
 
-from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any
 
-from cluster.ports import RepairPending
 from cluster.raft import membership
 from cluster.raft.core import Raft
-from cluster.raft.log import RaftLog
+from cluster.raft.damaged_entries import intact_entries
 from cluster.replication import roster_register, version
-from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
-
-SCAN_BYTES_MAX = 1 << 20
+from cluster.types import METADATA_GROUP, Configuration, EntryKind
 
 
 class Loss(StrEnum):
@@ -94,7 +90,7 @@ def describe(raft: Raft, group: int, applied_version: int) -> Replica:
         applied_version,
     )
     added_shards: tuple[tuple[int, ...], ...] = ()
-    for entry in _unapplied(log):
+    for entry in intact_entries(log, log.applied + 1, log.last_index):
         if entry.index > log.commit and entry.term != terms[-1][1]:
             terms.append((entry.index, entry.term))
         if entry.kind == EntryKind.VERSION:
@@ -116,15 +112,3 @@ def describe(raft: Raft, group: int, applied_version: int) -> Replica:
         newest,
         added_shards=added_shards,
     )
-
-
-def _unapplied(log: RaftLog) -> Iterator[Entry]:
-    index = log.applied + 1
-    while index <= log.last_index:
-        try:
-            entries = log.entries(index, log.last_index + 1, SCAN_BYTES_MAX)
-        except RepairPending:
-            index += 1
-        else:
-            yield from entries
-            index += len(entries)

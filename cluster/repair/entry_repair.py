@@ -15,11 +15,12 @@ from cluster.membership.peer import Peer
 from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
 from cluster.raft import damaged_entries
 from cluster.raft.membership import members
+from cluster.replication import roster_register
 from cluster.replication.envelope import Envelope, Handler, RepairReply, RepairRequest
 from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import Entry
+from cluster.types import METADATA_GROUP, Entry, EntryKind
 
 RETRY_MS = 500
 """If a member does not answer within this time, the next member is asked."""
@@ -87,6 +88,8 @@ class EntryRepair:
         self._open: dict[tuple[int, int], PendingRepair] = {}
         self._received: list[tuple[int, int]] = []  # to be stored with this turn
         self._source = 0  # it had the last copy, and is asked first: members that lag do not answer
+        self._scanned = 0  # the metadata's log was searched for rosters up to this index
+        self._logged: Roster | None = None  # the last one found
         self.lost: dict[tuple[int, int], int] = {}
 
     def entry(self, gid: int, index: int) -> Entry:
@@ -156,10 +159,24 @@ class EntryRepair:
 
     def _holders(self, group: Group, roster: Roster) -> tuple[int, ...]:
         """The peers that may have a replica. The configuration is as old as the entry at which this one is stuck."""
+        if group.id == METADATA_GROUP:
+            roster = self._newest_roster(group, roster)
+            return tuple([node for node in self._peers if node in roster.members])
         if not group.is_relayed:
             return tuple(self._peers)
         nodes = {*members(group.configuration), *roster.placements[group.id].voters, group.leader}
         return tuple([node for node in self._peers if node in nodes])
+
+    def _newest_roster(self, metadata: Group, known: Roster) -> Roster:
+        """The removal of a member may be committed behind the damaged entry. That member will never answer."""
+        log = metadata.raft.log
+        for entry in damaged_entries.intact_entries(
+            log, max(self._scanned + 1, log.applied + 1, log.first_index), log.commit
+        ):
+            if entry.kind == EntryKind.ROSTER:
+                self._logged = roster_register.decode(entry.data)
+        self._scanned = log.commit
+        return max(known, self._logged or known, key=lambda roster: roster.revision)
 
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
         others = repair.holders
