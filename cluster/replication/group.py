@@ -352,6 +352,8 @@ class Group:
             self._handle_ready(self.raft.ready(), output)
             if self.gateway is not None:  # by the next turn, a busy gateway is ahead again
                 self._take_over_if_due(self.gateway, None, output)
+        if stream.expected[1] < self.applied_term:
+            self._assume_expect(now_ms, output)
         if barriers.waiting:
             output.passed += barriers.take_passed(self.applied)
         if self._refused:
@@ -363,6 +365,13 @@ class Group:
         self.raft.is_lazy = not (stream.pending or barriers.waiting or self.machine.serves())
         if self.raft.has_ready():
             self.touch()
+
+    def _assume_expect(self, now_ms: int, output: GroupOutput) -> None:
+        """A leader that has committed an entry of its term sends an Expect. Do not wait for it: it may be lost."""
+        raft = self.raft
+        if self.gateway is None and raft.leader not in (0, self.node) and self.applied_term == raft.term:
+            self.stream.assume_expect(raft.leader, raft.term)
+            self.resend(1, now_ms, output)
 
     def _take_over_if_due(self, gateway: Gateway, following: Entry | None, output: GroupOutput) -> None:
         """Take the stream from the gateway, if no effect is skipped or repeated. `following` is applied next."""

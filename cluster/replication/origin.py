@@ -198,6 +198,10 @@ class OriginStream:
         self.expected = request
         return max(1, expect.seq if expect.epoch == self.epoch else 1)
 
+    def assume_expect(self, leader: int, term: int) -> None:
+        """Send to this leader from now on. It may not be ready yet, so its Expect must not count as a repetition."""
+        self.leader, self.expected = leader, (leader, term, -1, 0)
+
     def from_seq(self, seq: int) -> list[PendingBatch]:
         """The formed batches from seq on, in order. A new leader needs them."""
         return [batch for batch in self.pending if batch.seq >= seq]

@@ -2,10 +2,11 @@
 
 import random
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from cluster.cluster_time import Clock, LogTime
-from cluster.host import Host, HostOptions
+from cluster.host import RESEND_MS, Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect
@@ -324,3 +325,18 @@ def test_batch_that_found_no_link_to_its_leader_leaves_when_the_link_is_up() -> 
     (lost,) = origin.flush(origin.now_ms).envelopes[leader.node].batches
     origin.peer_up(leader.node, leader.options.boot, leader.options.version)
     assert lost in origin.flush(origin.now_ms).envelopes[leader.node].batches
+
+
+def test_batch_does_not_wait_for_a_request_of_the_new_leader_that_was_lost() -> None:
+    cluster = Cluster(1)
+    world, gid = cluster.world, 1
+    world.run(until_ms=world.now_ms + 5000)
+    origin, successor, leader = sorted(cluster.hosts.values(), key=lambda host: host.groups[gid].leads)
+    receive = origin.receive
+    origin.receive = lambda envelope: receive(replace(envelope, expects=[]))
+    leader.groups[gid].raft.transfer_leader(successor.node)
+    leader.groups[gid].touch()
+    world.wake(world.nodes[leader.node])
+    number = cluster.submit(origin.node, gid)
+    world.run(until_ms=world.now_ms + RESEND_MS // 2)
+    assert number in cluster.done.get((origin.node, gid), ())
