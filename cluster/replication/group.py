@@ -338,13 +338,7 @@ class Group:
         if self.gateway is not None:
             self._take_over_if_due(self.gateway, None, output)
         else:
-            if stream.leader != self.raft.leader:
-                # A leader's Expect may overtake its first Raft message, and no second one follows.
-                leader, term, _, _ = stream.expected
-                stream.leader = leader if term >= self.raft.term else 0
-            for batch in stream.form(turn):
-                if stream.leader:
-                    self._send_batch(batch.seq, batch.data, output, is_background=batch.is_background)
+            self._send_gathered(turn, output)
         barriers = self._barriers
         if barriers.waiting:
             barriers.request_index(now_ms)
@@ -365,6 +359,16 @@ class Group:
         self.raft.is_lazy = not (stream.pending or barriers.waiting or self.machine.serves())
         if self.raft.has_ready():
             self.touch()
+
+    def _send_gathered(self, turn: int, output: GroupOutput) -> None:
+        stream = self.stream
+        if stream.leader != self.raft.leader:
+            # A leader's Expect may overtake its first Raft message, and no second one follows.
+            leader, term, _, _ = stream.expected
+            stream.leader = leader if term >= self.raft.term else 0
+        for batch in stream.form(turn):
+            if stream.leader:
+                self._send_batch(batch.seq, batch.data, output, is_background=batch.is_background)
 
     def _assume_expect(self, now_ms: int, output: GroupOutput) -> None:
         """A leader that has committed an entry of its term sends an Expect. Do not wait for it: it may be lost."""
