@@ -33,6 +33,7 @@ class Clock:
     """
 
     __slots__ = (
+        "_has_heard",
         "_is_skewed",
         "_majority",
         "_node_names",
@@ -54,6 +55,7 @@ class Clock:
         self._own_name = ""
         # The last sample of each node's clock; the next `advance` compares it.
         self._unread_samples: dict[int, int] = {}
+        self._has_heard = False
         self._is_skewed = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
         self._samples: dict[int, tuple[int, int]] = {}
@@ -62,6 +64,11 @@ class Clock:
         """`node_names`: by member. The processes of a node read one clock, which counts once."""
         self._majority = count // 2 + 1
         self._node_names, self._own_name = node_names, node_names.get(own, "")
+
+    @property
+    def is_checked(self) -> bool:
+        """Whether `ts` was compared with the clock of another node, or there is none to compare with."""
+        return self._has_heard or self._majority == 1
 
     def observe(self, node: int, clock_ms: int) -> None:
         """The clock of another node showed `clock_ms` a moment ago."""
@@ -84,6 +91,7 @@ class Clock:
             for node, clock_ms in self._unread_samples.items():
                 ahead_ms = clock_ms - now_ms
                 self._samples[node] = (ahead_ms, now_ms)
+                self._has_heard = self._has_heard or self._node_names.get(node) != self._own_name
                 if not -CLOSE_MS <= ahead_ms <= CLOSE_MS:
                     self._is_skewed = True
             self._unread_samples.clear()
@@ -134,6 +142,10 @@ class LogTime:
     def now(self) -> int:
         """The time that a new entry would get. Call it now and then, to notice early that the log is ahead."""
         clock = self._clock
+        if (
+            self.last_ts and not clock.is_checked
+        ):  # the only voter of a shard leads it without hearing anybody
+            return self.last_ts
         ts = clock.ts
         if self.lead_ms:
             passed_ms = (clock.run_ms - self._slew_start_run_ms) * 9 // 10

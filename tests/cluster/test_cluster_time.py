@@ -148,3 +148,13 @@ def test_log_follows_a_clock_that_was_behind_for_a_moment() -> None:
         clock.observe(node, NOW + 500)
     clock.advance(NOW + 500)
     assert (time.now(), time.lead_ms) == (NOW + 500, 0)
+
+
+def test_log_does_not_follow_a_clock_that_no_other_node_has_checked() -> None:
+    """The only voter of a shard starts with a wrong clock, and reaches nobody."""
+    clock = received(HOUR)
+    time = LogTime(clock, NOW)
+    assert time.stamp() == NOW
+    clock.observe(2, NOW + 100)
+    clock.advance(NOW + HOUR + 100)
+    assert time.stamp() == NOW + 100
