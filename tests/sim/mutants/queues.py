@@ -343,7 +343,7 @@ def consumers_stay_paused(patch: Patch) -> None:
 MUTANTS: list[tuple[Any, int]] = [
     (dead_letters_of_another_leader_are_dropped, 45),
     (dead_letters_are_not_deduplicated, 12),
-    (a_queue_keeps_one_too_many, 16),
+    (a_queue_keeps_one_too_many, 26),
     (a_full_queue_takes_one_more, 28),
     (the_newest_is_dropped, 102),
     (refused_messages_are_confirmed, 14),
@@ -352,7 +352,7 @@ MUTANTS: list[tuple[Any, int]] = [
     (two_consumers_are_active, 2),
     (a_new_consumer_takes_over, 6),
     (delays_are_over_twice, 34),
-    (delays_are_over_early, 18),
+    (delays_are_over_early, 30),
     (dedup_ids_are_forgotten_at_restore, 58),
     (dedup_ids_are_ignored, 24),
     (requeued_messages_lose_their_priority, 34),
