@@ -38,12 +38,16 @@ def test_a_quorum_in_good_health_serves(seed: int) -> None:
 
 @pytest.mark.parametrize("mode", CHANGING_SEEDS)
 def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
+    """It runs further seeds until each kind of change has happened, because schedules move with the code."""
     changes: Counter[str] = Counter()
-    for seed in range(1, CHANGING_SEEDS[mode] + 1):
+    for seed in range(1, SEEDS + 1):
         report = Run(seed, mode=mode).execute()
         assert not report.failure, f"seed {seed}: {report.failure}\n{report.where}"
         changes += report.changes
-    assert changes["joined"] and changes["joint changes"] and changes["stopped as removed"], changes
+        is_covered = changes["joined"] and changes["joint changes"] and changes["stopped as removed"]
+        if is_covered and seed >= CHANGING_SEEDS[mode]:
+            break
+    assert is_covered, changes
 
 
 @pytest.mark.parametrize("script", SCRIPTS)
