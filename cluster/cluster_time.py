@@ -66,7 +66,7 @@ class Clock:
         self._node_names, self._own_name = node_names, node_names.get(own, "")
 
     @property
-    def is_checked(self) -> bool:
+    def is_verified(self) -> bool:
         """Whether `ts` was compared with the clock of another node, or there is none to compare with."""
         return self._has_heard or self._majority == 1
 
@@ -143,7 +143,7 @@ class LogTime:
         """The time that a new entry would get. Call it now and then, to notice early that the log is ahead."""
         clock = self._clock
         if (
-            self.last_ts and not clock.is_checked
+            self.last_ts and not clock.is_verified
         ):  # the only voter of a shard leads it without hearing anybody
             return self.last_ts
         ts = clock.ts

@@ -94,7 +94,7 @@ def _credentials(current: PeerCertificate) -> grpc.ServerCredentials:
         certificate, key, ca = in_use
         return grpc.ssl_server_certificate_configuration([(key, certificate)], ca)
 
-    def renewed() -> grpc.ServerCertificateConfiguration | None:
+    def fetch_if_renewed() -> grpc.ServerCertificateConfiguration | None:
         """Called by gRPC for each connection, in a thread of its own. None: nothing has changed.
 
         For each configuration, gRPC frees its TLS context while another thread may use it (grpc/grpc#36693).
@@ -107,6 +107,6 @@ def _credentials(current: PeerCertificate) -> grpc.ServerCredentials:
 
     return grpc.dynamic_ssl_server_credentials(
         configuration(),
-        renewed,  # type: ignore[arg-type]  # the stubs lack the None that gRPC documents
+        fetch_if_renewed,  # type: ignore[arg-type]  # the stubs lack the None that gRPC documents
         require_client_authentication=True,
     )

@@ -110,7 +110,7 @@ class ShardStatus:
 
 @dataclass(slots=True, frozen=True)
 class QueueStatus:
-    """A queue with its counts. They are None if no replica of its shard is in reach (partial.py).
+    """A queue with its counts. They are None if no replica of its shard is in reach (partial_results.py).
 
     Args:
         delayed: messages that are not due yet.

@@ -23,7 +23,7 @@ from node.management.http import malformed_requests
 from node.management.http.access import AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
 from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
-from node.management.partial import check_reached
+from node.management.partial_results import check_shards_reachable
 from node.management.ports import StatusSource, UnansweredError
 from node.net.tls.transport import ProtocolFactory, TlsWrapper
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_to_loop
@@ -242,7 +242,7 @@ class _Resources:
             visible = await filter_cooperatively(lambda queue: queue.vhost in vhosts, all_queues)
             status, queues = replace(status, queue_count=len(visible)), visible[start : start + count]
         try:
-            check_reached({queue.shard for queue in queues if queue.ready is None}, request.headers)
+            check_shards_reachable({queue.shard for queue in queues if queue.ready is None}, request.headers)
         except UnansweredError as error:
             return web.Response(status=503, text=f"{error}\n")
         rows = await map_cooperatively(asdict, queues)

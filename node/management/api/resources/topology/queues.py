@@ -20,7 +20,7 @@ from node.management.api.resource import Created, Resource
 from node.management.api.resources.config.policies import effective_settings, queue_policy_fields
 from node.management.api.resources.connections import consumers_of
 from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing, column_value
-from node.management.partial import check_reached
+from node.management.partial_results import check_shards_reachable
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import counter, message_stats
 from node.management.stats.queue_reader import Lengths, QueueReader, ShardTotals, add_lengths
@@ -95,7 +95,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         traffic = await request.node.stats.traffic([record.uid])
         reader = QueueReader(request.node.stats)
         await reader.load([record])
-        check_reached(reader.unreachable, request.headers)
+        check_shards_reachable(reader.unreachable, request.headers)
         shown = _show(
             record, _facts(reader, record, traffic), traffic, _placement(request.node, record.group)
         )
@@ -171,7 +171,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
     async def prepare(rows: Sequence[QueueRecord]) -> None:
         nonlocal traffic
         await reader.load(() if is_loaded else rows)
-        check_reached(reader.unreachable, request.headers)
+        check_shards_reachable(reader.unreachable, request.headers)
         traffic = await stats.traffic([row.uid for row in rows] if len(rows) <= PAGE_SIZE_MAX else None)
         await lengths.load(map(_lengths_key, rows), rows=len(rows))
         await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
@@ -299,7 +299,7 @@ async def count_vhost(
 
 def show_unreachable(request: ApiRequest, gids: Collection[int]) -> dict[str, list[int]]:
     """Raises UnansweredError if the caller needs whole totals."""
-    check_reached(gids, request.headers)
+    check_shards_reachable(gids, request.headers)
     return {"unreachable_shards": sorted(gids)} if gids else {}
 
 

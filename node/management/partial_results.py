@@ -13,7 +13,7 @@ from node.management.ports import UnansweredError
 _LENIENT: Final = re.compile(r'(?:^|,)\s*handling\s*=\s*"?lenient"?\s*(?:$|[,;])', re.IGNORECASE)
 
 
-def check_reached(unreachable: Collection[int], headers: Mapping[str, str]) -> None:
+def check_shards_reachable(unreachable: Collection[int], headers: Mapping[str, str]) -> None:
     """`unreachable`: the shards whose numbers the response would lack. Raises UnansweredError."""
     if unreachable and not _LENIENT.search(headers.get("Prefer", "")):
         raise UnansweredError(
