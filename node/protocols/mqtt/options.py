@@ -1,0 +1,31 @@
+"""The settings of MQTT."""
+
+from dataclasses import dataclass
+
+from node.limits import MESSAGE_SIZE_BYTES_MAX_DEFAULT
+
+
+@dataclass(slots=True, frozen=True)
+class MqttOptions:
+    """What a node offers to its MQTT clients.
+
+    Args:
+        packet_bytes_max: of a packet from a client that has logged in.
+        anonymous_login: the user and password of a client that gives none. None: it is refused.
+        logs_in_by_certificate: a client that shows a certificate is the user whom it names.
+        vhost: of a client whose user name, port and certificate choose none.
+        session_expiry_s_max: how long a session is kept without its client. 3.1.1 always gets this.
+        session_messages_max: that wait in the queue of a new kept session. Beyond it, the oldest are dropped.
+        backlog_bytes_max: of the messages that wait for one client with a clean session.
+        retained_count_max, retained_bytes_max: of one vhost.
+    """
+
+    packet_bytes_max: int = MESSAGE_SIZE_BYTES_MAX_DEFAULT
+    anonymous_login: tuple[str, str] | None = ("guest", "guest")
+    logs_in_by_certificate: bool = False
+    vhost: str = "/"
+    session_expiry_s_max: int = 7 * 86_400
+    session_messages_max: int = 200_000
+    backlog_bytes_max: int = 32 << 20
+    retained_count_max: int = 1_000_000
+    retained_bytes_max: int = 256 << 20
