@@ -19,9 +19,9 @@ from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
 from cluster.types import Entry
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_network import free_ports
 
 HERE, THERE = 1, 2
+HOST = "127.0.0.1"
 ROUND_S = 0.5
 ROUNDS = 3
 AT_ONCE = 16
@@ -30,20 +30,19 @@ AT_ONCE = 16
 class Leader:
     """Sends appends, and counts the answers."""
 
-    def __init__(self, ports: list[int]) -> None:
+    def __init__(self) -> None:
         self._up = asyncio.Event()
         self._answered = asyncio.Event()
         self._missing = 0
         events = LinkEvents(lambda _node, _boot, _version: self._up.set(), lambda _node, _refused: None)
-        address = ("127.0.0.1", ports[0])
-        peers = {THERE: ("127.0.0.1", ports[1])}
+        peers = {THERE: (HOST, 0)}  # a member already, so that its first call is accepted
         self.network = Network(
-            PeerIdentity("bench", HERE, 1, secret=SECRET), address, peers, self._receive, events
+            PeerIdentity("bench", HERE, 1, secret=SECRET), (HOST, 0), peers, self._receive, events
         )
 
-    async def start(self) -> None:
-        """Come up, and wait for the link."""
-        await self.network.start()
+    async def connect(self, port: int) -> None:
+        """Wait for the link to the follower."""
+        self.network.set_peers({THERE: (HOST, port)})
         await self._up.wait()
 
     def _receive(self, envelope: Envelope) -> None:
@@ -61,8 +60,11 @@ class Leader:
         await self._answered.wait()
 
 
-async def follow(ports: list[int]) -> None:
-    """Answer every append until the end of the process."""
+async def follow(leader_port: int) -> None:
+    """Answer every append until the end of the process.
+
+    It prints its port only when its own link is up: each direction is a link, and one that is down drops the answers.
+    """
 
     def receive(envelope: Envelope) -> None:
         replies = [
@@ -72,12 +74,13 @@ async def follow(ports: list[int]) -> None:
         ]
         network.send(HERE, Envelope(THERE, 1, 1, list(replies)))
 
-    events = LinkEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
-    peers = {HERE: ("127.0.0.1", ports[0])}
-    network = Network(
-        PeerIdentity("bench", THERE, 1, secret=SECRET), ("127.0.0.1", ports[1]), peers, receive, events
-    )
+    up = asyncio.Event()
+    events = LinkEvents(lambda _node, _boot, _version: up.set(), lambda _node, _refused: None)
+    peers = {HERE: (HOST, leader_port)}
+    network = Network(PeerIdentity("bench", THERE, 1, secret=SECRET), (HOST, 0), peers, receive, events)
     await network.start()
+    await up.wait()
+    print(network.port, flush=True)
     await asyncio.Event().wait()
 
 
@@ -86,10 +89,10 @@ async def measure(leader: Leader, size_bytes: int, at_once: int) -> tuple[float,
     data = bytes(size_bytes)
     best, best_cpu = float("inf"), float("inf")
     for _ in range(ROUNDS):
-        times = []
+        times: list[float] = []
         end = time.perf_counter() + ROUND_S
         cpu = time.process_time()
-        while (began := time.perf_counter()) < end:
+        while (began := time.perf_counter()) < end or not times:
             await leader.there_and_back(data, at_once)
             times.append(time.perf_counter() - began)
         best = min(best, statistics.median(times))
@@ -97,10 +100,8 @@ async def measure(leader: Leader, size_bytes: int, at_once: int) -> tuple[float,
     return best / at_once * 1e6, best_cpu / at_once * 1e6
 
 
-async def lead(ports: list[int]) -> None:
+async def report(leader: Leader) -> None:
     """One line for each size of an entry."""
-    leader = Leader(ports)
-    await leader.start()
     print(f"{'bytes':>8} {'us':>7} {'us CPU':>7}   {AT_ONCE} at once: {'us':>7} {'us CPU':>7} {'MB/s':>6}")
     for size_bytes in (64, 4096, 65536, 262144, 1 << 20):
         alone = await measure(leader, size_bytes, 1)
@@ -109,22 +110,29 @@ async def lead(ports: list[int]) -> None:
             f"{size_bytes:>8} {alone[0]:>7.0f} {alone[1]:>7.0f}   "
             f"{'':>10} {many[0]:>7.0f} {many[1]:>7.0f} {size_bytes / many[0]:>6.0f}"
         )
-    await leader.network.close()
+
+
+async def lead() -> None:
+    """Start the other end, and measure."""
+    leader = Leader()
+    await leader.network.start()
+    command = [sys.executable, "-m", "bench.micro.link", str(leader.network.port)]
+    follower = await asyncio.create_subprocess_exec(*command, stdout=subprocess.PIPE)
+    assert follower.stdout is not None
+    if not (port := await follower.stdout.readline()):
+        sys.exit("the follower has ended before its link was up")
+    try:
+        await leader.connect(int(port))
+        await report(leader)
+    finally:
+        follower.kill()
+        await follower.wait()
+        await leader.network.close()
 
 
 def main() -> None:
-    """Start the other end, and measure."""
-    ports = [int(port) for port in sys.argv[1:]]
-    if ports:
-        uvloop.run(follow(ports))
-        return
-    ports = free_ports(2)
-    command = [sys.executable, "-m", "bench.micro.link", *map(str, ports)]
-    with subprocess.Popen(command) as follower:
-        try:
-            uvloop.run(lead(ports))
-        finally:
-            follower.kill()
+    """With the leader's port as its argument, this process is the follower."""
+    uvloop.run(follow(int(sys.argv[1])) if sys.argv[1:] else lead())
 
 
 if __name__ == "__main__":
