@@ -67,11 +67,12 @@ class Cluster:
             asyncio.run(sample(api.core, api.here, at_s))
 
 
-@pytest.fixture(scope="module")
-def unchanged() -> Cluster:
-    cluster = Cluster()
-    assert len(cluster.holders) == 3
-    return cluster
+@pytest.fixture
+def cluster() -> Cluster:
+    """One for each test: even browsing appends an entry, of which `far` hears only with the next report."""
+    made = Cluster()
+    assert len(made.holders) == 3
+    return made
 
 
 def _messages(page: dict[str, Any]) -> list[dict[str, Any]]:
@@ -93,21 +94,21 @@ def _messages(page: dict[str, Any]) -> list[dict[str, Any]]:
         "health/checks/node-is-quorum-critical",
     ],
 )
-def test_all_nodes_answer_alike(unchanged: Cluster, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_all_nodes_answer_alike(cluster: Cluster, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queue_reader, "QUEUES_MAX", 2)
     monkeypatch.setattr(queue_reader, "COUNTED_MAX", 1)
-    responses = [api("GET", path) for api in unchanged.apis.values()]
+    responses = [api("GET", path) for api in cluster.apis.values()]
     assert {each.status for each in responses} == {200}
     # The rates of the counters decay from one request to the next.
     bodies = [re.sub(rb'"rate":[0-9.]+', b"", each.body) for each in responses]
     assert bodies == [bodies[0]] * len(bodies)
 
 
-def test_the_numbers_are_the_true_ones(unchanged: Cluster) -> None:
-    far = unchanged.far
+def test_the_numbers_are_the_true_ones(cluster: Cluster) -> None:
+    far = cluster.far
     queue = far("GET", QUEUE).json
     assert (queue["messages_ready"], queue["messages_unacknowledged"], queue["consumers"]) == (10, 2, 1)
-    assert (queue["shard"], queue["members"]) == (unchanged.shard, [f"n{n}" for n in unchanged.holders])
+    assert (queue["shard"], queue["members"]) == (cluster.shard, [f"n{n}" for n in cluster.holders])
     assert far("GET", "overview").json["queue_totals"]["messages"] == 13
     status = json.loads(asyncio.run(far.read("/status")))
     assert [(each["name"], each["ready"]) for each in status["queues"]] == [
@@ -115,15 +116,13 @@ def test_the_numbers_are_the_true_ones(unchanged: Cluster) -> None:
         ("other", 1),
         ("q", 10),
     ]
-    shard = status["shards"][unchanged.shard]
+    shard = status["shards"][cluster.shard]
     assert [each["node"] for each in shard["replicas"]] == queue["members"]
     assert (shard["leader"], shard["log_bytes"], status["moves"]) == (queue["leader"], 0, [])
 
 
-def test_sums_of_metrics_over_all_nodes_count_each_message_once(unchanged: Cluster) -> None:
-    lines = [
-        line for api in unchanged.apis.values() for line in asyncio.run(api.read("/metrics")).split("\n")
-    ]
+def test_sums_of_metrics_over_all_nodes_count_each_message_once(cluster: Cluster) -> None:
+    lines = [line for api in cluster.apis.values() for line in asyncio.run(api.read("/metrics")).split("\n")]
     assert sum(float(line.split()[1]) for line in lines if line.startswith("rabbitmq_queue_messages ")) == 13
 
 
@@ -132,34 +131,33 @@ def test_sums_of_metrics_over_all_nodes_count_each_message_once(unchanged: Clust
 )
 @pytest.mark.parametrize("part_bytes_max", [300, remote_search.PART_BYTES_MAX])
 def test_browsing_gives_the_same_pages(
-    unchanged: Cluster, query: str, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, query: str, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote_search, "PART_BYTES_MAX", part_bytes_max)
-    near, far = [api("GET", f"{QUEUE}/messages?{query}").json for api in (unchanged.near, unchanged.far)]
+    near, far = [api("GET", f"{QUEUE}/messages?{query}").json for api in (cluster.near, cluster.far)]
     assert near["messages"]
     assert (_messages(far), far["next"]) == (_messages(near), near["next"])
 
 
 def test_a_search_in_parts_reads_no_more_than_one_in_place(
-    unchanged: Cluster, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(search, "SEARCHED_MAX", 6)
     monkeypatch.setattr(remote_search, "PART_S", 0)
-    near, far = [api("GET", f"{QUEUE}/messages?text=never").json for api in (unchanged.near, unchanged.far)]
+    near, far = [api("GET", f"{QUEUE}/messages?text=never").json for api in (cluster.near, cluster.far)]
     assert near["next"] is not None
     assert far == near
 
 
-def test_a_payload_is_downloaded_in_parts(unchanged: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_payload_is_downloaded_in_parts(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(remote_search, "PART_BYTES_MAX", 1)
     monkeypatch.setattr(remote_search, "BODY_PART_BYTES_MAX", 200_000)
-    (last,) = unchanged.far("GET", f"{QUEUE}/messages?state=ready&position=10&truncate=0").json["messages"]
+    (last,) = cluster.far("GET", f"{QUEUE}/messages?state=ready&position=10&truncate=0").json["messages"]
     assert last["payload_bytes"] == len(LARGE)
-    assert unchanged.far("GET", f"{QUEUE}/messages/{last['id']}/payload").body == LARGE
+    assert cluster.far("GET", f"{QUEUE}/messages/{last['id']}/payload").body == LARGE
 
 
-def test_operations_on_messages_and_pause() -> None:
-    cluster = Cluster()
+def test_operations_on_messages_and_pause(cluster: Cluster) -> None:
     far = cluster.far
     assert far("POST", f"{QUEUE}/messages/delete", {"text": "message 3"}).json["deleted"] == 1
     assert far("POST", f"{QUEUE}/messages/move", {"all": True, "limit": 4, "to": "empty"}).json["moved"] == 4
@@ -182,8 +180,7 @@ def test_rates_and_samples_come_from_the_replicas(monkeypatch: pytest.MonkeyPatc
             assert {each["sample"] for each in samples} == expected
 
 
-def test_the_last_replica_answers_and_then_the_queue_is_down() -> None:
-    cluster = Cluster()
+def test_the_last_replica_answers_and_then_the_queue_is_down(cluster: Cluster) -> None:
     far, world = cluster.far, cluster.sim.world
     leader = far.core.host.handles[cluster.shard].leader
     *first, last = sorted(cluster.holders, key=lambda node: node != leader)
@@ -199,8 +196,7 @@ def test_the_last_replica_answers_and_then_the_queue_is_down() -> None:
     assert json.loads(asyncio.run(far.read("/status", **LENIENT)))["queues"][-1]["ready"] is None
 
 
-def test_a_caller_that_expects_numbers_gets_them_or_an_error() -> None:
-    cluster = Cluster()
+def test_a_caller_that_expects_numbers_gets_them_or_an_error(cluster: Cluster) -> None:
     far, reason = cluster.far, rf"no replica of shard [0-9, ]*{cluster.shard}[0-9, ]* responds"
     for node in cluster.holders:
         cluster.sim.world.crash(node)
@@ -227,14 +223,15 @@ def _series_of_shards(api: SimulatedApi) -> dict[tuple[str, int], float]:
     return {(name, int(gid)): float(value) for name, gid, value in found}
 
 
-def test_every_node_has_the_series_of_every_shard(unchanged: Cluster) -> None:
+def test_every_node_has_the_series_of_every_shard(cluster: Cluster) -> None:
     """As it had when every node had every shard."""
-    of_three, shards = _series_of_shards(Cluster(3).near), range(1, unchanged.sim.roster.shard_count + 1)
+    cluster.run(1_000)  # until the leader has reported the last entry to `far`
+    of_three, shards = _series_of_shards(Cluster(3).near), range(1, cluster.sim.roster.shard_count + 1)
     expected = {*of_three, *[(name, shard) for name, gid in of_three if gid for shard in shards]}
-    assert all(_series_of_shards(api).keys() == expected for api in unchanged.apis.values())
+    assert all(_series_of_shards(api).keys() == expected for api in cluster.apis.values())
     near, far = [
-        {name: value for (name, gid), value in _series_of_shards(api).items() if gid == unchanged.shard}
-        for api in (unchanged.near, unchanged.far)
+        {name: value for (name, gid), value in _series_of_shards(api).items() if gid == cluster.shard}
+        for api in (cluster.near, cluster.far)
     ]
     assert far["warren_raft_log_bytes"] == far["warren_entries_applied_total"] == 0
     assert far["rabbitmq_raft_term"] == near["rabbitmq_raft_term"] > 0
@@ -263,8 +260,7 @@ def test_a_replica_that_arrives_has_not_grown_and_one_that_leaves_lowers_no_coun
     assert confirms() >= before > 0
 
 
-def test_every_node_sees_what_has_been_copied_for_a_move() -> None:
-    cluster = Cluster()
+def test_every_node_sees_what_has_been_copied_for_a_move(cluster: Cluster) -> None:
     assert all(api("GET", "cluster").json["moves"] == [] for api in cluster.apis.values())
     stopped = next(node for node in cluster.apis if node not in (*cluster.holders, cluster.far.core.node_id))
     cluster.sim.world.crash(stopped)  # so that the move stays in flight
