@@ -73,7 +73,7 @@ class Peers:
         return HEADER.pack(node, boot << EPOCH_SHIFT, 1) + data
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def peers() -> Peers:
     return Peers()
 

@@ -28,7 +28,7 @@ REQUESTS: list[tuple[str, str, Any, tuple[str, ...]]] = [
     ("GET", "whoami", None, EVERYBODY),
     ("GET", "queues", None, EVERYBODY),
     ("GET", "vhosts", None, EVERYBODY),
-    ("PUT", "queues/%2F/q", {}, EVERYBODY),
+    ("PUT", "queues/%2F/new", {}, EVERYBODY),
     ("POST", "bindings/%2F/e/amq.fanout/q/q", {}, EVERYBODY),
     ("POST", "exchanges/%2F/amq.fanout/publish", MESSAGE, EVERYBODY),
     ("POST", "queues/%2F/q/get", GET, EVERYBODY),
@@ -55,10 +55,11 @@ REQUESTS: list[tuple[str, str, Any, tuple[str, ...]]] = [
 ]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def api() -> ApiDriver:
     """Each user is called as its tag, and may do everything in `/`."""
     api_client = ApiDriver()
+    api_client.alone.declare("q")
     api_client.add_vhost("other")
     queue = changes.declare_queue(
         0, "other", "q", durable=True, exclusive=False, auto_delete=False, arguments={}, group=1, session=1

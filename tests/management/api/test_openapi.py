@@ -25,7 +25,7 @@ def fill(path: str) -> str:
     return re.sub(r"{(\w+)}", lambda found: NAMES.get(found[1], "x"), path).removeprefix("/")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def api() -> ApiDriver:
     api_client = ApiDriver()
     api_client.alone.declare("jobs")
@@ -88,7 +88,7 @@ LARGE = [
     for method in item
     if method.upper() in METHODS
     for name in ("", LONG, "%FF")
-    if name or method != "delete"  # the other requests need what is there
+    if name or method != "delete"  # deleting a built-in exchange gets 401
 ]
 
 

@@ -12,7 +12,7 @@ from node.protocols.amqp091.session.session import AmqpSession
 from tests.management.api.client import ApiDriver
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def api() -> ApiDriver:
     api_client = ApiDriver()
     api_client.add_user("nobody")

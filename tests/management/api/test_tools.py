@@ -17,7 +17,7 @@ MESSAGES = ("messages", "messages_ready", "messages_unacknowledged")
 STATS = tuple(f"message_stats.{each}" for each in ("ack", "deliver", "deliver_get", "publish", "redeliver"))
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def api() -> ApiDriver:
     api_client = ApiDriver()
     for name in ("jobs", "jobs.urgent", "other"):

@@ -7,7 +7,7 @@ from tests.management.api.client import ApiDriver
 NOTHING = {"count": 0, "names": []}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def api() -> ApiDriver:
     api_client = ApiDriver()
     api_client.alone.declare("jobs", "old-jobs", *[f"log{number:02}" for number in range(12)])
