@@ -25,6 +25,9 @@ class Behaviour(IntEnum):
     RELAY = version.RELAY
     """Nodes without a replica use a shard through its leader. Shards answer probes, and save unreported overflows.
     Queues move between shards."""
+    MQTT = 18
+    """Shards keep MQTT sessions, wills and retained messages, and the metadata their subscriptions. Transient groups
+    have an inbox and carry announcements."""
 
 
 NEWEST = max(Behaviour)
