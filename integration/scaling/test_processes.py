@@ -85,7 +85,7 @@ def serve(node: Node, *flags: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(line, capture_output=True, text=True, timeout=READY_S_MAX)
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def single(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """One node of two processes, without a secret unless storage nodes must join it."""
     alone = settings(2, cluster_secret=SECRET if IS_RELAYED else None, peers=None)
