@@ -1,0 +1,1 @@
+"""MQTT's topic names and topic filters, and the trees that match them."""

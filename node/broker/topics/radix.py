@@ -1,0 +1,148 @@
+"""A radix tree over the levels of topics or filters.
+
+Every node but the root has a value or at least two children. So a path of any depth costs at
+most two nodes, and the tree's shape depends only on what it holds.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, insort
+from collections.abc import Iterator, Mapping
+from types import MappingProxyType
+from typing import Any, Final, Generic, TypeVar
+
+V = TypeVar("V")
+
+_NO_CHILDREN: Final[Mapping[str, Any]] = MappingProxyType({})
+
+
+class Branches(dict[str, "Node[V]"]):
+    """The children of a node by their first level."""
+
+    __slots__ = ("count", "levels")
+
+    def __init__(self) -> None:
+        self.levels: list[str] = []  # the keys, sorted
+        self.count = 0  # of the values at any depth
+
+
+class Node(Generic[V]):
+    __slots__ = ("branches", "tail", "value")
+
+    def __init__(self, tail: str = "") -> None:
+        self.tail = tail  # the levels after the first, each with the slash before it
+        self.value: V | None = None
+        self.branches: Branches[V] | None = None
+
+    @property
+    def children(self) -> Mapping[str, Node[V]]:
+        return self.branches or _NO_CHILDREN
+
+    @property
+    def count_below(self) -> int:
+        return self.branches.count if self.branches else 0
+
+    @property
+    def count(self) -> int:
+        return self.count_below + (self.value is not None)
+
+
+def descend(root: Node[V], path: str) -> tuple[list[tuple[Node[V], str]], Node[V], str]:
+    """Follow `path` as far as whole nodes match.
+
+    Returns the steps taken (a parent and its child's level), the node reached, and the rest of
+    the path in the form of a tail.
+    """
+    steps: list[tuple[Node[V], str]] = []
+    node, text, at = root, f"/{path}/", 0
+    while node.branches and at < len(text) - 1:
+        end = text.index("/", at + 1)
+        level = text[at + 1 : end]
+        child = node.branches.get(level)
+        if child is None or not text.startswith(child.tail + "/", end):
+            break
+        steps.append((node, level))
+        node, at = child, end + len(child.tail)
+    return steps, node, text[at:-1]
+
+
+def get(root: Node[V], path: str) -> V | None:
+    _, node, rest = descend(root, path)
+    return None if rest else node.value
+
+
+def put(root: Node[V], path: str, value: V) -> None:
+    steps, node, rest = descend(root, path)
+    while rest:
+        level, slash, tail = rest[1:].partition("/")
+        steps.append((node, level))
+        node, rest = _grow(node, level, slash + tail)
+    if node.value is None:
+        _add_to_counts(steps, 1)
+    node.value = value
+
+
+def _grow(parent: Node[V], level: str, tail: str) -> tuple[Node[V], str]:
+    """Add a child, or split one where it departs from `tail`. Returns it and the tail's rest."""
+    old = parent.children.get(level)
+    if old is None:
+        leaf: Node[V] = Node(tail)
+        _attach(parent, level, leaf)
+        return leaf, ""
+    shared = 0
+    for ours, theirs in zip(tail.split("/")[1:], old.tail.split("/")[1:], strict=False):
+        if ours != theirs:
+            break
+        shared += 1 + len(ours)
+    fork: Node[V] = Node(tail[:shared])
+    old_level, slash, old_tail = old.tail[shared + 1 :].partition("/")
+    old.tail = slash + old_tail
+    _attach(fork, old_level, old)
+    assert parent.branches
+    parent.branches[level] = fork
+    return fork, tail[shared:]
+
+
+def _attach(parent: Node[V], level: str, child: Node[V]) -> None:
+    if parent.branches is None:
+        parent.branches = Branches()
+    parent.branches[level] = child
+    parent.branches.count += child.count
+    insort(parent.branches.levels, level)
+
+
+def pop(root: Node[V], path: str) -> V | None:
+    steps, node, rest = descend(root, path)
+    if rest or node.value is None:
+        return None
+    value, node.value = node.value, None
+    _add_to_counts(steps, -1)
+    if not node.branches:
+        node, level = steps[-1]
+        assert node.branches
+        del node.branches[level]
+        del node.branches.levels[bisect_left(node.branches.levels, level)]
+    if node is not root and node.value is None and len(node.children) == 1:
+        [(level, child)] = node.children.items()
+        node.tail += f"/{level}{child.tail}"
+        node.value, node.branches = child.value, child.branches
+    if not node.branches:
+        node.branches = None
+    return value
+
+
+def _add_to_counts(steps: list[tuple[Node[V], str]], change: int) -> None:
+    for parent, _ in steps:
+        assert parent.branches
+        parent.branches.count += change
+
+
+def paths(root: Node[V]) -> Iterator[str]:
+    """The paths that have a value."""
+    stack = [(level, child) for level, child in root.children.items()]
+    while stack:
+        path, node = stack.pop()
+        path += node.tail
+        if node.value is not None:
+            yield path
+        stack += ((f"{path}/{level}", child) for level, child in node.children.items())
