@@ -10,7 +10,7 @@ checks whatever depends on the state. Like RabbitMQ, the builders strip CR and L
 # ruff: noqa: PLR0917 - a command has as many arguments as the method of the protocol, in its order
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from enum import IntEnum
 from typing import Any
 
@@ -22,7 +22,9 @@ from node.broker.metadata.policies.definition import check_definition
 from node.broker.metadata.policies.parameter import write_value
 from node.broker.metadata.policies.policy import check_apply_to
 from node.broker.metadata.records import Scope, VhostMetadata
+from node.broker.metadata.subscriptions import IDENTIFIER_MAX, Subscription
 from node.broker.regex.compiler import compile_pattern
+from node.broker.topics.names import is_valid_filter
 from node.errors import PreconditionFailed
 
 Parts = tuple[bytes, ...]
@@ -61,6 +63,9 @@ class ChangeKind(IntEnum):
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
     CLEAR_PARAMETER = 35
+    JOIN_MQTT = 40
+    SUBSCRIBE = 41
+    DECLARE_SHARE = 42
 
 
 FIELDS: dict[int, str] = {
@@ -94,6 +99,9 @@ FIELDS: dict[int, str] = {
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
     ChangeKind.CLEAR_PARAMETER: "Qsss",
+    ChangeKind.JOIN_MQTT: "QQ",
+    ChangeKind.SUBSCRIBE: "QssQQxsxs",
+    ChangeKind.DECLARE_SHARE: "QssQx",
 }
 """The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""
 
@@ -366,6 +374,67 @@ def switch_move(request_id: int, uid: int, move: int, *, source: int, target: in
 def end_move(request_id: int, uid: int, move: int) -> Parts:
     """The shard that the record names serves the queue again. Reply: whether this command has ended the move."""
     return _command(ChangeKind.END_MOVE, request_id, uid, move)
+
+
+def join_mqtt(request_id: int, shard_count: int) -> Parts:
+    """The submitting node serves MQTT until its epoch ends (`Behaviour.MQTT`). Reply: the uid of its join.
+
+    The cluster's first join fixes the shard count. A node that has joined already gets the same uid again.
+    """
+    return _command(ChangeKind.JOIN_MQTT, request_id, shard_count)
+
+
+def subscribe(
+    request_id: int,
+    vhost: str,
+    client_id: str,
+    session: int,
+    *,
+    group: int,
+    arguments: Arguments,
+    added: Mapping[str, Subscription],
+    removed: Sequence[str],
+) -> Parts:
+    """Change the filters of a kept session. Reply: its QueueRecord, or 404, 405 (a newer session has the queue), 406.
+
+    The session's first command declares its queue, in place of any other of that name. Raises 406 here for an invalid
+    filter to add.
+    """
+    for topic_filter, subscription in added.items():
+        _check_filter(topic_filter)
+        assert subscription.qos in (0, 1, 2)
+        assert 0 <= subscription.identifier <= IDENTIFIER_MAX
+    options = b"".join([_SIZE.pack(subscription.pack()) for subscription in added.values()])
+    filters = ("\0".join(added), options, "\0".join(filter(is_valid_filter, removed)))
+    queue = (group, encode_table(arguments))
+    return _command(ChangeKind.SUBSCRIBE, request_id, vhost, client_id, session, *queue, *filters)
+
+
+def declare_share(
+    request_id: int, vhost: str, share_filter: str, *, group: int, arguments: Arguments
+) -> Parts:
+    """Give a shared subscription its queue, unless it has one. Reply: the QueueRecord, or 404, 405, 406."""
+    _check_filter(share_filter)
+    return _command(ChangeKind.DECLARE_SHARE, request_id, vhost, share_filter, group, encode_table(arguments))
+
+
+def _check_filter(topic_filter: str) -> None:
+    if not is_valid_filter(topic_filter):
+        raise PreconditionFailed(f"invalid topic filter {topic_filter!r}")
+
+
+def decode_filters(text: str) -> list[str]:
+    """No filter is empty or holds U+0000, so that character separates them."""
+    return [topic_filter for topic_filter in text.split("\0") if topic_filter]
+
+
+def decode_subscriptions(text: str, options: bytes) -> dict[str, Subscription]:
+    filters = decode_filters(text)
+    if len(options) != len(filters) * _SIZE.size:
+        raise PreconditionFailed("each topic filter needs its options")
+    return dict(
+        zip(filters, [Subscription.unpack(bits) for (bits,) in _SIZE.iter_unpack(options)], strict=True)
+    )
 
 
 def _command(kind: ChangeKind, *values: Any) -> Parts:

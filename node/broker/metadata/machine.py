@@ -21,6 +21,8 @@ from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import MetadataContext
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.moves import Moves
+from node.broker.metadata.state.mqtt import Mqtt
+from node.broker.metadata.state.mqtt_commands import MqttCommands
 from node.broker.metadata.state.parameters import Parameters
 from node.broker.metadata.state.policies import Policies
 from node.broker.metadata.state.topology import Topology
@@ -49,8 +51,8 @@ _BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 class MetadataMachine:
     """One node's replica of the metadata. Dispatches commands to its parts, and handles those that span several.
 
-    Readers query the parts: `vhosts`, `topology`, `accounts`, `limits`, `policies`, `parameters`. A part keeps its
-    identity across a restore.
+    Readers query the parts: `vhosts`, `topology`, `accounts`, `limits`, `policies`, `parameters`, `mqtt`. A part
+    keeps its identity across a restore.
 
     Args:
         local_node: whose sessions get replies. It has no influence on the state.
@@ -72,9 +74,15 @@ class MetadataMachine:
         self.policies = Policies(context)
         self.parameters = Parameters(context)
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
-        self.moves = Moves(context, self.topology)
-        topology = TopologyCommands(context, self.topology, self.limits)
-        self._handlers: dict[int, Callable[..., Any]] = {
+        self.mqtt = Mqtt(context, self.topology)
+        self.moves = Moves(context, self.topology, self.mqtt)
+        self._handlers = self._make_handlers()
+        self._create_defaults()
+
+    def _make_handlers(self) -> dict[int, Callable[..., Any]]:
+        topology = TopologyCommands(self._context, self.topology, self.limits)
+        mqtt = MqttCommands(self._context, self.topology, self.limits, self.mqtt)
+        return {
             ChangeKind.DECLARE_EXCHANGE: topology.apply_declare_exchange,
             ChangeKind.DELETE_EXCHANGE: topology.apply_delete_exchange,
             ChangeKind.BIND_QUEUE: topology.apply_bind_queue,
@@ -105,8 +113,10 @@ class MetadataMachine:
             ChangeKind.CLEAR_POLICY: self.policies.apply_clear,
             ChangeKind.SET_PARAMETER: self.parameters.apply_set,
             ChangeKind.CLEAR_PARAMETER: self.parameters.apply_clear,
+            ChangeKind.JOIN_MQTT: mqtt.apply_join,
+            ChangeKind.SUBSCRIBE: mqtt.apply_subscribe,
+            ChangeKind.DECLARE_SHARE: mqtt.apply_declare_share,
         }
-        self._create_defaults()
 
     @property
     def routes_version(self) -> int:
@@ -153,6 +163,7 @@ class MetadataMachine:
             self._context.rows.change_log = []
         self.topology.drop_exclusive_queues(meta.origin)
         self.limits.drop_connections_of(meta.origin)
+        self.mqtt.drop_node(meta.origin)
         self._emit_row_changes(meta, 0, is_everywhere=True)
         return self._take_effects()
 
@@ -188,6 +199,7 @@ class MetadataMachine:
             self.parameters,
             self.uid_gaps,
             self.moves,
+            self.mqtt,
         )
         context.clear()
         for part in parts:

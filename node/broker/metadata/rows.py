@@ -48,6 +48,10 @@ class RowKind(IntEnum):
     MOVE = 14
     POLICY = 32
     PARAMETER = 33
+    MQTT_SHARDS = 40
+    MQTT_NODE = 41
+    MQTT_QUEUE = 42
+    SUBSCRIPTION = 43
 
 
 class HeaderRow(NamedTuple):
@@ -127,6 +131,10 @@ FIELDS: dict[int, str] = {
     RowKind.MOVE: "QQQQ",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
+    RowKind.MQTT_SHARDS: "Q",
+    RowKind.MQTT_NODE: "Q",
+    RowKind.MQTT_QUEUE: "QsQ",
+    RowKind.SUBSCRIPTION: "QsQ",
 }
 """The fields of each kind of row, in the letters of `changes.FIELDS`."""
 
@@ -187,6 +195,10 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.MOVE: tuple,
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
+    RowKind.MQTT_SHARDS: tuple,
+    RowKind.MQTT_NODE: tuple,
+    RowKind.MQTT_QUEUE: tuple,
+    RowKind.SUBSCRIPTION: tuple,
 }
 
 

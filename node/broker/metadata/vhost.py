@@ -50,6 +50,7 @@ class Vhost:
     __slots__ = (
         "_cache_weight",
         "_cached",
+        "_has_looked_up_queues",
         "_links",
         "_rows",
         "_version",
@@ -72,6 +73,8 @@ class Vhost:
         self._cache_weight = 0  # of all cached routes
         # How many bindings lead to exchanges, and how many exchanges were declared with an alternate one.
         self._links = 0
+        # Whether a cached route may lead through the default exchange, as the alternate exchange of another.
+        self._has_looked_up_queues = False
         self.exchanges[""] = ExchangeNode(ExchangeRecord(0, name, "", "direct"))
         for exchange, kind in PREDECLARED:
             policy_lookup = PolicyLookup(self.vhost_policies, "exchange", exchange)
@@ -93,7 +96,9 @@ class Vhost:
         """Add a queue. Its name must be free."""
         node = self.queues[record.name] = QueueNode(record)
         self._rows.put(RowKind.QUEUE, record.uid, record)
-        self._on_new_name()
+        if self._has_looked_up_queues:
+            self._has_looked_up_queues = False
+            self._on_new_name()
         return node
 
     def change_queue(self, node: QueueNode, record: QueueRecord) -> None:
@@ -238,6 +243,7 @@ class Vhost:
         if node.record.name:
             matched = node.matcher.match(routing_keys, message)
         else:  # the default exchange is the alternate exchange of another one, or a message is being traced
+            self._has_looked_up_queues = True
             queue_names = [key for key in routing_keys if key in self.queues]
             matched = [Binding(IMPLICIT_UID, node, self.queues[key], key, EMPTY) for key in queue_names]
         alternate = node.record.alternate

@@ -7,6 +7,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.metadata.records import NO_MOVE, Move, Phase
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.mqtt import Mqtt
 from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
@@ -16,12 +17,13 @@ class Moves:
 
     ROW_KINDS = (RowKind.MOVE,)
 
-    def __init__(self, context: MetadataContext, topology: Topology) -> None:
+    def __init__(self, context: MetadataContext, topology: Topology, mqtt: Mqtt) -> None:
         self._context = context
         self._topology = topology
+        self._mqtt = mqtt
         self._last: dict[int, Move] = {}
         self.active: dict[int, Move] = {}
-        topology.on_drop = self._drop
+        topology.on_drop.append(self._drop)
 
     def last(self, uid: int) -> Move:
         return self._last.get(uid, NO_MOVE)
@@ -32,6 +34,8 @@ class Moves:
         record = self._topology.queue_by_uid(uid)
         if self._context.version < Behaviour.RELAY or record is None or record.exclusive:
             return False
+        if self._mqtt.is_session_queue(uid):
+            return False  # it must stay with its session
         # One source at a time: each has chosen its target without knowing of the others.
         is_free = uid not in self.active and all(move.source == source for move in self.active.values())
         if not is_free or record.group != source or target == source:

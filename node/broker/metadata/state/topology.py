@@ -33,7 +33,7 @@ class Topology:
         self._queues: dict[int, QueueNode] = {}
         self._by_group: dict[int, dict[int, None]] = {}  # by group, uid
         self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # exclusive queues by node, session, uid
-        self.on_drop: Callable[[int], None] = lambda _uid: None
+        self.on_drop: list[Callable[[int], None]] = []  # each gets the uid of a queue that is gone
 
     @property
     def has_event_bindings(self) -> bool:
@@ -235,7 +235,8 @@ class Topology:
         self._vhosts[record.vhost].remove_queue(node)
         del self._queues[record.uid]
         self._leave_group(record)
-        self.on_drop(uid)
+        for on_drop in self.on_drop:
+            on_drop(uid)
         if record.owner is not None:
             sessions = self._owned[record.owner.node]
             del sessions[record.owner.session][record.uid]

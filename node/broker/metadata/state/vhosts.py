@@ -17,10 +17,19 @@ class Vhosts:
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
         self._metadata: dict[str, VhostMetadataRow] = {}  # by vhost
+        self._names: dict[int, str] = {}  # by uid
 
     def names(self) -> list[str]:
         """All vhosts, in order of creation."""
         return list(self._context.vhosts)
+
+    def uid_of(self, name: str) -> int:
+        """0 if there is no such vhost. One that is deleted and added again has a new uid."""
+        host = self._context.vhosts.get(name)
+        return host.uid if host is not None else 0
+
+    def name_of(self, uid: int) -> str | None:
+        return self._names.get(uid)
 
     def metadata(self, name: str) -> VhostMetadata:
         row = self._metadata.get(name)
@@ -46,6 +55,7 @@ class Vhosts:
         if row is not None:
             context.rows.drop(RowKind.VHOST_METADATA, row.uid)
         del context.vhosts[host.name]
+        del self._names[host.uid]
         context.routes_version.increment()
         context.rows.drop(RowKind.VHOST, host.uid)
 
@@ -57,10 +67,12 @@ class Vhosts:
 
     def clear(self) -> None:
         self._metadata.clear()
+        self._names.clear()
 
     def _put(self, uid: int, name: str) -> None:
         context = self._context
         context.vhosts[name] = Vhost(uid, name, context.rows, context.routes_version)
+        self._names[uid] = name
         context.routes_version.increment()
         context.rows.put(RowKind.VHOST, uid, name)
 

@@ -1,0 +1,110 @@
+"""The commands by which nodes begin to serve MQTT, and kept sessions subscribe."""
+
+# ruff: noqa: PLR0917 - every handler takes `meta` and the fields of its command, in order
+
+from cluster.replication.state_machine import Meta
+from node.broker.argument_tables import decode_table
+from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
+from node.broker.metadata.changes import decode_filters, decode_subscriptions
+from node.broker.metadata.declare_checks import check_queue_arguments, describe_queue, locked_error
+from node.broker.metadata.effects import QueueEnd
+from node.broker.metadata.policies.lookup import PolicyLookup
+from node.broker.metadata.records import QueueRecord, Scope
+from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.limits import ResourceLimits
+from node.broker.metadata.state.mqtt import Mqtt
+from node.broker.metadata.state.topology import Topology
+from node.broker.metadata.subscriptions import Subscription, session_queue_name, share_queue_name
+from node.broker.queue_arguments import settings_of
+from node.broker.topics.names import split_share
+from node.broker.version import Behaviour
+from node.errors import PreconditionFailed, ResourceLocked
+
+
+class MqttCommands:
+    """Validates each command, and then changes `Mqtt` and the `Topology`. Each that succeeds raises the revision."""
+
+    def __init__(
+        self, context: MetadataContext, topology: Topology, limits: ResourceLimits, mqtt: Mqtt
+    ) -> None:
+        self._context = context
+        self._topology = topology
+        self._limits = limits
+        self._mqtt = mqtt
+
+    def apply_join(self, meta: Meta, shard_count: int) -> int:
+        self._check_version()
+        if not shard_count:
+            raise PreconditionFailed("MQTT needs at least one shard")
+        if not self._mqtt.shard_count:
+            self._mqtt.put_shard_count(self._context.new_uid(meta), shard_count)
+        uid = self._context.new_uid(meta)
+        if meta.origin not in self._mqtt.nodes:
+            self._mqtt.put_node(uid, meta.origin)
+        return self._mqtt.nodes[meta.origin]
+
+    def apply_subscribe(
+        self,
+        meta: Meta,
+        vhost: str,
+        client_id: str,
+        session: int,
+        group: int,
+        arguments: bytes,
+        added: str,
+        options: bytes,
+        removed: str,
+    ) -> QueueRecord:
+        self._check_version()
+        if not session:
+            raise PreconditionFailed("no session has the uid 0")
+        subscriptions, name = decode_subscriptions(added, options), session_queue_name(client_id)
+        record = self._topology.queue(vhost, name)
+        queue = self._mqtt.queue(record.uid) if record is not None else None
+        if queue is not None and queue.session > session:
+            raise ResourceLocked(f"{describe_queue(vhost, name)} belongs to a newer session")
+        if record is None or queue is None or queue.session < session:
+            record = self._declare(meta, vhost, name, group, arguments)
+            queue = self._mqtt.put_queue(self._context.new_uid(meta), record.uid, client_id, session)
+        self._mqtt.change_filters(meta, queue, subscriptions, decode_filters(removed))
+        self._context.new_uid(meta)
+        return record
+
+    def apply_declare_share(
+        self, meta: Meta, vhost: str, share_filter: str, group: int, arguments: bytes
+    ) -> QueueRecord:
+        """A queue that has the name already is used with its messages: it may stem from imported definitions."""
+        self._check_version()
+        if not split_share(share_filter)[0]:
+            raise PreconditionFailed("not the filter of a shared subscription")
+        name = share_queue_name(share_filter)
+        record = self._topology.queue(vhost, name) or self._declare(meta, vhost, name, group, arguments)
+        if record.exclusive:
+            raise locked_error(record)
+        uid = self._context.new_uid(meta)
+        if self._mqtt.queue(record.uid) is None:
+            queue = self._mqtt.put_queue(uid, record.uid, "", 0)
+            self._mqtt.change_filters(meta, queue, {share_filter: Subscription(1)}, ())
+        return record
+
+    def _declare(self, meta: Meta, vhost: str, name: str, group: int, arguments: bytes) -> QueueRecord:
+        """A new durable queue, in place of any that has the name."""
+        host = self._context.require_vhost(vhost)
+        old, limit = host.queues.get(name), self._limits.of(Scope.VHOST, vhost)
+        if old is None and is_reached(limit, QUEUES, len(host.queues)):
+            raise too_many_queues(vhost, name, limit[QUEUES])
+        table = decode_table(arguments)
+        check_queue_arguments(
+            vhost, name, table, durable=True, exclusive=False, version=self._context.version
+        )
+        if old is not None:
+            self._topology.drop_queue(old.record.uid, QueueEnd.REPLACED)
+        lookup = PolicyLookup(host.vhost_policies, settings_of(arguments).type, name)
+        uid = self._context.new_uid(meta)
+        record = QueueRecord(uid, host.name, name, group, True, False, arguments, None, lookup)
+        self._topology.put_queue(record)
+        return record
+
+    def _check_version(self) -> None:
+        if self._context.version < Behaviour.MQTT:
+            raise PreconditionFailed("MQTT needs all nodes to be upgraded")

@@ -1,0 +1,79 @@
+"""What the metadata knows of MQTT's subscriptions, and the names of the queues that serve them."""
+
+import hashlib
+import re
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from node.broker.metadata.records import NAME_SIZE_MAX
+from node.broker.topics.names import SHARE_PREFIX
+
+IDENTIFIER_MAX: Final = (1 << 28) - 1
+"""The highest subscription identifier that a packet can hold."""
+
+_NEEDS_HASH: Final = re.compile(r"[\r\n]|~[0-9a-f]{64}\Z")
+"""No queue name has CR or LF. A text that looks hashed is hashed too, so that it cannot pose as another."""
+
+
+class Subscription(NamedTuple):
+    """The options of a subscription. `identifier` is 0 if it has none."""
+
+    qos: int
+    no_local: bool = False
+    retain_as_published: bool = False
+    identifier: int = 0
+
+    def pack(self) -> int:
+        """The options in 32 bits; the lowest four are as in SUBSCRIBE."""
+        return self.identifier << 4 | self.retain_as_published << 3 | self.no_local << 2 | self.qos
+
+    @staticmethod
+    def unpack(bits: int) -> "Subscription":
+        return Subscription(bits & 3, bool(bits & 4), bool(bits & 8), bits >> 4)
+
+
+@dataclass(slots=True)
+class MqttQueue:
+    """The queue of a kept session or of a shared subscription. Only the metadata changes it.
+
+    Args:
+        uid: of the queue.
+        client_id: empty for a shared subscription.
+        session: the session's uid in its home shard; 0 for a shared subscription.
+        filters: as the client wrote them, oldest first.
+    """
+
+    uid: int
+    vhost: str
+    client_id: str
+    session: int
+    filters: dict[str, Subscription] = field(default_factory=dict)
+
+
+class SubscriptionsChanged(NamedTuple):
+    """An effect at every node, before the reply: topics that match these filters may have other subscribers.
+
+    The filters have no `$share` prefix.
+    """
+
+    vhost: str
+    filters: tuple[str, ...]
+
+
+def session_queue_name(client_id: str) -> str:
+    """RabbitMQ's name, if a queue can have it. Different client ids get different names."""
+    return _queue_name("mqtt-subscription-", client_id, "qos1")
+
+
+def share_queue_name(share_filter: str) -> str:
+    """`$share/g/f` has the queue `mqtt-share-g/f`. Different filters get different names."""
+    return _queue_name("mqtt-share-", share_filter.removeprefix(SHARE_PREFIX), "")
+
+
+def _queue_name(prefix: str, text: str, suffix: str) -> str:
+    raw, room = text.encode("utf-8", "surrogateescape"), NAME_SIZE_MAX - len(prefix) - len(suffix)
+    if len(raw) > room or _NEEDS_HASH.search(text):
+        digest = "~" + hashlib.sha256(raw).hexdigest()
+        start = raw[: room - len(digest)].decode(errors="ignore")
+        text = start.replace("\r", "").replace("\n", "") + digest
+    return prefix + text + suffix
