@@ -39,7 +39,8 @@ from node.net.listener import Listener
 from node.protocols.amqp091.wire import codec
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
-from node.runtime.core_factory import amqp_sessions, make_core
+from node.runtime.client_ports import ClientPorts, configured_ports
+from node.runtime.core_factory import amqp_sessions, make_core, sessions_of
 from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import pause, stale_store_error
 from node.runtime.housekeeping import Housekeeping
@@ -113,7 +114,7 @@ def _open_ports(config: Config) -> list[OpenPort]:
         "http": config.http,
         "amqp/ssl": config.amqps,
         "https": config.https,
-    }
+    } | {port.protocol: address for port, address in configured_ports(config)}
     return [OpenPort(protocol, *address) for protocol, address in addresses.items() if address is not None]
 
 
@@ -201,6 +202,9 @@ class Node:
             config.connections_max,
             config.proxy_protocol_from,
             new_session=amqp_sessions(config),
+        )
+        self._ports = ClientPorts(
+            config, self._listener, self._resources.tls, partial(sessions_of, config, core)
         )
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._alarms = ResourceAlarms(config, core.host, environment, self._writer)
@@ -306,7 +310,7 @@ class Node:
         )
 
     async def _serve(self) -> None:
-        """Start the cluster port, then HTTP, then AMQP, and wait for the stop signal."""
+        """Start the cluster port, then HTTP, then those for clients, and wait for the stop signal."""
         await self._start_network()
         self._alarms.start()
         self._driver.start()
@@ -331,8 +335,7 @@ class Node:
             self._siblings,
             self._core,
             self._status,
-            self._listener,
-            self._resources.tls.for_amqp,
+            self._ports,
             self._fail,
         )
         if self._siblings.is_first:
@@ -346,8 +349,7 @@ class Node:
             self._tasks.append(
                 await begin_load(self._core, self._administration, resources.definitions, self._stop)
             )
-        await self._listener.start(resources.amqp)
-        await self._listener.start(resources.amqps, resources.tls.for_amqp)
+        await self._ports.start(resources.clients)
         self._status.serving = True
         self._tasks.append(_spawn(record(self._core, self._cluster_stats)))
         if self._siblings.is_first:
@@ -361,6 +363,9 @@ class Node:
             if self._stop.is_set():
                 return
             await pause(self._stop, TICK_MS / 1000)
+        for port, address in configured_ports(config):
+            if port.is_mqtt:
+                logger.info("node %s serves MQTT on %s (%s)", config.name, address, port.setting)
         logger.info(
             "node %s of cluster %s serves AMQP on %s (warren %s)",
             config.name,
@@ -400,6 +405,7 @@ class Node:
         self._housekeeping.stop()
         for task in self._tasks:
             task.cancel()
+        self._ports.stop_accepting()
         self._listener.close()
         self._resources.tls.close()
         self._driver.stop()
@@ -471,7 +477,7 @@ class Node:
         """Close the client connections gracefully, and transfer every leadership to another node."""
         if self._participant is not None:
             self._participant.stop()
-        self._listener.stop_accepting()
+        self._ports.stop_accepting()
         self._core.frontend.close_all("broker forced connection closure with reason 'shutdown'")
         self._driver.wake()
         with contextlib.suppress(TimeoutError):

@@ -104,6 +104,12 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--amqp-port", type=_port, default=5672, help="AMQP port of the first node (5672)")
     parser.add_argument("--http-port", type=_port, default=15672, help="HTTP port of the first node (15672)")
+    parser.add_argument("--mqtt-port", type=_port, help="MQTT port of the first node, such as 1883 (none)")
+    parser.add_argument(
+        "--web-mqtt-port",
+        type=_port,
+        help="port of the first node for MQTT over WebSocket, such as 8083 (none)",
+    )
     parser.add_argument(
         "--cluster-port", type=_port, default=7672, help="cluster port of the first node (7672)"
     )
@@ -168,7 +174,14 @@ def _dev(options: argparse.Namespace) -> int:
         return add_node(options.data)
     if options.restart is not None:
         return restart_node(options.data, options.restart)
-    ports = Ports(options.amqp_port, options.http_port, options.cluster_port, has_tls=options.tls)
+    ports = Ports(
+        options.amqp_port,
+        options.http_port,
+        options.cluster_port,
+        has_tls=options.tls,
+        mqtt=options.mqtt_port,
+        web_mqtt=options.web_mqtt_port,
+    )
     return run_dev(options.data, options.nodes, ports, options.processes)
 
 

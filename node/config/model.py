@@ -23,6 +23,7 @@ from node.config.addresses import (
     parse_networks,
     parse_peers,
 )
+from node.config.origins import parse_origins
 from node.config.sizes import parse_loose_size
 
 ENV_PREFIX = "WARREN_"
@@ -59,6 +60,7 @@ FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
 PeersField = Annotated[tuple[Member, ...], NoDecode, BeforeValidator(parse_peers)]
 NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
 NetworksField = Annotated[tuple[Network, ...], NoDecode, BeforeValidator(parse_networks)]
+OriginsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_origins)]
 TableField = Annotated[dict[str, str], NoDecode, BeforeValidator(_parse_table)]
 SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 
@@ -87,6 +89,18 @@ class Config(BaseSettings):
     )
     https: OptionalAddressField = Field(
         None, description="address for HTTP with TLS, host:port, usually with port 15671"
+    )
+    mqtt: OptionalAddressField = Field(
+        None, description="address for MQTT clients, host:port, usually with port 1883"
+    )
+    mqtts: OptionalAddressField = Field(
+        None, description="address for MQTT clients with TLS, host:port, usually with port 8883"
+    )
+    web_mqtt: OptionalAddressField = Field(
+        None, description="address for MQTT over WebSocket, host:port, usually with port 15675"
+    )
+    web_mqtts: OptionalAddressField = Field(
+        None, description="address for MQTT over WebSocket with TLS, host:port, usually with port 15676"
     )
     metrics: OptionalAddressField = Field(
         None,
@@ -125,7 +139,7 @@ class Config(BaseSettings):
         1,
         ge=1,
         le=PROCESSES_MAX,
-        description="number of processes of this node, each of which can use one core; they share its ports for AMQP",
+        description="number of processes of this node, each of which can use one core; they share its client ports",
     )
     cluster_port_step: int = Field(
         100,
@@ -135,8 +149,8 @@ class Config(BaseSettings):
     )
     proxy_protocol_from: NetworksField = Field(
         (),
-        description="addresses or networks of proxies whose AMQP connections begin with a PROXY protocol header: "
-        "10.0.0.0/24,...",
+        description="addresses or networks of proxies whose AMQP and MQTT connections begin with a PROXY protocol "
+        "header: 10.0.0.0/24,...",
     )
 
     tls_certificate_file: FileField = Field(
@@ -146,10 +160,11 @@ class Config(BaseSettings):
         None, description="private key of tls_certificate_file, without a password"
     )
     tls_ca_file: FileField = Field(
-        None, description="CA bundle that verifies the certificates of AMQP clients, in PEM"
+        None, description="CA bundle that verifies the certificates of AMQP and MQTT clients, in PEM"
     )
     tls_client_certificate: Literal["optional", "required"] = Field(
-        "optional", description="whether AMQP clients with TLS need a certificate: optional or required"
+        "optional",
+        description="whether AMQP and MQTT clients with TLS need a certificate: optional or required",
     )
     tls_login_from: Literal["common_name", "distinguished_name", "subject_alternative_name"] = Field(
         "common_name",
@@ -282,12 +297,67 @@ class Config(BaseSettings):
         16 << 20, ge=1, le=128 << 20, description="largest body of a message"
     )
     channels_max: int = Field(2047, ge=1, le=65535, description="largest number of channels on a connection")
-    connections_max: int = Field(65536, ge=1, description="largest number of client connections to this node")
+    connections_max: int = Field(
+        262144, ge=1, description="largest number of client connections to this node"
+    )
     heartbeat_s: int = Field(
         60,
         ge=0,
         le=65535,
         description="seconds between heartbeats that the node offers to clients; 0: no heartbeats",
+    )
+
+    mqtt_anonymous_user: str = Field(
+        "guest", description="user as whom MQTT clients log in without a name and a password; empty: none may"
+    )
+    mqtt_anonymous_password: str = Field("guest", description="password of mqtt_anonymous_user")
+    mqtt_certificate_login: bool = Field(
+        False, description="an MQTT client that shows a certificate is the user whom it names"
+    )
+    mqtt_vhost: str = Field(
+        "/",
+        min_length=1,
+        max_length=255,
+        description="virtual host of MQTT clients whose user name, port and certificate choose none",
+    )
+    mqtt_packet_size_bytes_max: SizeField = Field(
+        128 << 20,
+        ge=1 << 10,
+        description="largest MQTT packet from a client, if that is less than message_size_bytes_max",
+    )
+    mqtt_session_expiry_s_max: int = Field(
+        7 * 86_400,
+        ge=0,
+        le=0xFFFF_FFFF,
+        description="seconds for which an MQTT session is kept without its client, at most; MQTT 3 always gets this",
+    )
+    mqtt_session_messages_max: int = Field(
+        200_000,
+        ge=1,
+        le=(1 << 31) - 1,
+        description="largest number of messages that wait for a new kept MQTT session; the oldest are dropped",
+    )
+    mqtt_backlog_bytes_max: SizeField = Field(
+        32 << 20,
+        ge=64 << 10,
+        description="largest size of the messages that wait for one MQTT client with a clean session",
+    )
+    mqtt_retained_messages_max: int = Field(
+        1_000_000,
+        ge=0,
+        le=(1 << 31) - 1,
+        description="largest number of retained MQTT messages in a virtual host",
+    )
+    mqtt_retained_bytes_max: SizeField = Field(
+        256 << 20,
+        ge=0,
+        le=1 << 40,
+        description="largest size of the retained MQTT messages in a virtual host",
+    )
+    web_mqtt_origins: OriginsField = Field(
+        (),
+        description="origins of web pages that may use MQTT over WebSocket, besides those on the host that they "
+        "call: https://app.example.com,...; *: all",
     )
 
     raft_heartbeat_ms: int = Field(200, ge=10, le=10000, description="milliseconds between Raft heartbeats")
@@ -393,8 +463,14 @@ class Config(BaseSettings):
                 raise ValueError(
                     f"{name}: is missing, and amqps and https need it; `warren certs` makes one for tests"
                 )
+            if (self.mqtts or self.web_mqtts) and getattr(self, name) is None:
+                raise ValueError(
+                    f"{name}: is missing, and mqtts and web_mqtts need it; `warren certs` makes one for tests"
+                )
         if self.tls_client_certificate == "required" and self.tls_ca_file is None:
             raise ValueError("tls_ca_file: is missing, and tls_client_certificate = required needs it")
+        if self.mqtt_certificate_login and self.tls_ca_file is None:
+            raise ValueError("tls_ca_file: is missing, and mqtt_certificate_login needs it")
         own = ("cluster_certificate_file", "cluster_key_file", "cluster_ca_file")
         missing = [name for name in own if getattr(self, name) is None]
         if 0 < len(missing) < len(own):

@@ -1,4 +1,4 @@
-"""Accepts the connections of AMQP clients, as long as there are file descriptors for them (`file_descriptors`).
+"""Accepts the connections of clients, as long as there are file descriptors for them (`file_descriptors`).
 
 The event loop's own server accepts one client in a turn, and closes a refused one only some turns later.
 """
@@ -24,7 +24,7 @@ ALARM_S: Final = 60.0
 
 
 class Acceptor:
-    """The listening sockets for AMQP."""
+    """The listening sockets for clients."""
 
     def __init__(self, rejections: RejectionLog, now_s: Callable[[], float] = time.monotonic) -> None:
         self._rejections = rejections

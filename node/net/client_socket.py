@@ -1,6 +1,7 @@
 """The socket of one client. Its bytes go to the frontend as they come. The output of a turn goes out in one call."""
 
 import asyncio
+from collections.abc import Callable
 from time import perf_counter
 from typing import Protocol, cast
 
@@ -8,9 +9,10 @@ from node.auth.client_address import is_loopback
 from node.config.addresses import Address
 from node.net.byte_counter import ByteCounter
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.session.client import Row
+from node.session.client import ClientSession, Row
 from node.session.ports import NO_SOCKET, LocalEnd
 
+SessionFactory = Callable[..., ClientSession]
 READ_BYTES_MAX = 1 << 20
 """Most bytes that are read from one client in a turn. It is less than one client may be sent in a turn
 (`output_bytes_max`). Otherwise a publisher without confirms would be faster than the consumers."""
@@ -53,10 +55,12 @@ class ClientSocket(asyncio.Protocol):
         "is_paused",
         "local",
         "name",
+        "new_session",
         "peer",
     )
 
-    def __init__(self, listener: SocketEvents, conn: int) -> None:
+    def __init__(self, listener: SocketEvents, conn: int, new_session: SessionFactory) -> None:
+        self.new_session = new_session
         self._listener = listener
         self._transport: asyncio.Transport | None = None
         self._is_ending = False  # True: the node sends no more, and drops what still comes
@@ -88,7 +92,8 @@ class ClientSocket(asyncio.Protocol):
             self.peer,
             # What a proxy on another machine calls loopback is not this machine.
             loopback=is_loopback(str(peer[0]))
-            and is_loopback(transport.get_extra_info("proxy_host", str(peer[0]))),
+            and is_loopback(transport.get_extra_info("proxy_host", str(peer[0])))
+            and not transport.get_extra_info("is_remote"),
             certified_user=transport.get_extra_info("certified_user"),
         )
 

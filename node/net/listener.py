@@ -3,15 +3,16 @@
 import logging
 import socket
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import assert_never
 
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.config.addresses import Network
 from node.net.acceptor import Acceptor
-from node.net.client_socket import ClientSocket
+from node.net.client_socket import ClientSocket, SessionFactory
 from node.net.proxy_protocol import Proxies
-from node.net.tls.transport import TlsWrapper
-from node.session.client import ClientSession, Row
+from node.net.tls.transport import ProtocolFactory
+from node.session.client import Row
 from node.session.frontend import Frontend
 from node.session.ports import (
     Abort,
@@ -47,7 +48,7 @@ class Listener:
         connections_max: int,
         proxies: Sequence[Network] = (),
         *,
-        new_session: Callable[..., ClientSession],
+        new_session: SessionFactory,
     ) -> None:
         """No client is accepted before `start`.
 
@@ -56,6 +57,7 @@ class Listener:
             check_login: starts the check of a password.
             connections_max: further connections are refused.
             proxies: connections from these networks begin with a header of the PROXY protocol.
+            new_session: for the node's own clients, and for ports that name no other.
         """
         self._frontend = frontend
         self._new_session = new_session
@@ -70,9 +72,16 @@ class Listener:
         self._acceptor = Acceptor(self._rejections)
         self._proxies = Proxies(proxies, self._rejections)
 
-    async def start(self, listening: list[socket.socket], tls: TlsWrapper | None = None) -> None:
-        """Accept clients on sockets that are bound already. With `tls`, the port speaks TLS."""
-        accept = self.accept if tls is None else tls(self.accept)
+    async def start(
+        self,
+        listening: list[socket.socket],
+        wrap: Callable[[ProtocolFactory], ProtocolFactory] | None = None,
+        new_session: SessionFactory | None = None,
+    ) -> None:
+        """Accept clients on sockets that are bound already. `wrap` adds the port's layers: TLS, WebSocket."""
+        accept: ProtocolFactory = partial(self.accept, new_session)
+        if wrap is not None:
+            accept = wrap(accept)
         for each in listening:
             self._acceptor.start(each, self._proxies.before(accept))
 
@@ -90,9 +99,9 @@ class Listener:
         for client in list(self._sockets.values()):
             client.abort()
 
-    def accept(self) -> ClientSocket:
+    def accept(self, new_session: SessionFactory | None = None) -> ClientSocket:
         self._count += 1
-        return ClientSocket(self, self._count)
+        return ClientSocket(self, self._count, new_session or self._new_session)
 
     def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
         """Register a new client, or refuse it. `certified_user` is the user that its certificate names."""
@@ -101,7 +110,7 @@ class Listener:
             return
         self._sockets[client.conn] = client
         self._frontend.connect(
-            self._new_session,
+            client.new_session,
             client.conn,
             peer,
             loopback=loopback,

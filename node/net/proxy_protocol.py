@@ -1,4 +1,4 @@
-"""Connections from trusted proxies: their PROXY protocol header is read first, before TLS and AMQP.
+"""Connections from trusted proxies: their PROXY protocol header is read first, before TLS and all else.
 
 The address of a connection decides whether it has a header, never its bytes. So a client cannot name an address for
 itself, neither directly nor through a proxy that adds no header.

@@ -11,11 +11,14 @@ from cluster.host import HostOptions
 from cluster.ports import LogStore
 from node import __version__
 from node.broker.version import NEWEST
-from node.config.settings import Config
+from node.config.settings import Config, ConfigError
 from node.core import NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
+from node.net.client_socket import SessionFactory
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
+from node.protocols.mqtt.options import MqttOptions
+from node.runtime.client_ports import ClientPort
 from node.runtime.local_roster import LocalRoster
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes
@@ -48,6 +51,28 @@ def make_core(
     )
     core.move_policy.is_enabled = config.move_queues
     return core
+
+
+def sessions_of(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:  # noqa: ARG001
+    """The session factory of a port."""
+    if not port.is_mqtt:
+        return amqp_sessions(config)
+    raise ConfigError(f"{port.setting}: this build has no sessions for MQTT")
+
+
+def mqtt_options(config: Config) -> MqttOptions:
+    user = config.mqtt_anonymous_user
+    return MqttOptions(
+        packet_bytes_max=min(config.mqtt_packet_size_bytes_max, config.message_size_bytes_max),
+        anonymous_login=(user, config.mqtt_anonymous_password) if user else None,
+        logs_in_by_certificate=config.mqtt_certificate_login,
+        vhost=config.mqtt_vhost,
+        session_expiry_s_max=config.mqtt_session_expiry_s_max,
+        session_messages_max=config.mqtt_session_messages_max,
+        backlog_bytes_max=config.mqtt_backlog_bytes_max,
+        retained_count_max=config.mqtt_retained_messages_max,
+        retained_bytes_max=config.mqtt_retained_bytes_max,
+    )
 
 
 def amqp_sessions(config: Config) -> Callable[..., AmqpSession]:

@@ -44,7 +44,7 @@ class LoginGate:
         return self._admit(await self._authenticator.identify(user, password, address), address)
 
     def answer(self, request: CheckLogin, result: Callable[[int, Identity | str], None]) -> None:
-        """For AMQP, whose ports open only after `wait_for_users`."""
+        """For AMQP and MQTT, whose ports open only after `wait_for_users`."""
         self._authenticator.answer(
             request, lambda conn, answer: result(conn, self._admit(answer, request.address))
         )

@@ -15,6 +15,7 @@ from node.config.settings import Config, ConfigError
 from node.net.sockets import listen
 from node.net.tls.certificates import CertificateError
 from node.net.tls.contexts import TlsContexts
+from node.runtime.client_ports import BoundPorts, bind_ports
 from node.runtime.load_definitions import DefinitionsFile, read_definitions
 from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import DataDirectory, claim, open_claimed
@@ -29,9 +30,8 @@ logger = logging.getLogger(__name__)
 @dataclass(slots=True, frozen=True)
 class Resources:
     directory: DataDirectory
-    amqp: list[socket.socket]
+    clients: BoundPorts
     http: list[socket.socket]
-    amqps: list[socket.socket]
     https: list[socket.socket]
     metrics: list[socket.socket]
     tls: TlsContexts
@@ -46,7 +46,7 @@ class Resources:
 
 
 def claim_resources(config: Config, siblings: Siblings) -> Resources:
-    """A supervised process binds the ports for AMQP later, and only the first one has those for HTTP.
+    """A supervised process binds the ports for clients later, and only the first one has those for HTTP.
 
     Raises:
         StartupError, ConfigError
@@ -65,13 +65,12 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
         tls, tokens = TlsContexts(config), make_tokens(config)
     except (CertificateError, KeysError) as error:
         raise ConfigError(str(error)) from error
-    amqp = listen(config.amqp, "amqp") if not is_supervised else []
+    clients = bind_ports(config) if not is_supervised else {}
     http = listen(config.http, "http") if is_first else []
-    amqps = listen(config.amqps, "amqps") if config.amqps and not is_supervised else []
     https = listen(config.https, "https") if config.https and is_first else []
     metrics = listen(config.metrics, "metrics") if config.metrics and is_first else []
     if len(config.members) > 1 or not config.may_bootstrap:
         for probe in listen(config.cluster, "cluster"):
             probe.close()  # gRPC binds the port itself, but its errors are less clear
     directory = open_claimed(config) if is_supervised and is_first else claim(config)
-    return Resources(directory, amqp, http, amqps, https, metrics, tls, tokens, definitions, levels, lines)
+    return Resources(directory, clients, http, https, metrics, tls, tokens, definitions, levels, lines)

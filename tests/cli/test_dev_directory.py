@@ -3,22 +3,31 @@
 import shutil
 from pathlib import Path
 
+import pytest
+
 from cluster.membership import roster_changes
 from cluster.membership.placement import first_roster
 from cluster.roster import Departure, Profile
 from node.cli.dev.directory import DevDirectory, Ports
-from node.config.settings import load
+from node.config.settings import ConfigError, load
 from node.storage.roster_file import StoredRoster, write_roster
 
-PORTS = Ports(5672, 15672, 7672, has_tls=False)
+PORTS = Ports(5672, 15672, 7672, has_tls=False, mqtt=1883)
 
 
 def test_no_two_nodes_share_a_port() -> None:
-    ports = Ports(5672, 15672, 7672, has_tls=True)
+    ports = Ports(5672, 15672, 7672, has_tls=True, mqtt=1883, web_mqtt=8083)
     taken = [
         each.rpartition(":")[2] for number in range(1, 100) for each in ports.listeners(f"n{number}").values()
     ]
     assert len(taken) == len(set(taken))
+
+
+def test_ports_for_mqtt_that_run_into_others_are_refused() -> None:
+    ports = Ports(5672, 15672, 7672, has_tls=False, web_mqtt=15675)
+    ports.check_distinct(["n1", "n2", "n3"])
+    with pytest.raises(ConfigError, match="port 15675 would be both web_mqtt of n1 and http of n4"):
+        ports.check_distinct(["n1", "n2", "n3", "n4"])
 
 
 def test_the_first_ports_follow_from_the_file_of_any_node(tmp_path: Path) -> None:

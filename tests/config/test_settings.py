@@ -358,7 +358,7 @@ def test_chart_takes_every_setting_that_it_does_not_set_itself() -> None:
     """deploy/helm/warren/values.schema.json lists them under `settings`, so that Helm refuses a typing error."""
     chart = ROOT / "deploy/helm/warren"
     taken = json.loads((chart / "values.schema.json").read_text())["properties"]["settings"]["properties"]
-    own = re.findall(r"name: WARREN_(\w+)", (chart / "templates/_node.tpl").read_text())
+    own = re.findall(r'(?:name: |"variable" ")WARREN_(\w+)', (chart / "templates/_node.tpl").read_text())
     names = {ALIASES.get(name, name) for name in (*taken, *map(str.lower, own))}
     assert names - RETIRED.keys() == set(Config.model_fields)
 

@@ -36,6 +36,8 @@ CASES = {
         "--set", "tcpRoute.enabled=true,tcpRoute.parentRefs[0].name=public,tcpRoute.tls=true",
         "--set", "backup.schedule=0 3 * * *,backup.timeZone=UTC,backup.url=s3://mq/shop,backup.existingSecret=s3",
         "--set", "restore.backup=20260101T030000Z-3fa2,restore.existingClaim=backups,jobs.podAnnotations.mesh=false",
+        "--set", "mqtt.enabled=true,mqtt.webSocket=true,settings.web_mqtt_origins={https://shop.example.com}",
+        "--set", "service.webMqttsPort=443,service.nodePorts.mqtt=31883",
         "--set", "priorityClassName=high,persistence.annotations.backup=true,definitions.key=shop.json",
     ],
 }  # fmt: skip
@@ -120,6 +122,7 @@ podSecurityContext: {runAsUser: 1000650000}
         ("replicaCuont=3", "replicaCuont"),
         ("settings.hartbeat_s=3", "hartbeat_s"),
         ("settings.amqps=5671", "amqps"),  # the chart sets it from `tls`
+        ("settings.mqtt=1883", "mqtt"),  # and this one from `mqtt`
         ("service.loadBalancerIp=10.0.0.1", "loadBalancerIp"),
         ("backup.schedule=@daily", "set either backup.existingClaim or backup.url"),
         ("restore.existingClaim=backups", "would start without data"),

@@ -86,6 +86,13 @@ definitions:
 oauth:
   existingConfigMap: ""
 
+# Ports for MQTT. Its other options, such as web_mqtt_origins, are `settings`.
+mqtt:
+  # On 1883, and with `tls` on 8883.
+  enabled: false
+  # MQTT over WebSocket on 15675, and with `tls` on 15676.
+  webSocket: false
+
 # More settings of `warren serve`, by name: {heartbeat_s: 30, log_level: debug, disk_free_bytes_min: 1GiB}
 # One that another value sets too, such as `shards` or `default_user`, takes precedence over that value.
 settings: {}
@@ -147,9 +154,15 @@ service:
   amqpsPort: 5671
   httpsPort: 15671
   httpPort: 15672
+  # With `mqtt`:
+  mqttPort: 1883
+  mqttsPort: 8883
+  webMqttPort: 15675
+  webMqttsPort: 15676
   annotations: {}
   labels: {}
-  # For the types NodePort and LoadBalancer: {amqp: 30672, http: 31672, amqps: ..., https: ...}. Empty: Kubernetes chooses.
+  # For the types NodePort and LoadBalancer: {amqp: 30672, http: 31672, ...}, also amqps, https, mqtt, mqtts, webMqtt and
+  # webMqtts. Empty: Kubernetes chooses.
   nodePorts: {}
   # These fields of a Service are taken too, as Kubernetes writes them: clusterIP, externalIPs, externalTrafficPolicy,
   # internalTrafficPolicy, ipFamilies, ipFamilyPolicy, loadBalancerClass, loadBalancerIP, loadBalancerSourceRanges,

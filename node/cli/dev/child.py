@@ -22,6 +22,7 @@ START_FILE = "warren.restart"
 # Settings of one node: a variable of the shell must not give all nodes the same name or port.
 OWN_SETTINGS = (
     *("NAME", "FORMER_NAME", "CLUSTER_NAME", "DATA", "AMQP", "HTTP", "CLUSTER", "CONFIG"),
+    *("MQTT", "MQTTS", "WEB_MQTT", "WEB_MQTTS"),
     *("PEERS", "SEEDS", "ADVERTISE", "CLUSTER_SECRET", "CLUSTER_SECRET_FILE"),
 )
 

@@ -39,6 +39,7 @@ def run_dev(data: Path, nodes: int | None, ports: Ports, processes: int | None =
         # The line that has founded a cluster also starts it again, however it has changed.
         if nodes not in (None, len(founders), len(members)):
             raise ConfigError(f"--nodes: {data} holds a cluster of {len(members)} nodes, not {nodes}")
+        ports.check_distinct(members)
         directory.make_secret()
         processes = processes or directory.processes()
         for name in sorted({*directory.names(), *members}):

@@ -14,7 +14,7 @@ from typing import Self
 
 from cluster.roster import Roster, Tombstone
 from node.cli.certs import link_ca
-from node.config.settings import Config
+from node.config.settings import Config, ConfigError
 from node.net.tls.ca import CertificateAuthority
 from node.storage.data_directory import write_file
 from node.storage.roster_file import read_roster
@@ -36,13 +36,17 @@ class Ports:
     http: int
     cluster: int
     has_tls: bool
+    mqtt: int | None = None
+    web_mqtt: int | None = None
 
     @classmethod
     def of(cls, config: Config) -> Self:
         """Read them back from the settings of any node."""
         offset = number_of(config.name) - 1
         http = config.http.port - _http_offset(offset)
-        return cls(config.amqp.port - offset, http, config.cluster.port - offset, config.amqps is not None)
+        mqtt, web_mqtt = (each.port - offset if each else None for each in (config.mqtt, config.web_mqtt))
+        has_tls = config.amqps is not None
+        return cls(config.amqp.port - offset, http, config.cluster.port - offset, has_tls, mqtt, web_mqtt)
 
     def listeners(self, name: str) -> dict[str, str]:
         """The ports with TLS go down from those without: 5671, 5670 ..., as 5672 is taken."""
@@ -54,7 +58,23 @@ class Ports:
             "cluster": f"{HOST}:{self.cluster + offset}",
         }
         tls = {"amqps": f"localhost:{self.amqp - 1 - offset}", "https": f"localhost:{self.http - 1 - offset}"}
+        for setting, port in (("mqtt", self.mqtt), ("web_mqtt", self.web_mqtt)):
+            if port is not None:
+                plain[setting] = f"localhost:{port + offset}"
+                tls[f"{setting}s"] = f"localhost:{port - 1 - offset}"
         return plain | tls if self.has_tls else plain
+
+    def check_distinct(self, names: Sequence[str]) -> None:
+        """Raises ConfigError if a port for MQTT runs into another one."""
+        owners: dict[str, str] = {}
+        for name in names:
+            for setting, address in self.listeners(name).items():
+                port, owner = address.rpartition(":")[2], f"{setting} of {name}"
+                first = owners.setdefault(port, owner)
+                if first != owner and "mqtt" in first + owner:
+                    raise ConfigError(
+                        f"port {port} would be both {first} and {owner}: choose ports that are further apart"
+                    )
 
 
 def _http_offset(offset: int) -> int:

@@ -33,6 +33,7 @@ def welcome(children: list[Child], took_s: float) -> str:
         "connect  "
         + "\n         ".join(f"{amqp_url(child.config)}  {child.config.name}" for child in children),
         _page(first),
+        *_mqtt_lines(children),
         *_tls_lines(children),
         "",
         f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
@@ -60,6 +61,23 @@ def _page(config: Config) -> str:
     ):
         return "page     not built: install npm, then install Warren again (in a clone: make page)"
     return f"page     {url}  user guest, password guest"
+
+
+def _mqtt_lines(children: list[Child]) -> list[str]:
+    rows = ["  ".join([*urls, child.name]) for child in children if (urls := _mqtt_urls(child.config))]
+    return (
+        ["MQTT     " + "\n         ".join([*rows, "user guest, password guest, or no login"])] if rows else []
+    )
+
+
+def _mqtt_urls(config: Config) -> list[str]:
+    forms = (
+        (f"mqtt://{HOST}:{{}}", config.mqtt),
+        (f"ws://{HOST}:{{}}/ws", config.web_mqtt),
+        ("mqtts://localhost:{}", config.mqtts),
+        ("wss://localhost:{}/ws", config.web_mqtts),
+    )
+    return [form.format(address.port) for form, address in forms if address is not None]
 
 
 def _tls_lines(children: list[Child]) -> list[str]:

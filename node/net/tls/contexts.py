@@ -102,10 +102,10 @@ class TlsContexts:
                 logger.error("%s", text)
 
     def _install_for_clients(self, files: CertificateFiles) -> None:
-        amqp = make_context(files, is_required=self._is_required)
+        clients = make_context(files, is_required=self._is_required)
         # A browser would ask its user for a certificate.
         http = make_context(CertificateFiles(files.certificate, files.key))
-        self._amqp, self._http = amqp, http
+        self._clients, self._http = clients, http
 
     def _install_for_peers(self, files: CertificateFiles) -> None:
         make_context(files)  # only to validate them: gRPC's errors are less clear
@@ -126,12 +126,12 @@ class TlsContexts:
     def _name_of(self, session: ssl.SSLObject) -> str:
         return certified_user(session, self._rule, self.has_user)
 
-    def for_amqp(self, factory: ProtocolFactory) -> ProtocolFactory:
+    def for_clients(self, factory: ProtocolFactory) -> ProtocolFactory:
         """Wrap a protocol factory in TLS."""
-        return lambda: TlsTransport(factory, self._amqp, self._name_of, self._handshakes)
+        return lambda: TlsTransport(factory, self._clients, self._name_of, self._handshakes)
 
     def for_http(self, factory: ProtocolFactory) -> ProtocolFactory:
-        """As `for_amqp`, but no client certificate is requested."""
+        """As `for_clients`, but no client certificate is requested."""
         return lambda: TlsTransport(factory, self._http, _nobody, self._handshakes)
 
     def reload(self) -> None:

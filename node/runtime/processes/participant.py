@@ -12,9 +12,7 @@ from node.broker.version import Behaviour
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.status import CoreStatus
-from node.net.listener import Listener
-from node.net.sockets import listen
-from node.net.tls.transport import TlsWrapper
+from node.runtime.client_ports import ClientPorts, bind_ports
 from node.runtime.processes.channel import Report
 from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import StartupError
@@ -32,8 +30,7 @@ class Participant:
     siblings: Siblings
     core: NodeCore
     status: CoreStatus
-    listener: Listener
-    tls: TlsWrapper
+    ports: ClientPorts
     on_failure: Callable[[Exception], None]
     _is_listening: bool = False
     _is_stopping: bool = False
@@ -104,9 +101,7 @@ class Participant:
     async def _set_listening(self, *, is_wanted: bool) -> None:
         """The kernel spreads new connections over the processes that listen."""
         if is_wanted and not self._is_listening:
-            await self.listener.start(listen(self.config.amqp, "amqp", is_shared=True))
-            if self.config.amqps is not None:
-                await self.listener.start(listen(self.config.amqps, "amqps", is_shared=True), self.tls)
+            await self.ports.start(bind_ports(self.config, is_shared=True))
         elif self._is_listening and not is_wanted:
-            self.listener.stop_accepting()
+            self.ports.stop_accepting()
         self._is_listening = is_wanted

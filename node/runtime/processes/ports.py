@@ -6,6 +6,7 @@ import socket
 from node.config.addresses import Address
 from node.config.settings import Config
 from node.net.sockets import listen
+from node.runtime.client_ports import configured_ports
 from node.runtime.processes.shares import address_of
 from node.storage.data_directory import StartupError, describe
 
@@ -13,11 +14,11 @@ from node.storage.data_directory import StartupError, describe
 def claim_ports(config: Config, processes: list[int]) -> list[socket.socket]:
     """Returns the claims, which hold while they are open. Raises StartupError."""
     claims = []
-    for purpose, address in (("amqp", config.amqp), ("amqps", config.amqps)):
+    for port, address in configured_ports(config):
         # Without SO_REUSEPORT, so that any listener is in the way.
-        for probe in listen(address, purpose) if address else ():
+        for probe in listen(address, port.setting):
             with probe:
-                claims.append(_claim(Address(*probe.getsockname()[:2]), purpose))
+                claims.append(_claim(Address(*probe.getsockname()[:2]), port.setting))
     for process in processes:
         purpose = "cluster" if process == 1 else f"cluster, process {process}; see cluster_port_step"
         for probe in listen(address_of(config, config.cluster, process), purpose):

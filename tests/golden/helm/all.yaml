@@ -29,6 +29,10 @@ spec:
         - port: http
         - port: amqps
         - port: https
+        - port: mqtt
+        - port: mqtts
+        - port: web-mqtt
+        - port: web-mqtts
       from:
         - namespaceSelector:
             matchLabels:
@@ -175,6 +179,18 @@ spec:
     - name: https
       port: 15671
       targetPort: https
+    - name: mqtt
+      port: 1883
+      targetPort: mqtt
+    - name: mqtts
+      port: 8883
+      targetPort: mqtts
+    - name: web-mqtt
+      port: 15675
+      targetPort: web-mqtt
+    - name: web-mqtts
+      port: 15676
+      targetPort: web-mqtts
 ---
 # Source: warren/templates/services.yaml
 # For clients: any node that is ready serves any queue.
@@ -207,6 +223,19 @@ spec:
     - name: https
       port: 15671
       targetPort: https
+    - name: mqtt
+      port: 1883
+      targetPort: mqtt
+      nodePort: 31883
+    - name: mqtts
+      port: 8883
+      targetPort: mqtts
+    - name: web-mqtt
+      port: 15675
+      targetPort: web-mqtt
+    - name: web-mqtts
+      port: 443
+      targetPort: web-mqtts
 ---
 # Source: warren/templates/statefulset.yaml
 apiVersion: apps/v1
@@ -445,6 +474,14 @@ spec:
               value: /tls/tls.key
             - name: WARREN_CLUSTER_AUTHORITY_FILE
               value: /tls/ca.crt
+            - name: WARREN_MQTT
+              value: "0.0.0.0:1883"
+            - name: WARREN_MQTTS
+              value: "0.0.0.0:8883"
+            - name: WARREN_WEB_MQTT
+              value: "0.0.0.0:15675"
+            - name: WARREN_WEB_MQTTS
+              value: "0.0.0.0:15676"
             - name: WARREN_DEFINITIONS
               value: /definitions/shop.json
             - name: POD_HOST
@@ -471,6 +508,8 @@ spec:
               value: "shop"
             - name: WARREN_TLS_LOGIN_FROM
               value: "distinguished_name"
+            - name: WARREN_WEB_MQTT_ORIGINS
+              value: "https://shop.example.com"
             - name: TZ
               value: UTC
           resources:
@@ -570,6 +609,14 @@ spec:
               value: /tls/tls.key
             - name: WARREN_CLUSTER_AUTHORITY_FILE
               value: /tls/ca.crt
+            - name: WARREN_MQTT
+              value: "0.0.0.0:1883"
+            - name: WARREN_MQTTS
+              value: "0.0.0.0:8883"
+            - name: WARREN_WEB_MQTT
+              value: "0.0.0.0:15675"
+            - name: WARREN_WEB_MQTTS
+              value: "0.0.0.0:15676"
             - name: WARREN_DEFINITIONS
               value: /definitions/shop.json
             - name: POD_HOST
@@ -596,6 +643,8 @@ spec:
               value: "shop"
             - name: WARREN_TLS_LOGIN_FROM
               value: "distinguished_name"
+            - name: WARREN_WEB_MQTT_ORIGINS
+              value: "https://shop.example.com"
             - name: TZ
               value: UTC
           ports:
@@ -611,6 +660,14 @@ spec:
               containerPort: 5671
             - name: https
               containerPort: 15671
+            - name: mqtt
+              containerPort: 1883
+            - name: mqtts
+              containerPort: 8883
+            - name: web-mqtt
+              containerPort: 15675
+            - name: web-mqtts
+              containerPort: 15676
           lifecycle:
             preStop:
               exec:

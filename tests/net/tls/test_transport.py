@@ -58,7 +58,7 @@ class Server:
 
     async def start(self) -> None:
         loop = asyncio.get_running_loop()
-        self.server = await loop.create_server(self.contexts.for_amqp(Echo), HOST, 0)
+        self.server = await loop.create_server(self.contexts.for_clients(Echo), HOST, 0)
         self.port = self.server.sockets[0].getsockname()[1]
 
     def context(self, user: str = "") -> ssl.SSLContext:

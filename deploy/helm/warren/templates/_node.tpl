@@ -83,6 +83,10 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   value: {{ include "warren.tlsFile" (list . "ca") }}
 {{- end }}
 {{- end }}
+{{- range include "warren.mqttPorts" . | fromJsonArray }}
+- name: {{ .variable }}
+  value: "0.0.0.0:{{ .port }}"
+{{- end }}
 {{- if include "warren.hasDefinitions" . }}
 - name: WARREN_DEFINITIONS
   value: /definitions/{{ include "warren.definitionsKey" . }}
@@ -113,6 +117,25 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
 {{- end }}
+{{- end }}
+
+{{/* The ports for MQTT that are on, in JSON. `key` is what the values of `service` call one. */}}
+{{- define "warren.mqttPorts" -}}
+{{- $ports := list -}}
+{{- $hasTls := include "warren.tlsSecret" . -}}
+{{- if (.Values.mqtt).enabled -}}
+{{- $ports = append $ports (dict "name" "mqtt" "key" "mqtt" "port" "1883" "variable" "WARREN_MQTT") -}}
+{{- if $hasTls -}}
+{{- $ports = append $ports (dict "name" "mqtts" "key" "mqtts" "port" "8883" "variable" "WARREN_MQTTS") -}}
+{{- end -}}
+{{- end -}}
+{{- if (.Values.mqtt).webSocket -}}
+{{- $ports = append $ports (dict "name" "web-mqtt" "key" "webMqtt" "port" "15675" "variable" "WARREN_WEB_MQTT") -}}
+{{- if $hasTls -}}
+{{- $ports = append $ports (dict "name" "web-mqtts" "key" "webMqtts" "port" "15676" "variable" "WARREN_WEB_MQTTS") -}}
+{{- end -}}
+{{- end -}}
+{{- toJson $ports -}}
 {{- end }}
 
 {{- define "warren.processes" -}}

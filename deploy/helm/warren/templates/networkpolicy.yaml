@@ -20,6 +20,9 @@ spec:
         - port: amqps
         - port: https
         {{- end }}
+        {{- range include "warren.mqttPorts" . | fromJsonArray }}
+        - port: {{ .name }}
+        {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
         - podSelector:

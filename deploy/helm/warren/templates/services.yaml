@@ -34,6 +34,11 @@ spec:
       port: 15671
       targetPort: https
     {{- end }}
+    {{- range include "warren.mqttPorts" . | fromJsonArray }}
+    - name: {{ .name }}
+      port: {{ .port }}
+      targetPort: {{ .name }}
+    {{- end }}
 ---
 # For clients: any node that is ready serves any queue.
 apiVersion: v1
@@ -48,7 +53,7 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- /* The other values of `service` are fields of Kubernetes. An empty one is left to its default. */}}
-  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "nodePorts" "annotations" "labels" }}
+  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "mqttPort" "mqttsPort" "webMqttPort" "webMqttsPort" "nodePorts" "annotations" "labels" }}
   {{- if or $value (kindIs "bool" $value) }}
   {{- dict $field $value | toYaml | nindent 2 }}
   {{- end }}
@@ -78,6 +83,14 @@ spec:
       port: {{ .Values.service.httpsPort | default 15671 }}
       targetPort: https
       {{- with (.Values.service.nodePorts).https }}
+      nodePort: {{ . }}
+      {{- end }}
+    {{- end }}
+    {{- range include "warren.mqttPorts" . | fromJsonArray }}
+    - name: {{ .name }}
+      port: {{ get $.Values.service (printf "%sPort" .key) | default .port }}
+      targetPort: {{ .name }}
+      {{- with get ($.Values.service.nodePorts | default dict) .key }}
       nodePort: {{ . }}
       {{- end }}
     {{- end }}

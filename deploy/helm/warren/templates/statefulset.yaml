@@ -125,6 +125,10 @@ spec:
             - name: https
               containerPort: 15671
             {{- end }}
+            {{- range include "warren.mqttPorts" . | fromJsonArray }}
+            - name: {{ .name }}
+              containerPort: {{ .port }}
+            {{- end }}
           lifecycle:
             preStop:
               exec:

@@ -1,0 +1,1 @@
+"""WebSocket between a socket and a session of MQTT."""

@@ -1,0 +1,291 @@
+"""WebSocket between a socket and the protocol that it serves: the protocol sees a stream of bytes, as with TCP."""
+
+import asyncio
+from collections.abc import Collection, Iterable
+from http import HTTPStatus
+from time import perf_counter
+from typing import Any, Final, cast
+
+from websockets.frames import CloseCode, Frame, Opcode
+from websockets.protocol import Protocol, Side, State
+
+from node.auth.failed_logins import RejectionLog
+from node.config.addresses import Address
+from node.net.client_socket import LINGER_S
+from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
+from node.net.tls.transport import HANDSHAKE_RECORD, ProtocolFactory
+from node.net.websocket.fragmenter import Fragmenter
+from node.net.websocket.upgrade import LIBRARY_LOG, Answer, answer, refuse
+
+REQUEST_TIMEOUT_S: Final = 10.0
+REQUEST_BYTES_MAX: Final = 16 << 10
+WAITING_MAX: Final = 2_000
+"""Connections whose request is not complete. One more evicts the oldest."""
+FRAME_BYTES_MAX: Final = 64 << 10
+"""Of the frames that the node sends. Clients hold a frame until it is whole, and some refuse large ones."""
+PARSE_S_MAX: Final = 0.01
+"""After parsing frames for so long, a client is not read for as long again. One read can hold 40,000 empty frames."""
+_END_OF_REQUEST: Final = b"\r\n\r\n"
+_MQTT_CONNECT: Final = 0x10
+
+
+class WebSockets:
+    """What the WebSockets of a node share: the allowed origins, and the bounds on those that are not open yet."""
+
+    def __init__(self, origins: Collection[str]) -> None:
+        self.origins = origins
+        self._rejections = RejectionLog("clients with WebSocket")
+        self._waiting: dict[WebSocketTransport, asyncio.TimerHandle] = {}  # the oldest first
+
+    def wrap(self, factory: ProtocolFactory) -> ProtocolFactory:
+        return lambda: WebSocketTransport(factory, self)
+
+    def start_timeout(self, client: "WebSocketTransport") -> None:
+        if len(self._waiting) >= WAITING_MAX:
+            self._abort(
+                next(iter(self._waiting)), f"it is the oldest of {WAITING_MAX} that owe their request"
+            )
+        late = f"its request for a WebSocket has not come within {REQUEST_TIMEOUT_S:.0f} s"
+        loop = asyncio.get_running_loop()
+        self._waiting[client] = loop.call_later(REQUEST_TIMEOUT_S, self._abort, client, late)
+
+    def cancel_timeout(self, client: "WebSocketTransport") -> None:
+        timer = self._waiting.pop(client, None)
+        if timer is not None:
+            timer.cancel()
+
+    def log(self, client: "WebSocketTransport", reason: str) -> None:
+        peer = client.get_extra_info("peername") or ("", 0)
+        self._rejections.log(f"a client from {Address(*peer[:2])}", reason)
+
+    def close(self) -> None:
+        """Abort the connections that are not open yet."""
+        for client in list(self._waiting):
+            self.cancel_timeout(client)
+            client.abort()
+
+    def _abort(self, client: "WebSocketTransport", reason: str) -> None:
+        self.cancel_timeout(client)
+        self.log(client, reason)
+        client.abort()
+
+
+class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
+    """A protocol towards the socket, and a transport towards the protocol that `factory` makes after the handshake."""
+
+    __slots__ = (
+        "_client",
+        "_factory",
+        "_fragmenter",
+        "_frames",
+        "_is_behind",
+        "_is_paused",
+        "_is_remote",
+        "_is_resting",
+        "_linger_timer",
+        "_parse_s",
+        "_pong",
+        "_request",
+        "_shared",
+        "_socket",
+    )
+
+    _socket: asyncio.Transport
+
+    def __init__(self, factory: ProtocolFactory, shared: WebSockets) -> None:
+        self._factory = factory
+        self._shared = shared
+        self._request = b""
+        self._client: asyncio.Protocol | None = (
+            None  # None before the handshake, and once it is told of the end
+        )
+        self._fragmenter = Fragmenter()
+        self._frames = Protocol(Side.SERVER, max_size=None, logger=LIBRARY_LOG)
+        self._is_remote = True
+        self._is_paused = False  # by the client's protocol
+        self._is_resting = False  # see `PARSE_S_MAX`
+        self._parse_s = 0.0
+        self._is_behind = False  # True: the client does not read as fast as it is written to
+        self._pong = b""  # waits while the client is behind
+        self._linger_timer: asyncio.TimerHandle | None = None  # set once the node has ended its stream
+
+    # asyncio.Protocol, towards the socket
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
+        self._shared.start_timeout(self)
+
+    def data_received(self, data: bytes) -> None:
+        if self._linger_timer is not None:
+            return
+        if self._client is None:
+            self._read_request(data)
+        else:
+            self._read_frames(self._client, data)
+
+    def pause_writing(self) -> None:
+        self._is_behind = True
+        if self._client is not None:
+            self._client.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._is_behind = False
+        if self._client is not None:
+            self._client.resume_writing()
+        self._send_pong()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._shared.cancel_timeout(self)
+        if self._linger_timer is not None:
+            self._linger_timer.cancel()
+        self._frames.parser.close()  # it refers to its owner, and only the garbage collector would free them
+        self._release_client(exc)
+
+    def _release_client(self, exc: Exception | None = None) -> None:
+        client, self._client = self._client, None
+        if client is not None:
+            client.connection_lost(exc)
+
+    # The handshake
+
+    def _read_request(self, data: bytes) -> None:
+        head, end, rest = (self._request + data).partition(_END_OF_REQUEST)
+        reply = _check_start(head + end)
+        if reply is None and not end:
+            self._request = head
+            return
+        self._request = b""
+        self._shared.cancel_timeout(self)
+        reply = reply or answer(head + end, self._shared.origins)
+        self._socket.write(reply.response)
+        if reply.refusal:
+            self._shared.log(self, reply.refusal)
+            self._end_stream()
+            return
+        self._is_remote = reply.is_remote
+        self._client = client = self._factory()
+        client.connection_made(self)
+        if rest and not self.is_closing():
+            self._read_frames(client, rest)
+
+    # Frames
+
+    def _read_frames(self, client: asyncio.Protocol, data: bytes) -> None:
+        """Pass the payloads of one read to the protocol in one call: a packet may span frames, and share one."""
+        began_s, frames = perf_counter(), self._frames
+        frames.receive_data(self._fragmenter.cut(data))
+        payloads, has_text = [], False
+        for frame in cast("list[Frame]", frames.events_received()):
+            if has_text := frame.opcode is Opcode.TEXT:
+                break
+            if frame.opcode is Opcode.BINARY or frame.opcode is Opcode.CONT:
+                payloads.append(frame.data)
+        self._charge(perf_counter() - began_s)
+        if has_text:
+            frames.fail(CloseCode.UNSUPPORTED_DATA, "MQTT needs binary frames")
+            self._shared.log(self, "it sends a text frame, and MQTT needs binary ones")
+        elif frames.parser_exc is not None:
+            self._shared.log(self, f"it breaks the WebSocket protocol: {frames.parser_exc}")
+        answers = frames.data_to_send()
+        if received := b"".join(payloads):
+            client.data_received(received)
+        if frames.state is not State.OPEN:
+            self._end_stream(b"".join(answers[-2:]))  # the close frame, and the library's mark for the end
+            self._release_client()
+        elif answers:
+            self._pong = answers[-1]  # only the latest ping needs an answer (RFC 6455, 5.5.3)
+            self._send_pong()
+
+    def _send_pong(self) -> None:
+        if self._pong and not self._is_behind and self._is_writable:
+            pong, self._pong = self._pong, b""
+            self._socket.write(pong)
+
+    def _charge(self, spent_s: float) -> None:
+        self._parse_s += spent_s
+        if self._parse_s >= PARSE_S_MAX:
+            self._parse_s, self._is_resting = 0.0, True
+            self._socket.pause_reading()
+            asyncio.get_running_loop().call_later(spent_s if spent_s >= PARSE_S_MAX else 0.0, self._end_rest)
+
+    def _end_rest(self) -> None:
+        self._is_resting = False
+        if not self._is_paused:
+            self.resume_reading()
+
+    def _end_stream(self, last: bytes = b"") -> None:
+        """What still comes is read and dropped: closing now would reset the connection, and `last` might be lost."""
+        if self._is_writable:
+            self._linger_timer = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
+            self._socket.write(last)
+            self._socket.write_eof()
+            self.resume_reading()
+
+    @property
+    def _is_writable(self) -> bool:
+        return self._linger_timer is None and not self._socket.is_closing()
+
+    # asyncio.Transport, towards the client's protocol
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        if self._frames.state is not State.OPEN or not self._is_writable:
+            return
+        for start in range(0, len(data), FRAME_BYTES_MAX):
+            self._frames.send_binary(data[start : start + FRAME_BYTES_MAX])
+        self._socket.writelines(self._frames.data_to_send())
+
+    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
+        """Send in as few frames as possible."""
+        self.write(b"".join(list_of_data))
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        """As of any transport, and `is_remote`: see `upgrade.Answer`."""
+        return self._is_remote if name == "is_remote" else self._socket.get_extra_info(name, default)
+
+    def is_closing(self) -> bool:
+        return self._socket.is_closing()
+
+    def pause_reading(self) -> None:
+        self._is_paused = True
+        self._socket.pause_reading()
+
+    def resume_reading(self) -> None:
+        self._is_paused = False
+        if not self._is_resting and not self._socket.is_closing():
+            self._socket.resume_reading()
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._socket.set_write_buffer_limits(high, low)
+
+    def get_write_buffer_size(self) -> int:
+        return self._socket.get_write_buffer_size()
+
+    def can_write_eof(self) -> bool:
+        return True
+
+    def write_eof(self) -> None:
+        """Send a close frame and FIN. Further input is dropped."""
+        if self._frames.state is State.OPEN:
+            self._frames.send_close(CloseCode.NORMAL_CLOSURE)
+            self._end_stream(b"".join(self._frames.data_to_send()))
+
+    def close(self) -> None:
+        self.write_eof()
+        self._socket.close()
+
+    def abort(self) -> None:
+        self._socket.abort()
+
+
+def _check_start(request: bytes) -> Answer | None:
+    """The refusal of what cannot become a request, however it goes on."""
+    if request.startswith(PROXY_SIGNATURES) or request == _END_OF_REQUEST:  # so begins version 2
+        return Answer(b"", UNTRUSTED_PROXY)
+    if request[0] == HANDSHAKE_RECORD:
+        return Answer(b"", "it speaks TLS, and this port does not: see the setting web_mqtts")
+    if request[0] == _MQTT_CONNECT:
+        return Answer(b"", "it speaks MQTT without WebSocket: see the settings mqtt and mqtts")
+    if len(request) > REQUEST_BYTES_MAX:
+        reason = f"its request is longer than {REQUEST_BYTES_MAX >> 10} KiB"
+        return refuse(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, reason)
+    return None

@@ -1,0 +1,107 @@
+"""Answers the HTTP request that opens a WebSocket: its path, its subprotocol, and the page that it comes from.
+
+A browser lets any page open a WebSocket to any address, from inside its user's network, and only names the page in
+`Origin`. Other programs can leave the header out, so a request without it passes.
+"""
+
+import contextlib
+import logging
+from collections.abc import Collection
+from http import HTTPStatus
+from typing import Final, NamedTuple
+from urllib.parse import urlsplit
+
+from websockets.datastructures import Headers
+from websockets.http11 import Request
+from websockets.server import ServerProtocol
+from websockets.typing import Subprotocol
+
+from node.auth.client_address import is_loopback
+from node.config.origins import ANY_ORIGIN, parse_origin
+
+PATHS: Final = ("/ws", "/mqtt")
+SUBPROTOCOLS: Final = (Subprotocol("mqtt"), Subprotocol("mqttv3.1"))
+QUOTED_CHARACTERS_MAX: Final = 200
+LIBRARY_LOG: Final = logging.Logger("websockets", logging.ERROR)  # noqa: LOG001 - no setting may lower its level
+"""At lower levels, `websockets` logs each connection, and frames with their passwords."""
+_PROXY_HEADERS: Final = ("Forwarded", "X-Forwarded-For", "X-Real-IP")
+
+
+class Answer(NamedTuple):
+    """The response to a request.
+
+    Args:
+        refusal: the reason for the log; "": the WebSocket is open.
+        is_remote: even from a loopback address, this client does not count as one of this machine.
+    """
+
+    response: bytes
+    refusal: str = ""
+    is_remote: bool = True
+
+
+def answer(head: bytes, origins: Collection[str]) -> Answer:
+    """Answer a whole request. `origins` are allowed besides those of the host that the request names."""
+    server = ServerProtocol(subprotocols=SUBPROTOCOLS, logger=LIBRARY_LOG)
+    server.receive_data(head)
+    request = next(iter(server.events_received()), None)
+    if not isinstance(request, Request):
+        return refuse(HTTPStatus.BAD_REQUEST, "its request is not a valid HTTP GET without a body")
+    path = request.path.partition("?")[0]
+    if path not in PATHS:
+        return refuse(HTTPStatus.NOT_FOUND, f"it asks for {_quote(path)}: MQTT is at {' and '.join(PATHS)}")
+    response = server.accept(request)
+    if server.handshake_exc is not None:
+        reason = (
+            f"it opens no WebSocket with the subprotocol {' or '.join(SUBPROTOCOLS)}: "
+            f"{_quote(str(server.handshake_exc))}"
+        )
+        if response.status_code == HTTPStatus.BAD_REQUEST:
+            return refuse(HTTPStatus.BAD_REQUEST, reason)
+        return Answer(response.serialize(), reason)  # with the headers that its status needs
+    return _check_page(request.headers, server.origin, origins, response.serialize())
+
+
+def refuse(status: HTTPStatus, reason: str) -> Answer:
+    response = ServerProtocol(logger=LIBRARY_LOG).reject(status, f"Warren refuses this client: {reason}\n")
+    response.headers["X-Content-Type-Options"] = "nosniff"
+    return Answer(response.serialize(), reason)
+
+
+def _check_page(headers: Headers, origin: str | None, origins: Collection[str], response: bytes) -> Answer:
+    """The owner of a DNS name can point it to 127.0.0.1 (DNS rebinding), and then Origin and Host agree.
+
+    So a client is of this machine only if it calls the node by a name that DNS has no say in.
+    """
+    hosts = headers.get_all("Host")
+    if len(hosts) != 1 or not (host := _host_of(f"//{hosts[0]}")):
+        return refuse(HTTPStatus.BAD_REQUEST, "its request needs one valid header Host")
+    is_remote = host != "localhost" or any(name in headers for name in _PROXY_HEADERS)
+    if origin is None or _host_of(origin) == host or _is_listed(origin, origins):
+        return Answer(response, is_remote=is_remote)
+    if ANY_ORIGIN in origins:
+        return Answer(response, is_remote=True)
+    return refuse(
+        HTTPStatus.FORBIDDEN,
+        f"its page is from {_quote(origin)}, not from the host that it calls: "
+        "if the page is yours, add that origin to web_mqtt_origins",
+    )
+
+
+def _host_of(url: str) -> str:
+    """All names of this machine's loopback are "localhost". "": there is no valid host."""
+    try:
+        host = urlsplit(url).hostname or ""
+    except ValueError:
+        return ""
+    return "localhost" if host.endswith(".localhost") or is_loopback(host) else host
+
+
+def _is_listed(origin: str, origins: Collection[str]) -> bool:
+    with contextlib.suppress(ValueError):
+        return origin != ANY_ORIGIN and parse_origin(origin) in origins
+    return False
+
+
+def _quote(text: str) -> str:
+    return ascii(text[:QUOTED_CHARACTERS_MAX])
