@@ -11,6 +11,7 @@ from pathlib import Path
 from bench import growth, machine, micro, page, report
 from bench.clusters import ClusterError
 from bench.generator import LoadError
+from bench.mqtt import loads
 from bench.parts import PARTS, Part, Run, measure_growth, measure_workloads
 from bench.tables import plain
 from bench.workload import Plan
@@ -18,7 +19,7 @@ from bench.workloads import WORKLOADS
 
 AD_HOC = Part(Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
-NAMES = [workload.name for workload in WORKLOADS] + list(growth.GROWTH)
+NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES]
 
 
 def main() -> int:
@@ -40,6 +41,8 @@ def _options() -> argparse.Namespace:
         parser.error(f"no workload is called {', '.join(sorted(unknown))}")
     if unknown := set(options.part) - set(PARTS):
         parser.error(f"no part is called {', '.join(sorted(unknown))}")
+    if set(options.only) & set(loads.NAMES) and "mqtt" not in options.part:
+        parser.error("the workloads of MQTT need --part mqtt")
     if options.baseline is not None and not (options.baseline / ".venv/bin/python").exists():
         parser.error(f"{options.baseline} has no .venv: run `make install` there")
     if options.publish:

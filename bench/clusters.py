@@ -25,6 +25,7 @@ PROCESSES_MAX = 4
 PROCESS_PORT_STEP = 10
 AMQP_OFFSET = 10
 HTTP_OFFSET = 20
+MQTT_OFFSET = 30
 CLUSTER_OFFSET = 60
 """Where the ports of the first node lie in the cluster's block."""
 READY_S_MAX = 90.0
@@ -86,6 +87,7 @@ class Warren:
         processes: int = 1,
         checkout: Path | None = None,
         environment: dict[str, str] | None = None,
+        has_mqtt: bool = False,
     ) -> None:
         """`checkout`: another one, with its own .venv, to run as the baseline. `environment`: of every node."""
         assert nodes <= NODES_MAX and processes <= PROCESSES_MAX
@@ -94,9 +96,12 @@ class Warren:
         self._ports = PortBlock()
         self.nodes = range(nodes)
         self.hosts = [f"127.0.0.1:{self._ports.base + AMQP_OFFSET + node}" for node in self.nodes]
+        self.mqtt_hosts = [f"127.0.0.1:{self._ports.base + MQTT_OFFSET + node}" for node in self.nodes]
         self.cluster_ports = [self._ports.base + CLUSTER_OFFSET + node for node in self.nodes]
         self._environment = dict(environment or {})
         self._shape = [f"--nodes={nodes}"]
+        if has_mqtt:
+            self._shape.append(f"--mqtt-port={self._ports.base + MQTT_OFFSET}")
         if processes > 1:  # a baseline may not know the flag
             self._shape.append(f"--processes={processes}")
             self._environment["WARREN_CLUSTER_PORT_STEP"] = str(PROCESS_PORT_STEP)
@@ -120,8 +125,7 @@ class Warren:
 
     def children(self, node: int) -> list[int]:
         """The processes that a node of several processes supervises."""
-        pid = self.pid(node)
-        return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+        return children_of(self.pid(node))
 
     def __enter__(self) -> Self:
         try:
@@ -238,6 +242,11 @@ class Warren:
         ports = [f"{flag}={self._ports.base + offset}" for flag, offset in offsets.items()]
         # Without -P, a baseline would import the checkout of the working directory.
         return [self._python, "-P", "-m", "node", "dev", "--data", str(self.data), *ports]
+
+
+def children_of(pid: int) -> list[int]:
+    """Those that its main thread started."""
+    return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
 def process_age_s(pid: int) -> float:

@@ -102,6 +102,7 @@ def _provenance(document: Document) -> str:
         + f"Warren {machine['warren']} (commit {machine['commit']}{', modified' if machine['is_dirty'] else ''}, "
         + f"Python {machine['python']})"
         + (f", commit {machine['baseline']} as the baseline" if has_baseline else "")
+        + (f", Mosquitto {machine['mosquitto']}" if "mosquitto" in machine else "")
         + (f" and RabbitMQ {machine['rabbitmq']}" if "rabbitmq" in machine else "")
         + f", measured {machine['taken']} on one machine: {machine['cores']} cores ({machine['processor']}), "
         + f"{machine['memory_gib']} GiB, Linux {machine['kernel']}, "
@@ -119,7 +120,7 @@ def main() -> None:
     for file, document in documents.items():
         if document.get("part") not in PARTS:
             parser.error(f"{file} was not measured with --part")
-        if document["part"] in ("goals", "workloads") and "rabbitmq" not in document["machine"]:
+        if document["part"] in ("goals", "mqtt", "workloads") and "rabbitmq" not in document["machine"]:
             parser.error(f"{file} was not measured against RabbitMQ")
     publish(*documents.values())
 

@@ -12,6 +12,8 @@ from bench.comparison import Results
 from bench.counts import measure as counts
 from bench.counts.table import counts_table
 from bench.generator import LoadError
+from bench.mqtt import measure as mqtt
+from bench.mqtt.table import mqtt_table
 from bench.ports import PortBlock
 from bench.rabbitmq import RabbitMq
 from bench.report import Growth
@@ -67,6 +69,16 @@ def _start_rival(run: Run, stack: contextlib.ExitStack) -> Cluster | None:
     return rival
 
 
+def measure_mqtt(run: Run) -> Results:
+    if run.against not in (None, "rabbitmq"):
+        raise ClusterError("MQTT is measured alone, or with --against rabbitmq beside RabbitMQ and Mosquitto")
+    return mqtt.measure(
+        run.plan,
+        has_rivals=run.against is not None,
+        note_version=lambda rival, version: run.about.update({rival.lower(): version}),
+    )
+
+
 def measure_growth(run: Run, *, include_all: bool) -> Growth:
     rows: Growth = {}
     for name, measure in growth.GROWTH.items():
@@ -100,5 +112,6 @@ PARTS = {
         lambda run: scaling.measure_processes(run.plan),
         partial(scaling.capacity_table, goal=scaling.PROCESSES_GOAL),
     ),
+    "mqtt": Part(Plan(5, 1.0, 0.2), measure_mqtt, mqtt_table),
     "workloads": Part(Plan(3, 3.0, 1.0, only=PUBLISHED), measure_workloads, report.workload_table),
 }

@@ -63,6 +63,7 @@ class RabbitMq:
         *,
         plugins: Sequence[str] = (),
         settings: Sequence[str] = (),
+        has_mqtt: bool = False,
     ) -> None:
         """Choose the place of the nodes.
 
@@ -72,14 +73,16 @@ class RabbitMq:
             ports_from: first of the AMQP ports; those between nodes lie 10 above, that of epmd 20 above.
             plugins: their names.
             settings: more lines of each node's rabbitmq.conf.
+            has_mqtt: whether the nodes serve MQTT too, on the ports from 30 above.
         """
         self.name = "RabbitMQ"
         self.version = ""  # known once it has started
         self.hosts = [f"127.0.0.1:{ports_from + i}" for i in range(nodes)]
+        self.mqtt_hosts = [f"127.0.0.1:{ports_from + 30 + i}" for i in range(nodes) if has_mqtt]
         self._folder = folder
         self._nodes = nodes
         self._ports_from = ports_from
-        self._plugins = plugins
+        self._plugins = [*plugins, "rabbitmq_mqtt"] if has_mqtt else plugins
         self._settings = settings
         self._started: list[subprocess.Popen[bytes]] = []
 
@@ -149,6 +152,8 @@ class RabbitMq:
             "log.console = false",
             *self._settings,
         ]
+        if self.mqtt_hosts:
+            lines.append(f"mqtt.listeners.tcp.1 = {self.mqtt_hosts[node - 1]}")
         (home / "rabbitmq.conf").write_text("\n".join(lines) + "\n")
         (home / "enabled_plugins").write_text(f"[{','.join(self._plugins)}].\n")
         cookie = self._folder / ".erlang.cookie"

@@ -1,9 +1,10 @@
-/* The load generator of the benchmark: an AMQP 0-9-1 client that costs little, so that the broker is measured.
+/* The load generator of the benchmark: an AMQP 0-9-1 and MQTT client that costs little, so that the broker is measured.
  *
  *   wire.c     connections and frames, blocking: handshake, declarations, one answer at a time
  *   traffic.c  producers and consumers on epoll: pre-encoded runs, confirms and acks as ranges
  *   jobs.c     everything that is one answer at a time: declare, connect, get, rpc, idle
  *   work.c     jobs of known length for workers that do one after the other
+ *   mqtt*.c    the same for MQTT: clients, traffic, and a fleet of devices
  *   main.c     settings (key=value), the choice of the job, the report (one JSON object on stdout)
  */
 #ifndef LOAD_H
@@ -47,6 +48,7 @@ typedef struct {
     const char *name;     /* prefix of every queue and exchange */
     const char *kind;     /* quorum, classic, or transient: exclusive, of the consumer's connection */
     const char *exchange; /* "": the default exchange; fanout; topic */
+    const char *pids;     /* MQTT: the processes of the broker, whose CPU time and memory are reported */
     int producers, consumers, queues, bindings;
     int size, window, prefetch, ack;
     int publish_at, consume_at; /* first host of producers and consumers, -1: where the queue was declared */
@@ -57,6 +59,8 @@ typedef struct {
     int tx;                      /* 1: each window of messages is a transaction */
     int ahead;                   /* most messages of a producer that its consumer has not got yet, 0: any number */
     int until_eof;               /* 1: say "measuring" on stderr after the warm-up, and go on until stdin ends */
+    int qos, keep_alive;         /* MQTT */
+    int kept;                    /* MQTT, 1: the sessions of the consumers outlive their connections */
     double seconds, warmup, drain, rate;
     int64_t count;   /* messages in all, 0: by time */
     int64_t backlog; /* so many wait already: traffic ends when the consumers have caught up */
@@ -154,6 +158,10 @@ void get_job(void);
 void rpc_job(void);
 void idle_job(void);
 void work_job(void);
+void mqtt_job(void);
+void devices_job(void);
+void retain_job(void);
+void replay_job(void);
 
 void report_start(void);
 void report_number(const char *key, double value);

@@ -14,6 +14,7 @@ Settings settings = {
     .name = "bench",
     .kind = "quorum",
     .exchange = "",
+    .pids = "",
     .producers = 1,
     .consumers = 1,
     .queues = 1,
@@ -39,7 +40,7 @@ static bool set_text(const char *key, const char *value) {
     } texts[] = {
         {"hosts", &settings.hosts}, {"user", &settings.user}, {"password", &settings.password},
         {"vhost", &settings.vhost}, {"name", &settings.name}, {"kind", &settings.kind},
-        {"exchange", &settings.exchange},
+        {"exchange", &settings.exchange}, {"pids", &settings.pids},
     };
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
         if (strcmp(texts[i].key, key) != 0) continue;
@@ -61,7 +62,8 @@ static bool set_integer(const char *key, double value) {
         {"publish_at", &settings.publish_at}, {"consume_at", &settings.consume_at},
         {"clients", &settings.clients},       {"connections", &settings.connections},
         {"threads", &settings.threads},       {"until_eof", &settings.until_eof},
-        {"ahead", &settings.ahead},
+        {"ahead", &settings.ahead},           {"qos", &settings.qos},
+        {"keep_alive", &settings.keep_alive}, {"kept", &settings.kept},
         {"ttl", &settings.ttl},               {"length", &settings.length},
         {"priorities", &settings.priorities}, {"expiration", &settings.expiration},
         {"dead", &settings.dead},             {"tx", &settings.tx},
@@ -144,7 +146,8 @@ int main(int argc, char **argv) {
     } jobs[] = {
         {"setup", set_up},        {"teardown", tear_down},  {"purge", purge},   {"traffic", traffic},
         {"declare", declare_job}, {"connect", connect_job}, {"get", get_job},   {"rpc", rpc_job},
-        {"idle", idle_job},       {"work", work_job},
+        {"idle", idle_job},       {"work", work_job},      {"mqtt", mqtt_job},
+        {"devices", devices_job}, {"retain", retain_job},   {"replay", replay_job},
     };
     if (argc < 2) fail("load JOB KEY=VALUE...");
     for (int i = 2; i < argc; i++) set(argv[i]);

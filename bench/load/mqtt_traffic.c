@@ -1,0 +1,111 @@
+/* MQTT traffic: each producer has a topic, and the consumers are dealt out to the topics.
+ *
+ * The job fails unless every consumer gets every message of its topic, once and in order. The warm-up and the
+ * measurement both end with nothing in flight, so the broker's CPU time belongs to exactly the counted deliveries.
+ */
+#include "mqtt.h"
+
+#include <stdlib.h>
+
+static Client *producers, *consumers;
+static int64_t *delivered; /* by producer */
+static int64_t deliveries;
+static int fan; /* consumers of one topic */
+static Histogram latency;
+
+static void topic_name(char *into, int producer) { snprintf(into, NAME_BYTES_MAX, "%s/%d", settings.name, producer); }
+
+static void on_message(Client *consumer, const uint8_t *payload, size_t size) {
+    int producer = consumer->number % settings.producers;
+    if (size != (size_t)settings.size || get32(payload + STAMP_PRODUCER) != (uint32_t)producer)
+        fail("consumer %d got a message that was not for it", consumer->number);
+    int64_t sequence = (int64_t)get64(payload + STAMP_SEQUENCE);
+    if (sequence != consumer->received)
+        fail("consumer %d got message %lld instead of %lld", consumer->number, (long long)sequence,
+             (long long)consumer->received);
+    latency.count[bucket_of(now_ns() - (int64_t)get64(payload + STAMP_TIME))]++;
+    delivered[producer]++;
+    deliveries++;
+}
+
+/* Messages that are not yet acknowledged, or not yet with all consumers. */
+static int64_t in_flight(int producer) {
+    const Client *client = &producers[producer];
+    int64_t done = delivered[producer] / fan;
+    return client->sent - (settings.qos && client->acked < done ? client->acked : done);
+}
+
+/* Publishes as many as the window allows, up to `count_max`; returns how many. */
+static int64_t publish(int producer, int64_t count_max) {
+    static uint8_t *payload;
+    if (payload == NULL) payload = allocate((size_t)settings.size);
+    int64_t room = settings.window - in_flight(producer), count = room < count_max ? room : count_max;
+    if (count <= 0) return 0;
+    char topic[NAME_BYTES_MAX];
+    topic_name(topic, producer);
+    set64(payload + STAMP_TIME, (uint64_t)now_ns());
+    set32(payload + STAMP_PRODUCER, (uint32_t)producer);
+    for (int64_t i = 0; i < count; i++) {
+        set64(payload + STAMP_SEQUENCE, (uint64_t)producers[producer].sent);
+        put_publish(&producers[producer], topic, payload, settings.qos, false);
+    }
+    send_output(&producers[producer]);
+    return count;
+}
+
+static void run_for(double seconds) {
+    int64_t began = now_ns(), end = began + (int64_t)(seconds * 1e9), sent = 0;
+    for (int64_t now = began; now < end; now = now_ns()) {
+        int64_t due = settings.rate ? 1 + (int64_t)((double)(now - began) * 1e-9 * settings.rate) : INT64_MAX;
+        for (int i = 0; i < settings.producers; i++) sent += publish(i, due - sent);
+        poll_clients(sent < due ? end : began + (int64_t)((double)sent * 1e9 / settings.rate));
+    }
+    for (int i = 0; i < settings.producers; i++)
+        while (in_flight(i) > 0) poll_clients(INT64_MAX);
+}
+
+/* A consumer is on the host after that of its producer. */
+static void join_all(void) {
+    char topic[NAME_BYTES_MAX];
+    for (int i = 0; i < settings.consumers; i++) {
+        topic_name(topic, i % settings.producers);
+        join(&consumers[i], "c", i, i + 1, settings.kept, topic);
+        consumers[i].on_publish = on_message;
+        await_joins(settings.clients - 1);
+    }
+    for (int i = 0; i < settings.producers; i++) join(&producers[i], "p", i, i, false, NULL);
+    await_joins(0);
+}
+
+static void leave_all(void) {
+    for (int i = 0; i < settings.producers; i++) leave(&producers[i]);
+    for (int i = 0; i < settings.consumers; i++) leave(&consumers[i]);
+    for (int i = 0; settings.kept && i < settings.consumers; i++) { /* a clean session ends the kept one */
+        join(&consumers[i], "c", i, i + 1, false, NULL);
+        await_joins(0);
+        leave(&consumers[i]);
+    }
+}
+
+void mqtt_job(void) {
+    if (settings.size < STAMP_BYTES) fail("size: at least %d", STAMP_BYTES);
+    if (settings.producers < 1 || settings.consumers < 1 || settings.consumers % settings.producers != 0)
+        fail("consumers: a multiple of the producers");
+    if (settings.rate && settings.producers > 1) fail("rate: with one producer only");
+    fan = settings.consumers / settings.producers;
+    producers = allocate((size_t)settings.producers * sizeof *producers);
+    consumers = allocate((size_t)settings.consumers * sizeof *consumers);
+    delivered = allocate((size_t)settings.producers * sizeof *delivered);
+    join_all();
+    run_for(settings.warmup);
+    deliveries = 0;
+    latency = (Histogram){0};
+    int64_t began = now_ns();
+    double used_s = broker_cpu_s();
+    run_for(settings.seconds);
+    report_number("cpu_us", (broker_cpu_s() - used_s) * 1e6 / (double)deliveries);
+    report_number("consume_rate", (double)deliveries * 1e9 / (double)(now_ns() - began));
+    report_number("consumed", (double)deliveries);
+    report_histogram("latency", &latency);
+    leave_all();
+}

@@ -1,0 +1,103 @@
+"""Measures the loads on the brokers in turns, and the fleet on Warren alone."""
+
+import contextlib
+import itertools
+import resource
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+
+from bench.clusters import WARREN
+from bench.comparison import Results, in_turns
+from bench.generator import Figures, Settings
+from bench.mqtt import brokers
+from bench.mqtt.brokers import Broker
+from bench.mqtt.loads import CLEAN, DEVICES, FLEET, KEEP_ALIVE_S, KEPT, REPLAY, RETAINED, SIZE, Load
+from bench.workload import Plan
+
+HANDSHAKES = 50
+STORM_HANDSHAKES = 1000
+FILES_SPARE = 1000
+"""For the node's own use."""
+IDLE_PERIODS = 2
+"""Of the keep alive, so that each connection's timer of one and a half falls into them."""
+QUICK_COUNT = 2000
+SILENCE_S_MAX = 30
+
+
+def measure(plan: Plan, *, has_rivals: bool, note_version: Callable[[str, str], None]) -> Results:
+    results: Results = {}
+    for nodes, loads in ((1, CLEAN), (3, KEPT)):
+        if chosen := [load for load in loads if plan.includes(load.name)]:
+            with _running(nodes, has_rivals=has_rivals) as running:
+                for rival in running[1:]:
+                    note_version(rival.name, rival.version)
+                results |= _compare(chosen, running, plan)
+    count = QUICK_COUNT if plan.quick else None
+    for name, once in (
+        (FLEET, partial(fleet, devices=count or _devices_max())),
+        (REPLAY, partial(replay, count=count or RETAINED)),
+    ):
+        if plan.includes(name):
+            # A node of its own: one that has freed memory before would not have to grow.
+            with brokers.warren(1) as broker:
+                results[name] = in_turns({WARREN: partial(once, broker)}, 1)
+    return results
+
+
+@contextlib.contextmanager
+def _running(nodes: int, *, has_rivals: bool) -> Iterator[list[Broker]]:
+    """Warren first."""
+    with contextlib.ExitStack() as stack:
+        rivals = [stack.enter_context(brokers.mosquitto())] if has_rivals and nodes == 1 else []
+        if has_rivals:
+            rivals.append(stack.enter_context(brokers.rabbitmq(nodes)))
+        yield [stack.enter_context(brokers.warren(nodes)), *rivals]
+
+
+def _compare(loads: Sequence[Load], running: list[Broker], plan: Plan) -> Results:
+    return {
+        load.name: in_turns(
+            {broker.name: partial(one_round, load, broker, plan, itertools.count()) for broker in running},
+            plan.rounds,
+        )
+        for load in loads
+    }
+
+
+def one_round(load: Load, broker: Broker, plan: Plan, rounds: Iterator[int]) -> Figures:
+    """Each round has other client ids, because the id decides which of Warren's nodes leads a session."""
+    settings: Settings = {
+        "name": f"{load.name}-{next(rounds)}",
+        "size": SIZE,
+        "clients": HANDSHAKES,
+        "seconds": plan.seconds,
+        "warmup": plan.warmup,
+        "drain": SILENCE_S_MAX,
+    }
+    figures = broker.run("mqtt", settings | load.settings)
+    broker.wait_until_at_rest()
+    return figures
+
+
+def _devices_max() -> int:
+    """As many as the limit of open files allows."""
+    return min(DEVICES, resource.getrlimit(resource.RLIMIT_NOFILE)[1] - FILES_SPARE)
+
+
+def fleet(broker: Broker, devices: int) -> Figures:
+    """Fewer devices get a shorter keep alive, so the node has as many pings and timers a second as from all."""
+    keep_alive_s = max(1, KEEP_ALIVE_S * devices // DEVICES)
+    settings: Settings = {
+        "connections": devices,
+        "clients": STORM_HANDSHAKES,
+        "keep_alive": keep_alive_s,
+        "seconds": IDLE_PERIODS * keep_alive_s,
+    }
+    return broker.run("devices", {**settings, "qos": 1, "size": SIZE, "drain": SILENCE_S_MAX})
+
+
+def replay(broker: Broker, count: int) -> Figures:
+    settings: Settings = {"count": count, "qos": 1, "size": SIZE, "drain": SILENCE_S_MAX}
+    stored = broker.run("retain", settings)
+    broker.wait_until_at_rest()
+    return {**broker.run("replay", settings), "stored": count, "store_rate": stored["rate"]}
