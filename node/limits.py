@@ -52,6 +52,21 @@ times its length on its way, and what is not bounded by the node's memory needs 
 SUBMITTED_BYTES_MAX: Final = 256 * 1024 * 1024
 """Published by all clients and not applied yet. More would not make the node faster, but confirms later."""
 
+MQTT_CONNECT_BYTES_MAX: Final = 256 * 1024
+"""A CONNECT with its will, each of whose fields may have 64 KiB. Its sender is not authenticated yet."""
+MQTT_PROPERTIES_BYTES_MAX: Final = 63 * 1024
+"""Of one packet or will. With the longest topic, they still fit into one frame for an AMQP consumer."""
+MQTT_TOPIC_LEVELS_MAX: Final = 200
+"""Below the first level of a topic or filter, as in Mosquitto. Each is a step in matching."""
+MQTT_FILTERS_MAX: Final = 10_000
+"""In one SUBSCRIBE or UNSUBSCRIBE, which is handled in one turn. Home Assistant sends 500."""
+MQTT_RECEIVE_MAX: Final = 1024
+"""Unacknowledged publishes of a client at QoS 1 and 2: enough to keep a replicated queue busy."""
+MQTT_TOPIC_ALIASES_MAX: Final = 64
+"""Of one connection, in each direction."""
+MQTT_CONNACK_TIMEOUT_MS: Final = 300_000
+"""From CONNECT to CONNACK. When a whole fleet returns at once, a login may wait for minutes."""
+
 HANDSHAKE_TIMEOUT_MS: Final = 10_000
 """From the connect to connection.open-ok, so that silent sockets do not pile up."""
 LEAVING_TIMEOUT_MS: Final = 10_000

@@ -1,0 +1,1 @@
+"""The state of one MQTT connection: bytes become events, and replies become bytes."""

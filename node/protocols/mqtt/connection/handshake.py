@@ -1,0 +1,130 @@
+"""Decodes CONNECT (3.1), and recognizes clients of other protocols."""
+
+from typing import Final, NamedTuple
+
+from node.protocols.mqtt.connection.events import Connect, Will
+from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.wire import properties
+from node.protocols.mqtt.wire.fields import Reader, check_topic
+from node.protocols.mqtt.wire.packets import PACKET_BYTES_MAX
+from node.protocols.mqtt.wire.properties import NO_PROPERTIES, read_properties
+from node.protocols.mqtt.wire.reasons import PacketError, Reason, malformed, protocol_error
+
+NEVER_EXPIRES_S: Final = 0xFFFFFFFF
+
+_PROTOCOLS: Final = {(b"MQIsdp", 3), (b"MQTT", 4), (b"MQTT", 5)}
+_RESERVED, _CLEAN, _WILL, _WILL_QOS, _WILL_RETAIN, _PASSWORD, _USER = 0x01, 0x02, 0x04, 0x18, 0x20, 0x40, 0x80
+
+_HTTP = "the client speaks HTTP at a port for plain MQTT; WebSocket and the HTTP API have ports of their own"
+_STRANGERS: Final = {
+    b"AM": "the client speaks AMQP at a port for MQTT; connect it to the port for AMQP",
+    b"\x16\x03": "the client speaks TLS at a port without it; connect it to the port for MQTT over TLS",
+    **dict.fromkeys(
+        (b"PR", b"\r\n"), "the client sends a PROXY header or HTTP/2, and this port expects MQTT"
+    ),
+    **dict.fromkeys((b"GE", b"PO", b"PU", b"HE", b"OP", b"DE", b"PA", b"CO"), _HTTP),
+}
+"""By their first two bytes."""
+
+
+class Terms(NamedTuple):
+    """What a CONNECT asks of the connection.
+
+    Args:
+        wants_reasons: it has set Request Problem Information to 1. Only then are reason strings sent: they are
+            optional, and small devices have little space for them.
+    """
+
+    keep_alive_s: int
+    receive_maximum: int
+    packet_bytes_max: int
+    aliases_max: int
+    wants_reasons: bool
+
+
+def not_connect(start: bytes) -> PacketError:
+    """The error for a connection that begins with these two bytes."""
+    return protocol_error(
+        _STRANGERS.get(start, f"the first packet is no CONNECT: it begins with 0x{start.hex()}")
+    )
+
+
+def read_version(reader: Reader) -> tuple[int, PacketError | None]:
+    """The version in which to answer, and the error if the client's own is not supported."""
+    name = reader.binary("the protocol name")
+    if name not in (b"MQTT", b"MQIsdp"):
+        raise protocol_error(f"the protocol name is {name[:20]!r}, not MQTT")
+    level = reader.byte("the protocol version")
+    if (name, level) in _PROTOCOLS:
+        return level, None
+    text = f"{name.decode()} of level {level} is not supported; use MQTT 3.1, 3.1.1 or 5"
+    # A Mosquitto bridge sets the highest bit, and tries again without it if it can read the refusal.
+    return 5 if level & 0x7F > 4 else 4, PacketError(Reason.UNSUPPORTED_PROTOCOL_VERSION, text)
+
+
+def read_connect(reader: Reader, version: int) -> tuple[Connect, Terms, PacketError | None]:
+    """Read what follows the version. An error that is returned refuses a well-formed packet, on its terms."""
+    flags = reader.byte("the byte of connect flags")
+    _check_flags(flags, version)
+    keep_alive_s = reader.two_bytes("the keep alive")
+    values = (
+        read_properties(reader, properties.OF_CONNECT, "CONNECT") if version == 5 else NO_PROPERTIES
+    ).values
+    client_id = _read_client_id(reader, version)
+    will = _read_will(reader, flags, version) if flags & _WILL else None
+    # In 3.1, the packet may end before a user name or password that its flags announce.
+    user = reader.name("the user name") if flags & _USER and (version > 3 or reader.has_more) else None
+    password = (
+        reader.binary("the password") if flags & _PASSWORD and (version > 3 or reader.has_more) else None
+    )
+    reader.finish("CONNECT")
+    is_clean = bool(flags & _CLEAN)
+    expiry_s = values.get(properties.SESSION_EXPIRY, 0 if is_clean or version == 5 else NEVER_EXPIRES_S)
+    terms = Terms(
+        keep_alive_s,
+        values.get(properties.RECEIVE_MAXIMUM, 0xFFFF),
+        min(values.get(properties.MAXIMUM_PACKET_SIZE, PACKET_BYTES_MAX), PACKET_BYTES_MAX),
+        values.get(properties.TOPIC_ALIAS_MAXIMUM, 0),
+        values.get(properties.REQUEST_PROBLEM_INFORMATION) == 1,
+    )
+    error = None
+    if properties.AUTHENTICATION_METHOD in values:
+        text = "enhanced authentication is not supported; send a user name and a password or token"
+        error = PacketError(Reason.BAD_AUTHENTICATION_METHOD, text)
+    elif properties.AUTHENTICATION_DATA in values:
+        error = protocol_error("CONNECT has Authentication Data without an Authentication Method")
+    elif not client_id and (version == 3 or (version == 4 and not is_clean)):
+        text = "an empty client id needs MQTT 5, or 3.1.1 with a clean session"
+        error = PacketError(Reason.CLIENT_IDENTIFIER_NOT_VALID, text)
+    return Connect(client_id, is_clean, expiry_s, user, password, will), terms, error
+
+
+def _check_flags(flags: int, version: int) -> None:
+    if flags & _RESERVED:
+        raise malformed("the reserved flag of CONNECT is set")
+    if flags & _WILL_QOS == _WILL_QOS:
+        raise malformed("the will has QoS 3")
+    if version > 3 and not flags & _WILL and flags & (_WILL_QOS | _WILL_RETAIN):
+        raise malformed("CONNECT has no will, but its QoS or retain flag")
+    if version < 5 and flags & _PASSWORD and not flags & _USER:
+        raise malformed("CONNECT has a password without a user name")
+
+
+def _read_client_id(reader: Reader, version: int) -> str:
+    try:
+        return reader.name("the client id")
+    except PacketError as error:
+        if version == 5 and reader.offset <= reader.end:  # it is all there
+            error.reason = Reason.CLIENT_IDENTIFIER_NOT_VALID
+        raise
+
+
+def _read_will(reader: Reader, flags: int, version: int) -> Will:
+    values, _, forwarded = (
+        read_properties(reader, properties.OF_WILL, "the will") if version == 5 else NO_PROPERTIES
+    )
+    topic = reader.name("the will topic")
+    check_topic(topic, "the will topic")
+    expiry_s = values.get(properties.MESSAGE_EXPIRY, -1)
+    header = Header(topic, flags >> 3 & 3, bool(flags & _WILL_RETAIN), forwarded, expiry_s)
+    return Will(header, reader.binary("the will payload"), values.get(properties.WILL_DELAY, 0))

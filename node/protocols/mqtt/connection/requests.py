@@ -1,0 +1,99 @@
+"""Decodes the packets of a client that are neither CONNECT nor PUBLISH (3.4 to 3.14)."""
+
+from node.limits import MQTT_FILTERS_MAX
+from node.protocols.mqtt.connection.events import Acks, Disconnect, Request, Subscribe, Unsubscribe
+from node.protocols.mqtt.wire import properties
+from node.protocols.mqtt.wire.fields import Reader, check_levels
+from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType
+from node.protocols.mqtt.wire.properties import NO_PROPERTIES, read_properties
+from node.protocols.mqtt.wire.reasons import (
+    DISCONNECT_REASONS,
+    PUBACK_REASONS,
+    PUBREL_REASONS,
+    PacketError,
+    Reason,
+    malformed,
+    protocol_error,
+)
+
+_TYPES = tuple(PacketType)
+_DUP = 0x08
+
+
+def type_of(first: int, version: int) -> PacketType:
+    """The type in a first byte whose flags are right."""
+    kind = _TYPES[first >> 4]
+    expected = FIRST_BYTES[kind]
+    # 3.1 sets DUP when it repeats a packet that is acknowledged.
+    if first != expected and not (version == 3 and expected & 2 and first == expected | _DUP):
+        raise malformed(f"{kind.name} has the flags {first & 15:04b}")
+    return kind
+
+
+def read_ack(reader: Reader, kind: PacketType, version: int) -> Acks:
+    packet_id = reader.packet_id()
+    reason = 0
+    if version == 5 and reader.has_more:
+        reason = reader.byte("the reason code")
+        if reason not in (PUBACK_REASONS if kind <= PacketType.PUBREC else PUBREL_REASONS):
+            raise protocol_error(f"{kind.name} must not have the reason code 0x{reason:02X}")
+        if reader.has_more:
+            read_properties(reader, properties.OF_ACK, kind.name)
+    reader.finish(kind.name)
+    return Acks(kind, [packet_id], reason)
+
+
+def read_subscribe(reader: Reader, version: int) -> Subscribe:
+    packet_id = reader.packet_id()
+    found = read_properties(reader, properties.OF_SUBSCRIBE, "SUBSCRIBE") if version == 5 else NO_PROPERTIES
+    requests: list[Request] = []
+    while reader.has_more or not requests:
+        topic_filter = _read_filter(reader, len(requests))
+        options = reader.byte("the byte of subscription options")
+        if options & (0xC0 if version == 5 else 0xFC):
+            raise malformed("reserved bits of the subscription options are set")
+        request = Request(topic_filter, options & 3, bool(options & 4), bool(options & 8), options >> 4)
+        if request.qos == 3 or request.retain_handling == 3:
+            raise protocol_error("a subscription has QoS 3 or Retain Handling 3")
+        if request.no_local and topic_filter.startswith("$share/"):
+            raise protocol_error("a shared subscription must not have No Local")
+        requests.append(request)
+    return Subscribe(packet_id, requests, found.values.get(properties.SUBSCRIPTION_ID, 0))
+
+
+def read_unsubscribe(reader: Reader, version: int) -> Unsubscribe:
+    packet_id = reader.packet_id()
+    if version == 5:
+        read_properties(reader, properties.OF_UNSUBSCRIBE, "UNSUBSCRIBE")
+    filters: list[str] = []
+    while reader.has_more or not filters:
+        filters.append(_read_filter(reader, len(filters)))
+    return Unsubscribe(packet_id, filters)
+
+
+def read_disconnect(reader: Reader, version: int, *, is_kept: bool) -> Disconnect:
+    """`is_kept`: the CONNECT had a session expiry."""
+    reason, expiry_s = 0, None
+    if version == 5 and reader.has_more:
+        reason = reader.byte("the reason code")
+        if reason not in DISCONNECT_REASONS:
+            raise protocol_error(f"DISCONNECT must not have the reason code 0x{reason:02X}")
+        if reader.has_more:
+            values = read_properties(reader, properties.OF_DISCONNECT, "DISCONNECT").values
+            expiry_s = values.get(properties.SESSION_EXPIRY)
+    reader.finish("DISCONNECT")
+    if expiry_s and not is_kept:
+        raise protocol_error("DISCONNECT must not set a session expiry if that of CONNECT was 0")
+    return Disconnect(reason != Reason.SUCCESS, expiry_s)
+
+
+def _read_filter(reader: Reader, count: int) -> str:
+    """`count`: the filters before it."""
+    if not reader.has_more:
+        raise protocol_error("the packet has no topic filter")
+    if count == MQTT_FILTERS_MAX:
+        text = f"the packet has more than {MQTT_FILTERS_MAX} topic filters; send them in several"
+        raise PacketError(Reason.QUOTA_EXCEEDED, text)
+    topic_filter = reader.name("a topic filter")
+    check_levels(topic_filter, "a topic filter")
+    return topic_filter

@@ -1,0 +1,276 @@
+"""Maps MQTT messages to the records of AMQP messages and back, as RabbitMQ does.
+
+A plain message gets no extra header. What the mapping would lose goes into headers `x-mqtt-*`, so that MQTT clients
+get each other's messages unchanged. An AMQP client can write those headers too, or copy them from another message. So
+each counts only if it is valid, and agrees with the rest of its record.
+"""
+
+import struct
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+from node.broker.topics.names import routing_key_of, topic_of
+from node.errors import AmqpError
+from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
+from node.message.content_header import DIRECTIVE_HEADERS
+from node.message.field_types import FieldValue, Long, LongstrBytes, Table, encode_shortstr
+from node.message.properties import BasicProperties, decode_header, encode_header
+from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX, VARINT_MAX, encode_binary
+from node.protocols.mqtt.wire.properties import (
+    CONTENT_TYPE,
+    CORRELATION_DATA,
+    FORWARDED,
+    RESPONSE_TOPIC,
+    USER_PROPERTY,
+    decode_properties,
+    is_topic_name,
+)
+from node.protocols.mqtt.wire.reasons import PacketError
+
+EXCHANGE: Final = "amq.topic"
+CACHED_MAX: Final = 4096
+"""Headers whose mapping is cached, in each direction."""
+CACHED_BYTES_MAX: Final = 512
+"""The topic and properties of the longest of them."""
+
+_TOPIC, _QOS, _RETAIN, _REPLAY_ID = "x-mqtt-topic", "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
+_PUBLISHED_MS, _PROPERTIES = "x-mqtt-published-ms", "x-mqtt-properties"
+_UNMAPPED = "x-mqtt-unmapped-properties"
+"""In place of all others, if a frame has no space for the properties in both forms."""
+_REPLY_TO_TOPIC, _CORRELATION_ID = "x-reply-to-topic", "x-correlation-id"
+
+_NO_USER_PROPERTIES: Final = frozenset(
+    (_REPLY_TO_TOPIC, _CORRELATION_ID, "x-delivery-count", *(name.decode() for name in DIRECTIVE_HEADERS))
+)
+"""Headers that mean something to the broker. They cross in neither direction, like those that begin with x-mqtt-."""
+_NO_HEADER_PREFIXES: Final = ("x-mqtt-", "x-death", "x-first-death-", "x-last-death-")
+
+_EXCHANGE_FIELD: Final = encode_shortstr(EXCHANGE)
+_CLASS_AND_WEIGHT: Final = b"\x00\x3c\x00\x00"
+_FRAME_OVERHEAD_BYTES: Final = 8
+_PLAIN_PROPERTIES: Final = tuple(
+    encode_header(0, BasicProperties(delivery_mode=mode))[12:] for mode in (1, 2)
+)
+_LENGTHS = struct.Struct(">II")
+
+
+def record_key_of(topic: str) -> str:
+    """The routing key in the records of a topic. It is cut, at a character, to the length that AMQP allows."""
+    key = routing_key_of(topic)
+    if len(key) <= NAME_BYTES_MAX // 4:
+        return key
+    return key.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
+
+
+def pack_records(header: Header, payloads: Sequence[bytes]) -> bytes:
+    is_small = len(header.topic) + len(header.properties) <= CACHED_BYTES_MAX
+    before, after = _head_cached(header) if is_small else _head(header)
+    head_bytes = len(before) + 8 + len(after)
+    parts: list[bytes] = []
+    start, size = b"", -1
+    for payload in payloads:
+        if len(payload) != size:
+            size = len(payload)
+            start = _LENGTHS.pack(head_bytes, size) + before + size.to_bytes(8) + after
+        parts.append(start)
+        parts.append(payload)
+    return b"".join(parts)
+
+
+def unpack_records(data: bytes, offset: int, count: int) -> list[tuple[Header, list[bytes]]]:
+    """The messages in `count` records of any publisher. Neighbours with an equal header are one item."""
+    items: list[tuple[Header, list[bytes]]] = []
+    payloads: list[bytes] = []
+    start = b""  # all of the latest record but its body
+    start_bytes = body_bytes = 0
+    for _ in range(count):
+        body_at = offset + start_bytes
+        if not start or data[offset:body_at] != start:
+            head_bytes, body_bytes = _LENGTHS.unpack_from(data, offset)
+            start_bytes = 8 + head_bytes
+            body_at = offset + start_bytes
+            start = data[offset:body_at]
+            key_at = 9 + start[8]
+            key_end = key_at + 1 + start[key_at]
+            decode = _header_cached if head_bytes <= CACHED_BYTES_MAX else _header
+            header = decode(start[key_at + 1 : key_end], start[key_end + 12 :])
+            if not items or items[-1][0] != header:
+                payloads = []
+                items.append((header, payloads))
+        offset = body_at + body_bytes
+        payloads.append(data[body_at:offset])
+    return items
+
+
+# To AMQP
+
+
+def _head(header: Header) -> tuple[bytes, bytes]:
+    """The head of a record: before and after the size of its body."""
+    key = record_key_of(header.topic)
+    before = _EXCHANGE_FIELD + encode_shortstr(key) + _CLASS_AND_WEIGHT
+    extras: Table = {}
+    if topic_of(key) != header.topic:
+        extras[_TOPIC] = header.topic
+    if header.qos == 2:
+        extras[_QOS] = 2
+    if header.retain:
+        extras[_RETAIN] = True
+    if header.replay_id >= 0:
+        extras[_REPLAY_ID] = header.replay_id
+    if header.expiry_s >= 0:
+        extras[_PUBLISHED_MS] = Long(header.published_ms)
+    if not extras and not header.properties:
+        return before, _PLAIN_PROPERTIES[header.qos]
+    mapped = _to_amqp(header.properties)
+    is_exact = _to_mqtt(mapped) == header.properties
+    encoded = _encode(header, mapped, extras if is_exact else {**extras, _PROPERTIES: header.properties})
+    if len(encoded) + _FRAME_OVERHEAD_BYTES > FRAME_MAX_BYTES_DEFAULT:
+        encoded = _encode(header, BasicProperties(), {**extras, _UNMAPPED: header.properties})
+    return before, encoded[12:]
+
+
+_head_cached = lru_cache(CACHED_MAX)(_head)
+
+
+def _encode(header: Header, amqp: BasicProperties, extras: Table) -> bytes:
+    amqp.headers = {**(amqp.headers or {}), **extras} or None
+    amqp.delivery_mode = 2 if header.qos else 1
+    if header.expiry_s >= 0:
+        amqp.expiration = str(header.expiry_s * 1000)
+        amqp.timestamp = header.published_ms // 1000 or None
+    return encode_header(0, amqp)
+
+
+def _to_amqp(properties: bytes) -> BasicProperties:
+    """What AMQP consumers see of forwarded properties. Raises PacketError if they are not valid."""
+    values, user_properties, _ = decode_properties(properties, FORWARDED, "the message")
+    headers: Table = {}
+    amqp = BasicProperties(headers=headers)
+    for name, value in user_properties:
+        is_reserved = name in _NO_USER_PROPERTIES or name.startswith(_NO_HEADER_PREFIXES)
+        if not is_reserved and len(name.encode()) <= NAME_BYTES_MAX:
+            headers.setdefault(name, value)
+    if CONTENT_TYPE in values and len(values[CONTENT_TYPE].encode()) <= NAME_BYTES_MAX:
+        amqp.content_type = values[CONTENT_TYPE]
+    if RESPONSE_TOPIC in values:
+        headers[_REPLY_TO_TOPIC] = routing_key_of(values[RESPONSE_TOPIC])
+    if CORRELATION_DATA in values:
+        correlation = values[CORRELATION_DATA]
+        if len(correlation) <= NAME_BYTES_MAX and _string(correlation) is not None:
+            amqp.correlation_id = correlation.decode()
+        else:
+            headers[_CORRELATION_ID] = LongstrBytes(correlation)
+    return amqp
+
+
+# To MQTT
+
+
+def _header(key_bytes: bytes, properties: bytes) -> Header:
+    key = key_bytes.decode(errors="surrogateescape")
+    if properties in _PLAIN_PROPERTIES:
+        return Header(topic_of(key), _PLAIN_PROPERTIES.index(properties))
+    try:
+        amqp = decode_header(_CLASS_AND_WEIGHT + bytes(8) + properties)[1]
+    except AmqpError:  # not in a record that a codec has packed
+        amqp = BasicProperties()
+    headers = amqp.headers or {}
+    topic = headers.get(_TOPIC)
+    if not (
+        isinstance(topic, str) and _string(topic) and is_topic_name(topic) and record_key_of(topic) == key
+    ):
+        topic = topic_of(key)
+    qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS), 2) == 2 else 1
+    retain = headers.get(_RETAIN) is True
+    replay_id = _number(headers.get(_REPLAY_ID), VARINT_MAX)
+    return Header(topic, qos, retain, _forwarded(amqp), *_expiry(amqp), replay_id)
+
+
+_header_cached = lru_cache(CACHED_MAX)(_header)
+
+
+def _expiry(amqp: BasicProperties) -> tuple[int, int]:
+    """The interval and its start. A dead letter has lost its expiration, and so does not expire again."""
+    published_ms = _number((amqp.headers or {}).get(_PUBLISHED_MS), 1 << 62)
+    text = amqp.expiration or ""
+    if published_ms < 0 or not (text.isascii() and text.isdigit()):
+        return -1, 0
+    return min(int(text) // 1000, 0xFFFFFFFF), published_ms
+
+
+def _forwarded(amqp: BasicProperties) -> bytes:
+    """The properties as their MQTT publisher sent them, and headers added since. Else those that AMQP's map to."""
+    headers = amqp.headers or {}
+    original = headers.get(_PROPERTIES, headers.get(_UNMAPPED))
+    if not isinstance(original, bytes):
+        return _to_mqtt(amqp)
+    try:
+        expected = _to_amqp(original)
+    except PacketError:
+        return _to_mqtt(amqp)
+    if _PROPERTIES not in headers:
+        expected = BasicProperties()
+    known = expected.headers or {}
+    if (
+        (amqp.content_type, amqp.correlation_id) != (expected.content_type, expected.correlation_id)
+        or any(_bytes(headers.get(name)) != _bytes(value) for name, value in known.items())
+        or any(name in headers and name not in known for name in (_REPLY_TO_TOPIC, _CORRELATION_ID))
+    ):
+        return _to_mqtt(amqp)
+    return bytes(original) + _user_properties({name: headers[name] for name in headers if name not in known})
+
+
+def _to_mqtt(amqp: BasicProperties) -> bytes:
+    headers = amqp.headers or {}
+    reply_key = headers.get(_REPLY_TO_TOPIC)
+    correlation = _bytes(headers.get(_CORRELATION_ID) if amqp.correlation_id is None else amqp.correlation_id)
+    values = (
+        (CONTENT_TYPE, _string(amqp.content_type)),
+        (RESPONSE_TOPIC, _string(topic_of(reply_key)) if isinstance(reply_key, str) else None),
+        (CORRELATION_DATA, correlation if len(correlation or b"") <= STRING_BYTES_MAX else None),
+    )
+    parts = [
+        identifier.to_bytes() + encode_binary(value) for identifier, value in values if value is not None
+    ]
+    return b"".join(parts) + _user_properties(headers)
+
+
+def _user_properties(headers: Table) -> bytes:
+    """Numbers and booleans become text. Arrays, tables, and what is no valid string of MQTT are left out."""
+    parts = []
+    for name, value in headers.items():
+        if name in _NO_USER_PROPERTIES or name.startswith("x-mqtt-"):
+            continue
+        key = _string(name)
+        text = _string(str(value).lower() if isinstance(value, int | float) else value)
+        if key is not None and text is not None:
+            parts.append(USER_PROPERTY.to_bytes() + encode_binary(key) + encode_binary(text))
+    return b"".join(parts)
+
+
+def _string(value: FieldValue) -> bytes | None:
+    """The bytes of a value that is a valid string of MQTT."""
+    encoded = _bytes(value)
+    if encoded is None or len(encoded) > STRING_BYTES_MAX or b"\0" in encoded:
+        return None
+    try:
+        encoded.decode()
+    except UnicodeDecodeError:
+        return None
+    return encoded
+
+
+def _bytes(value: FieldValue) -> bytes | None:
+    if isinstance(value, str):
+        return value.encode(errors="surrogateescape")
+    return value if isinstance(value, bytes) else None
+
+
+def _number(value: FieldValue, value_max: int) -> int:
+    """An integer from 0 to `value_max`; else -1."""
+    if isinstance(value, int) and not isinstance(value, bool) and 0 <= value <= value_max:
+        return int(value)
+    return -1

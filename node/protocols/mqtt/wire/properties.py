@@ -1,0 +1,139 @@
+"""The properties of version 5 (2.2.2): their types, their values, and which packet of a client may have which."""
+
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+from node.limits import MQTT_PROPERTIES_BYTES_MAX
+from node.protocols.mqtt.wire.fields import Reader
+from node.protocols.mqtt.wire.reasons import PacketError, Reason, malformed, protocol_error
+
+PAYLOAD_FORMAT: Final = 0x01
+MESSAGE_EXPIRY: Final = 0x02
+CONTENT_TYPE: Final = 0x03
+RESPONSE_TOPIC: Final = 0x08
+CORRELATION_DATA: Final = 0x09
+SUBSCRIPTION_ID: Final = 0x0B
+SESSION_EXPIRY: Final = 0x11
+ASSIGNED_CLIENT_ID: Final = 0x12
+AUTHENTICATION_METHOD: Final = 0x15
+AUTHENTICATION_DATA: Final = 0x16
+REQUEST_PROBLEM_INFORMATION: Final = 0x17
+WILL_DELAY: Final = 0x18
+REQUEST_RESPONSE_INFORMATION: Final = 0x19
+SERVER_REFERENCE: Final = 0x1C
+REASON_STRING: Final = 0x1F
+RECEIVE_MAXIMUM: Final = 0x21
+TOPIC_ALIAS_MAXIMUM: Final = 0x22
+TOPIC_ALIAS: Final = 0x23
+USER_PROPERTY: Final = 0x26
+MAXIMUM_PACKET_SIZE: Final = 0x27
+
+FORWARDED: Final = frozenset((PAYLOAD_FORMAT, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA, USER_PROPERTY))
+"""What subscribers get as it was published."""
+OF_PUBLISH: Final = FORWARDED | {MESSAGE_EXPIRY, TOPIC_ALIAS}
+OF_WILL: Final = FORWARDED | {MESSAGE_EXPIRY, WILL_DELAY}
+OF_CONNECT: Final = frozenset((
+    SESSION_EXPIRY, AUTHENTICATION_METHOD, AUTHENTICATION_DATA, REQUEST_PROBLEM_INFORMATION, RECEIVE_MAXIMUM,
+    REQUEST_RESPONSE_INFORMATION, TOPIC_ALIAS_MAXIMUM, USER_PROPERTY, MAXIMUM_PACKET_SIZE,
+))  # fmt: skip
+OF_ACK: Final = frozenset((REASON_STRING, USER_PROPERTY))
+OF_SUBSCRIBE: Final = frozenset((SUBSCRIPTION_ID, USER_PROPERTY))
+OF_UNSUBSCRIBE: Final = frozenset((USER_PROPERTY,))
+OF_DISCONNECT: Final = frozenset((SESSION_EXPIRY, SERVER_REFERENCE, REASON_STRING, USER_PROPERTY))
+
+
+class _Kind(NamedTuple):
+    name: str
+    read: Callable[[Reader, str], Any]
+    is_valid: Callable[[Any], bool] | None = None
+
+
+def _is_flag(value: int) -> bool:
+    return value <= 1
+
+
+def is_topic_name(topic: str) -> bool:
+    return bool(topic) and "+" not in topic and "#" not in topic
+
+
+_KINDS: Final = {
+    PAYLOAD_FORMAT: _Kind("Payload Format Indicator", Reader.byte, _is_flag),
+    MESSAGE_EXPIRY: _Kind("Message Expiry Interval", Reader.four_bytes),
+    CONTENT_TYPE: _Kind("Content Type", Reader.string),
+    RESPONSE_TOPIC: _Kind("Response Topic", Reader.string, is_topic_name),
+    CORRELATION_DATA: _Kind("Correlation Data", Reader.binary),
+    SUBSCRIPTION_ID: _Kind("Subscription Identifier", Reader.varint, bool),
+    SESSION_EXPIRY: _Kind("Session Expiry Interval", Reader.four_bytes),
+    ASSIGNED_CLIENT_ID: _Kind("Assigned Client Identifier", Reader.string),
+    0x13: _Kind("Server Keep Alive", Reader.two_bytes),
+    AUTHENTICATION_METHOD: _Kind("Authentication Method", Reader.string),
+    AUTHENTICATION_DATA: _Kind("Authentication Data", Reader.binary),
+    REQUEST_PROBLEM_INFORMATION: _Kind("Request Problem Information", Reader.byte, _is_flag),
+    WILL_DELAY: _Kind("Will Delay Interval", Reader.four_bytes),
+    REQUEST_RESPONSE_INFORMATION: _Kind("Request Response Information", Reader.byte, _is_flag),
+    0x1A: _Kind("Response Information", Reader.string),
+    SERVER_REFERENCE: _Kind("Server Reference", Reader.string),
+    REASON_STRING: _Kind("Reason String", Reader.string),
+    RECEIVE_MAXIMUM: _Kind("Receive Maximum", Reader.two_bytes, bool),
+    TOPIC_ALIAS_MAXIMUM: _Kind("Topic Alias Maximum", Reader.two_bytes),
+    TOPIC_ALIAS: _Kind("Topic Alias", Reader.two_bytes),
+    0x24: _Kind("Maximum QoS", Reader.byte),
+    0x25: _Kind("Retain Available", Reader.byte),
+    USER_PROPERTY: _Kind("User Property", Reader.pair),
+    MAXIMUM_PACKET_SIZE: _Kind("Maximum Packet Size", Reader.four_bytes, bool),
+    0x28: _Kind("Wildcard Subscription Available", Reader.byte),
+    0x29: _Kind("Subscription Identifier Available", Reader.byte),
+    0x2A: _Kind("Shared Subscription Available", Reader.byte),
+}
+
+
+class Properties(NamedTuple):
+    """Decoded properties.
+
+    Args:
+        values: by identifier, except the user properties.
+        forwarded: the bytes of those in FORWARDED, in their order.
+    """
+
+    values: dict[int, Any]
+    user_properties: list[tuple[str, str]]
+    forwarded: bytes
+
+
+NO_PROPERTIES: Final = Properties({}, [], b"")
+
+
+def read_properties(reader: Reader, allowed: frozenset[int], packet: str) -> Properties:
+    """Read properties with their length."""
+    encoded = reader.take(reader.varint("the property length"), "the list of properties")
+    if len(encoded) > MQTT_PROPERTIES_BYTES_MAX:
+        text = f"{packet} has {len(encoded)} bytes of properties; the limit is {MQTT_PROPERTIES_BYTES_MAX}"
+        raise PacketError(Reason.PACKET_TOO_LARGE, text)
+    return decode_properties(encoded, allowed, packet) if encoded else NO_PROPERTIES
+
+
+def decode_properties(encoded: bytes, allowed: frozenset[int], packet: str) -> Properties:
+    """Decode properties without their length."""
+    reader = Reader(encoded, 0, len(encoded))
+    values: dict[int, Any] = {}
+    user_properties = []
+    forwarded = []
+    while (start := reader.offset) < reader.end:
+        identifier = reader.byte("a property")
+        kind = _KINDS.get(identifier)
+        if kind is None:
+            raise malformed(f"{packet} has the unknown property 0x{identifier:02X}")
+        value = kind.read(reader, kind.name)
+        if identifier not in allowed:
+            raise protocol_error(f"{packet} must not have the property {kind.name}")
+        if identifier in values:
+            raise protocol_error(f"{packet} has the property {kind.name} twice")
+        if kind.is_valid is not None and not kind.is_valid(value):
+            raise protocol_error(f"{kind.name} must not be {value!r:.100}")
+        if identifier == USER_PROPERTY:
+            user_properties.append(value)
+        else:
+            values[identifier] = value
+        if identifier in FORWARDED:
+            forwarded.append(encoded[start : reader.offset])
+    return Properties(values, user_properties, b"".join(forwarded))

@@ -1,0 +1,86 @@
+"""The bytes of the PUBLISH packets that a server sends (3.3).
+
+Messages go to many subscribers in a row. So they are encoded once for each variant, with gaps for the packet ids.
+"""
+
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.wire.fields import encode_varint
+from node.protocols.mqtt.wire.properties import MESSAGE_EXPIRY, SUBSCRIPTION_ID, TOPIC_ALIAS
+
+VARIANTS_MAX: Final = 16
+"""Of the same messages, that are kept for the next subscriber."""
+
+Variant: TypeAlias = tuple[int, int, bool, bool, tuple[int, ...], int]
+"""What differs between subscribers: version, QoS, retain, DUP, subscription identifiers, and the expiry or -1."""
+Template: TypeAlias = tuple[list[bytes], int, int]
+"""Packets as the pieces around their packet ids, their size in bytes, and the size of the largest."""
+
+_EXPIRY, _SUBSCRIPTION_ID, _ALIAS = (
+    bytes((each,)) for each in (MESSAGE_EXPIRY, SUBSCRIPTION_ID, TOPIC_ALIAS)
+)
+
+_latest: list[tuple[object, object, dict[Variant, Template]]] = [(None, None, {})]
+"""The payloads and the header of the latest call of `shared_template`, with their templates."""
+
+
+def shared_template(header: Header, payloads: Sequence[bytes], variant: Variant) -> Template:
+    """The same as `template`, but encoded only once while the calls name the same `payloads` object."""
+    latest_payloads, latest_header, templates = _latest[0]
+    if latest_payloads is payloads and (latest_header is header or latest_header == header):
+        found = templates.get(variant)
+        if found is None:
+            found = template(header, payloads, variant)
+            if len(templates) < VARIANTS_MAX:
+                templates[variant] = found
+        return found
+    found = template(header, payloads, variant)
+    _latest[0] = (payloads, header, {variant: found})
+    return found
+
+
+def template(header: Header, payloads: Sequence[bytes], variant: Variant, alias: int = 0) -> Template:
+    version, qos, retain, is_dup, subscription_ids, expiry_s = variant
+    topic = header.topic.encode()
+    topic = len(topic).to_bytes(2) + topic
+    properties = _properties(header, subscription_ids, expiry_s, alias) if version == 5 else b""
+    first = ((0x38 if is_dup and qos else 0x30) | qos << 1 | retain).to_bytes()
+    id_bytes = 2 if qos else 0
+    fields_bytes = len(topic) + id_bytes + len(properties)
+    pieces = []
+    before = after = b""
+    payload_bytes = -1
+    total_bytes = packet_bytes = largest_bytes = 0
+    for payload in payloads:
+        if len(payload) != payload_bytes:
+            payload_bytes = len(payload)
+            before = first + encode_varint(fields_bytes + payload_bytes) + topic
+            packet_bytes = len(before) + id_bytes + len(properties) + payload_bytes
+            if packet_bytes > largest_bytes:  # noqa: PLR1730 (a call costs more)
+                largest_bytes = packet_bytes
+        pieces.append(after + before)
+        after = properties + payload
+        total_bytes += packet_bytes
+    pieces.append(after)
+    return (pieces if qos else [b"".join(pieces)]), total_bytes, largest_bytes
+
+
+def with_packet_ids(pieces: list[bytes], packet_ids: Sequence[int]) -> bytes:
+    """The packets of a template at QoS 1 or 2."""
+    parts = [b""] * (2 * len(pieces) - 1)
+    parts[::2] = pieces
+    parts[1::2] = [packet_id.to_bytes(2) for packet_id in packet_ids]
+    return b"".join(parts)
+
+
+def _properties(header: Header, subscription_ids: tuple[int, ...], expiry_s: int, alias: int) -> bytes:
+    encoded = header.properties
+    for subscription_id in subscription_ids:
+        encoded += _SUBSCRIPTION_ID + encode_varint(subscription_id)
+    if expiry_s >= 0:
+        encoded += _EXPIRY + expiry_s.to_bytes(4)
+    if alias:
+        encoded += _ALIAS + alias.to_bytes(2)
+    return encode_varint(len(encoded)) + encoded if encoded else b"\0"
