@@ -17,6 +17,8 @@ class Rejection(Enum):
     EXCLUSIVE_USE = "exclusive use"  # attach: another consumer is exclusive, or this one cannot be
     DUPLICATE = "duplicate"  # attach or get: another consumer has this id
     MOVED = "moved"  # probe, delete or dead letter: the queue has left for another shard
+    TAKEN_OVER = "taken over"  # the sender no longer owns the MQTT session
+    OTHER_USER = "other user"  # open_session: the MQTT session to resume is another user's
 
 
 class Overflowed(NamedTuple):
@@ -64,7 +66,7 @@ class Reply(NamedTuple):
     Args:
         value: None: the command is done, or the queue is empty (get). A `Rejection`: it changed nothing. delete_queue
             and purge: the number of messages. get: a `GetResult`. enqueue: the number of queues that do not exist, or
-            `Overflowed`. probe: a `QueueState`.
+            `Overflowed`. probe: a `QueueState`. The commands of MQTT name their own.
     """
 
     request_id: int
@@ -158,4 +160,49 @@ class Rewound(NamedTuple):
     consumer: int
 
 
-QueueEffect = Reply | Deliver | Cancelled | Probed | Recall | Rewound
+class SessionOpened(NamedTuple):
+    """The reply to `open_session`.
+
+    Args:
+        session: its uid.
+        is_present: it was resumed.
+        queue_uid: 0: it has no queue yet.
+        next_number: for the client's next QoS 2 message.
+        received: (packet id, number) of the client's QoS 2 messages that wait for PUBREL, oldest first.
+        released: packet ids that wait for PUBCOMP, oldest first.
+        has_will_pending: a will of this client id is due, and may not have reached its targets yet.
+    """
+
+    session: int
+    is_present: bool
+    queue_uid: int
+    next_number: int
+    received: tuple[tuple[int, int], ...]
+    released: tuple[int, ...]
+    has_will_pending: bool
+
+
+class TakenOver(NamedTuple):
+    """A connection of this node has lost its MQTT session, to another connection or because it `is_deleted`."""
+
+    connection: int
+    is_deleted: bool = False
+
+
+class Inbound(NamedTuple):
+    """Messages for the clean MQTT sessions of this node: `count` packed records in `data`, the first at `offset`."""
+
+    vhost: int
+    data: bytes
+    offset: int
+    count: int  # type: ignore[assignment]  # tuple.count is not used
+
+
+class Announced(NamedTuple):
+    """What the node `origin` has sent to this node by the command `announce`."""
+
+    origin: int
+    payload: bytes
+
+
+QueueEffect = Reply | Deliver | Cancelled | Probed | Recall | Rewound | TakenOver | Inbound | Announced

@@ -1,6 +1,6 @@
 """Converts the effects of a queue machine to numbers, and back. The numbers go between nodes, so tags never change."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, Final
 
@@ -15,35 +15,41 @@ from node.broker.effects import (
     Rejection,
     Reply,
     Rewound,
+    SessionOpened,
     Slice,
+    TakenOver,
 )
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
+OPENED, TAKEN_OVER, BLOB = range(10, 13)
 REJECTIONS: Final = tuple(Rejection)
 
 Next = Callable[[], int]
 
 
-def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slice]]:
-    """The numbers of (log index, its effects), and the slices that the effects deliver."""
+def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slice], list[bytes]]:
+    """The numbers of (log index, its effects), the slices that the effects deliver, and the replies that are bytes."""
     numbers: list[int] = []
     slices: list[Slice] = []
+    blobs: list[bytes] = []
     for index, effects in items:
         numbers += (index, len(effects))
         for effect in effects:
             kind = type(effect)
             if kind is Reply:
-                _encode_reply(effect.request_id, effect.value, numbers, slices)
+                _encode_reply(effect.request_id, effect.value, numbers, slices, blobs)
             elif kind is Deliver:
                 numbers += (DELIVER, effect.consumer, effect.is_late, len(effect.slices))
                 numbers += chain.from_iterable(effect.slices)
                 slices += effect.slices
             else:
                 numbers += (_PLAIN_TAGS[kind], *effect)
-    return numbers, slices
+    return numbers, slices, blobs
 
 
-def _encode_reply(request_id: int, value: object, numbers: list[int], slices: list[Slice]) -> None:
+def _encode_reply(
+    request_id: int, value: object, numbers: list[int], slices: list[Slice], blobs: list[bytes]
+) -> None:
     if isinstance(value, int):
         numbers += (COUNT, request_id, value)
     elif value is None:
@@ -56,17 +62,24 @@ def _encode_reply(request_id: int, value: object, numbers: list[int], slices: li
         numbers += (OVERFLOWED, request_id, len(value.ranges), *chain.from_iterable(value.ranges))
     elif isinstance(value, QueueState):
         numbers += (STATE, request_id, *value)
+    elif isinstance(value, SessionOpened):
+        numbers += (OPENED, request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
+        numbers += (len(value.released), *value.released, value.has_will_pending)
+    elif isinstance(value, bytes):
+        numbers += (BLOB, request_id, len(blobs))
+        blobs.append(value)
     else:
         numbers += (REJECTED, request_id, REJECTIONS.index(value))
 
 
-def decode(numbers: Iterator[int], after: int) -> list[QueueEffect]:
+def decode(numbers: Iterator[int], after: int, blobs: Sequence[bytes] = ()) -> list[QueueEffect]:
     """The effects of the entries above `after`. Raises LookupError, StopIteration or ValueError."""
     effects: list[QueueEffect] = []
     take = numbers.__next__
     for index in numbers:
         for _ in range(take()):
-            effect = _DECODERS[take()](take)
+            tag = take()
+            effect = Reply(take(), blobs[take()]) if tag == BLOB else _DECODERS[tag](take)
             if index > after:
                 effects.append(effect)
     return effects
@@ -90,7 +103,19 @@ def _got(take: Next) -> Reply:
     return Reply(request_id, GetResult(first, remaining, tuple(ahead)))
 
 
-_PLAIN_TAGS: Final[dict[type, int]] = {Cancelled: CANCELLED, Recall: RECALL, Rewound: REWOUND}
+def _opened(take: Next) -> Reply:
+    request_id, head = take(), (take(), bool(take()), take(), take())
+    received = tuple([(take(), take()) for _ in range(take())])
+    released = tuple([take() for _ in range(take())])
+    return Reply(request_id, SessionOpened(*head, received, released, bool(take())))
+
+
+_PLAIN_TAGS: Final[dict[type, int]] = {
+    Cancelled: CANCELLED,
+    Recall: RECALL,
+    Rewound: REWOUND,
+    TakenOver: TAKEN_OVER,
+}
 _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     DONE: lambda take: Reply(take(), None),
     COUNT: lambda take: Reply(take(), take()),
@@ -102,4 +127,6 @@ _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     CANCELLED: lambda take: Cancelled(take()),
     RECALL: lambda take: Recall(take(), bool(take()), bool(take())),
     REWOUND: lambda take: Rewound(take()),
+    OPENED: _opened,
+    TAKEN_OVER: lambda take: TakenOver(take(), bool(take())),
 }

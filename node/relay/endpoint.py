@@ -78,7 +78,7 @@ class RelayEndpoint:
 
     def receive_note(self, node: int, note: RelayNote) -> None:
         try:
-            numbers, excerpts = payload.unpack(note.payload)
+            numbers, excerpts, _ = payload.unpack(note.payload)
             if numbers[0] in self.handlers:
                 self.handlers[numbers[0]](node, note.group, numbers[1:])
         except _MALFORMED as error:
@@ -92,12 +92,12 @@ class RelayEndpoint:
     # -- as a leader -----------------------------------------------------------------------------------
 
     def pack(self, group: int, items: list[Item], *, with_data: bool) -> bytes:
-        numbers, slices = effect_codec.encode(items)
+        numbers, slices, blobs = effect_codec.encode(items)
         if not (slices and with_data):
-            return self._count(payload.pack(numbers))
+            return self._count(payload.pack(numbers, (), blobs))
         # The consumers of a fanout get the same messages.
         spans = dict.fromkeys([Span._make(piece[:4]) for piece in slices])
-        return self._count(payload.pack(numbers, self._excerpts(group, spans)))
+        return self._count(payload.pack(numbers, self._excerpts(group, spans), blobs))
 
     def _count(self, packed: bytes) -> bytes:
         self.sent_bytes += len(packed)
@@ -137,8 +137,8 @@ class RelayEndpoint:
     def unpack(self, group: int, packed: bytes, after: int) -> list[Any]:
         self.received_bytes += len(packed)
         try:
-            numbers, excerpts = payload.unpack(packed)
-            effects = effect_codec.decode(iter(numbers), after)
+            numbers, excerpts, blobs = payload.unpack(packed)
+            effects = effect_codec.decode(iter(numbers), after, blobs)
         except _MALFORMED as error:
             raise PeerProtocolError(f"malformed effects of group {group}: {error!r}") from error
         if excerpts:

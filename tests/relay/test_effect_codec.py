@@ -12,7 +12,9 @@ from node.broker.effects import (
     Rejection,
     Reply,
     Rewound,
+    SessionOpened,
     Slice,
+    TakenOver,
 )
 from node.relay import effect_codec, payload
 
@@ -30,18 +32,23 @@ EFFECTS = [
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),
+    Reply(12, SessionOpened(1 << 59, True, 7, 9, ((3, 8), (1, 7)), (65535, 2), has_will_pending=False)),
+    Reply(13, SessionOpened(1, False, 0, 1, (), (), has_will_pending=True)),
+    Reply(14, b""),
+    Reply(15, b"page"),
+    TakenOver(16, is_deleted=True),
 ]
 
 
 @pytest.mark.parametrize("effect", EFFECTS, ids=repr)
 def test_effect_comes_back_with_its_types(effect: object) -> None:
-    numbers, _ = effect_codec.encode([(7, [effect])])
-    received, _ = payload.unpack(payload.pack(numbers))
-    assert repr(effect_codec.decode(iter(received), 0)) == repr([effect])
+    numbers, _, blobs = effect_codec.encode([(7, [effect])])
+    received, _, blobs = payload.unpack(payload.pack(numbers, (), blobs))
+    assert repr(effect_codec.decode(iter(received), 0, blobs)) == repr([effect])
 
 
 def test_decode_leaves_out_the_entries_up_to_the_cursor() -> None:
-    numbers, _ = effect_codec.encode([(index, [Cancelled(index)]) for index in (3, 4, 5)])
+    numbers, _, _ = effect_codec.encode([(index, [Cancelled(index)]) for index in (3, 4, 5)])
     assert effect_codec.decode(iter(numbers), 4) == [Cancelled(5)]
 
 

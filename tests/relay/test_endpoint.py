@@ -45,7 +45,7 @@ def test_malformed_frame_is_a_protocol_error(endpoint: RelayEndpoint, name: str)
 
 
 def test_effects_that_end_anywhere_are_a_protocol_error(endpoint: RelayEndpoint) -> None:
-    numbers, _ = effect_codec.encode([(7, EFFECTS)])
+    numbers, _, _ = effect_codec.encode([(7, EFFECTS)])
     for end in range(1, len(numbers)):
         with pytest.raises(PeerProtocolError):
             endpoint.unpack(1, payload.pack(numbers[:end]), 0)

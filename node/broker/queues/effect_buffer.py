@@ -14,13 +14,14 @@ from node.broker.effects import (
     Rejection,
     Reply,
     Rewound,
+    SessionOpened,
     Slice,
 )
 from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
 
-ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | None
+ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | None
 
 
 class EffectBuffer:
@@ -52,6 +53,10 @@ class EffectBuffer:
             self.items.append(effect)
         elif origin in self.relayed:
             self.others.setdefault(origin, []).append(effect)
+
+    def is_awaited(self, meta: Meta, request_id: int) -> bool:
+        """Whether `reply` would keep a reply. If not, there is no need to compute it."""
+        return request_id > 0 and (meta.origin == self.local_node or meta.origin in self.relayed)
 
     def reply(self, meta: Meta, request_id: int, value: ReplyValue = None) -> None:
         if request_id and meta.origin == self.local_node:

@@ -12,6 +12,8 @@ from node.broker.queues import basic_get, read_ahead
 from node.broker.queues.assignment import assign
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.mqtt.inbox import Inbox
+from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
@@ -31,10 +33,11 @@ RETRIED_RUNS_MAX = 100_000
 
 
 class Engine:
-    """What the handlers work on. All but `effects`, `moves` and two counters follow from `queues` and `expired`.
+    """What the handlers work on. The indexes follow from `queues` and `expired`.
 
     Attributes:
         expired: uids of queues that ended by themselves, and are still in the metadata.
+        inbox: only a transient group has one.
         unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
         with_dead_letters: queues whose outbox is not empty.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
@@ -50,6 +53,8 @@ class Engine:
         self.queues = queues
         self.expired = dict.fromkeys(expired)
         self.moves = MoveMarks()
+        self.mqtt = MqttState()
+        self.inbox: Inbox | None = None
         self.consumers = ConsumerRegistry(effects.local_node, queues.values())
         self.timers = TimerHeap(queues)
         self.refcounts = live_counts(queues.values())
@@ -169,7 +174,7 @@ class Engine:
         self.dirty.touch(queue.uid)
         unused_ms = queue.settings.expires_ms
         if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
-            self._expire_queue(queue)
+            self.expire_queue(queue)
             return
         self.unsaved_runs += queue.release_delayed(now, self._release_budget(queue))
         overdue = [
@@ -209,10 +214,10 @@ class Engine:
         queue.used_ts = self._now
         if queue.consumers.attached_count or not queue.config.auto_delete:
             return False
-        self._expire_queue(queue)
+        self.expire_queue(queue)
         return True
 
-    def _expire_queue(self, queue: Queue) -> None:
+    def expire_queue(self, queue: Queue) -> None:
         """End a queue without a command. It appears empty until it is deleted from the metadata."""
         self.drop(queue)
         self.expired[queue.uid] = None

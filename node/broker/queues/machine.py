@@ -40,9 +40,14 @@ from node.broker.queues.handlers import (
     reconfigure,
 )
 from node.broker.queues.handlers.reconfigure import Backfill
+from node.broker.queues.mqtt import checksums as mqtt_checksums
+from node.broker.queues.mqtt import handlers as mqtt_handlers
+from node.broker.queues.mqtt import lifecycle
+from node.broker.queues.mqtt import rows as mqtt_rows
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.moves import MoveMarks
+from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
 from node.broker.version import NEWEST, Behaviour
 
@@ -86,6 +91,7 @@ HANDLERS: Mapping[int, Handler] = {
     CommandKind.CLAIM_CONSUMERS: moving.handler(moving.claim),
     CommandKind.DROP_UNCLAIMED: moving.handler(moving.drop_unclaimed),
     CommandKind.TRIM_MARK: moving.handler(moving.trim),
+    **mqtt_handlers.HANDLERS,
 }
 
 
@@ -95,8 +101,8 @@ class LeaderTasks(NamedTuple):
     Args:
         expired: queues that ended by auto-delete or x-expires. They are empty and reject every command. The leader
             deletes each from the metadata, and then sends `delete_queue`.
-        unfinished: `ASSIGN_SLICES_MAX` has stopped an assignment. The leader proposes `commands.tick()` to resume it.
-            Any other command does so too.
+        unfinished: `ASSIGN_SLICES_MAX` has stopped an assignment, or MQTT timers are overdue. The leader proposes
+            `commands.tick()` to resume. Any other command does so too.
         with_dead_letters: queues whose dead letters the leader must forward.
     """
 
@@ -109,7 +115,9 @@ class QueueMachine:
     """Implements `StateMachine`, and answers queries. Only the effects depend on `local_node`.
 
     Attributes:
-        has_leader_tasks: whether `leader_tasks` has any. It is stored, because each turn reads it for all groups.
+        has_leader_tasks: whether `leader_tasks` has any, or wills are due. It is stored, because each turn reads it for
+            all groups.
+        mqtt: the MQTT state, for queries. `restore` replaces it.
         backfill_pending: see `Engine`.
         has_throttled_publishers: publishers of this node are under back-pressure from queues here. Not replicated.
     """
@@ -125,8 +133,11 @@ class QueueMachine:
     def _use(self, engine: Engine) -> None:
         self._engine = engine
         self._queues = engine.queues
+        self.mqtt = engine.mqtt
         self.backfill_pending = engine.backfill_pending
-        self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
+        self.has_leader_tasks = bool(
+            engine.expired or engine.unfinished or engine.with_dead_letters or engine.mqtt.has_leader_tasks
+        )
         self.is_save_due = False
 
     @property
@@ -154,6 +165,8 @@ class QueueMachine:
         """
         batch, engine = framing.frames(data, offset), self._engine
         engine.begin(meta.ts, self.version)
+        if engine.mqtt.due_ts <= meta.ts:
+            lifecycle.fire_timers(engine, meta.ts)
         for kind, _, body, end in batch:
             try:
                 self._handlers[kind](engine, meta, data, body, end)
@@ -165,6 +178,7 @@ class QueueMachine:
         """End all sessions of the node `meta.origin`, because its process has ended."""
         engine = self._engine
         engine.begin(meta.ts, self.version)
+        lifecycle.origin_gone(engine, meta.origin, meta.ts)
         sessions = sorted(key for key in engine.consumers.by_session if key[0] == meta.origin)
         consuming.end_sessions(engine, sessions, meta.ts, failed=False)
         engine.effects.unreported_overflows.discard(meta.origin)
@@ -178,7 +192,9 @@ class QueueMachine:
             engine.timers.rearm()
         if engine.unsaved_runs >= UNSAVED_RUNS_MAX:
             self.is_save_due = True
-        self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
+        self.has_leader_tasks = bool(
+            engine.expired or engine.unfinished or engine.with_dead_letters or engine.mqtt.has_leader_tasks
+        )
         effects, engine.effects.items = engine.effects.items, []
         if engine.effects.others:
             effects.append(Relayed(engine.effects.others))  # type: ignore[arg-type]  # the group takes it out
@@ -186,8 +202,13 @@ class QueueMachine:
         return effects
 
     def serves(self) -> bool:
-        """Whether a client of this node waits for entries: a consumer, a basic.get, or a throttled publisher."""
-        return self._engine.consumers.local_session_count > 0 or self.has_throttled_publishers
+        """Whether this node has a consumer, a basic.get, a throttled publisher or an MQTT session here."""
+        engine = self._engine
+        return (
+            engine.consumers.local_session_count > 0
+            or self.has_throttled_publishers
+            or engine.effects.local_node in engine.mqtt.sessions.by_node
+        )
 
     # --- checkpoints and compaction ---
 
@@ -209,6 +230,8 @@ class QueueMachine:
             rows += overflows.changed_rows(self._saved_overflows, engine.effects.unreported_overflows)
             self._saved_overflows = set(engine.effects.unreported_overflows)
             rows += moves.take_rows(engine.moves, full=full)
+        if self.version >= Behaviour.MQTT:
+            rows += mqtt_rows.take_rows(engine.mqtt, full=full)
         return rows
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
@@ -219,21 +242,28 @@ class QueueMachine:
         """
         (stored, saved_overflows), old = overflows.split(rows), self._engine
         stored, marks = moves.split(stored)
+        stored, mqtt = mqtt_rows.split(stored)
         engine = Engine(
             old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.BLOCKS)
         )
         engine.dirty = machine_rows.DirtyQueues(is_started=bool(stored))
         engine.settled, engine.moves = old.settled, marks
+        engine.mqtt, engine.inbox = mqtt, old.inbox
         self._saved_overflows, engine.effects.unreported_overflows = saved_overflows, set(saved_overflows)
         self._use(engine)
 
     def state_bytes(self) -> bytes:
         """Return the whole state as bytes. They are equal on all replicas that applied the same log."""
-        marks = b"".join([key + value for key, value in moves.all_rows(self._engine.moves)])
-        return machine_rows.state_bytes(self._queues, self._engine.expired) + marks
+        rows = moves.all_rows(self._engine.moves) + mqtt_rows.all_rows(self.mqtt)
+        others = b"".join([key + value for key, value in rows])
+        return machine_rows.state_bytes(self._queues, self._engine.expired) + others
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        return checksums.checksums(self._queues, self._engine.expired, start, size)
+        of_queues, following = checksums.checksums(self._queues, self._engine.expired, start, size)
+        if following:
+            return of_queues, following
+        of_mqtt, following = mqtt_checksums.checksums(self.mqtt, start, size - len(of_queues))
+        return of_queues | of_mqtt, following
 
     def live(self) -> Mapping[int, int]:
         """Return log index -> number of live messages. A message in two queues counts twice. Do not change it."""
@@ -343,12 +373,15 @@ class QueueMachine:
 
     def leader_tasks(self) -> LeaderTasks:
         engine = self._engine
-        return LeaderTasks(sorted(engine.expired), bool(engine.unfinished), sorted(engine.with_dead_letters))
+        is_unfinished = bool(engine.unfinished) or engine.mqtt.is_unfinished
+        return LeaderTasks(sorted(engine.expired), is_unfinished, sorted(engine.with_dead_letters))
 
     @property
     def due_ts(self) -> int:
         """When the leader should propose `commands.tick()`. It may be too early. 0: no timer is set."""
         heap = self._engine.timers.heap
+        if self.mqtt.due_ts < (heap[0][0] if heap else TIME_MAX):
+            return self.mqtt.due_ts
         return heap[0][0] if heap else 0
 
     def dead_letters(self, uid: int) -> Iterable[tuple[int, DeadLetter]]:

@@ -9,12 +9,14 @@ import struct
 from itertools import chain
 
 from cluster.replication.state_machine import Meta, RemoteReply
-from node.broker.effects import Overflowed, Probed, QueueState, Rejection, Reply
+from node.broker.effects import Announced, Overflowed, Probed, QueueState, Rejection, Reply
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.framing import decode_pair
+from node.broker.queues.commands.mqtt import decode_announce
 from node.broker.queues.effect_buffer import EffectBuffer, ReplyValue
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import HANDLERS, QueueMachine
+from node.broker.queues.mqtt.inbox import Inbox
 
 _NUMBER = struct.Struct(">Q")
 
@@ -60,7 +62,13 @@ class TransientQueueMachine(QueueMachine):
     def __init__(self, local_node: int) -> None:
         super().__init__(local_node)
         self._engine.effects = TransientEffectBuffer(local_node)
-        self._handlers = {**HANDLERS, CommandKind.PROBE: self._probe, CommandKind.ANSWER: self._answer}
+        self._engine.inbox = Inbox()
+        self._handlers = {
+            **HANDLERS,
+            CommandKind.PROBE: self._probe,
+            CommandKind.ANSWER: self._answer,
+            CommandKind.ANNOUNCE: self._announce,
+        }
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Who would get a plain message of a queue at once and for good; see `NodePort.idle_consumer`."""
@@ -86,3 +94,8 @@ class TransientQueueMachine(QueueMachine):
         request_id, is_here = decode_pair(data, body, end)
         # Other nodes probe only queues for direct replies. Such a queue has one consumer, and ends with it.
         engine.effects.items.append(Reply(request_id, QueueState(0, 1) if is_here else Rejection.NO_QUEUE))
+
+    def _announce(self, engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+        request_id, payload = decode_announce(data, body, end)
+        engine.effects.items.append(Announced(meta.origin, payload))
+        engine.effects.reply(meta, request_id)

@@ -17,6 +17,7 @@ from node.broker.queues.commands import (
     MessageAction,
     MessageRange,
     moving,
+    mqtt,
     pause_queue,
 )
 from node.broker.queues.state.queue import Queue
@@ -73,6 +74,25 @@ VALID = [
     moving.claim_consumers(REQUEST_ID, 7, 5, [(1, 4)]),
     moving.drop_unclaimed(REQUEST_ID, 7, 5, 2),
     moving.trim_mark(REQUEST_ID, 7, 5),
+    mqtt.open_session(
+        REQUEST_ID, 1, 5, "c", "ann", clean_start=False, expiry_s=9, will=packed(1, 2), will_delay_s=1
+    ),
+    mqtt.attach_session(REQUEST_ID, 1, 1, 7, 5, window=2),
+    mqtt.end_connection(REQUEST_ID, 1, 1, has_will=True, expiry_s=1, first_unsent=2),
+    mqtt.delete_session(REQUEST_ID, 5, "c"),
+    mqtt.list_sessions(REQUEST_ID, 0, "b", 3),
+    mqtt.receive_qos2(REQUEST_ID, 1, 1, 1, [4, 5]),
+    mqtt.forget_received(REQUEST_ID, 1, 1, [4]),
+    mqtt.release_qos2(REQUEST_ID, 1, 1, 5, [(1, 1), (2, 2)]),
+    mqtt.forget_released(1, 1, [1]),
+    mqtt.await_will(REQUEST_ID, 5, "c"),
+    mqtt.wills_done(1),
+    mqtt.store_retained(REQUEST_ID, 5, [mqtt.Retained("a/b", packed(1, 2), 9)], count_max=2, bytes_max=99),
+    mqtt.read_retained(REQUEST_ID, 5, ["a/+", "#"], (0, "a")),
+    mqtt.list_topics(REQUEST_ID, 5, "a", "", 3),
+    mqtt.drop_vhost(5),
+    mqtt.announce(REQUEST_ID, b"news"),
+    mqtt.expire_queue(7),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

@@ -48,6 +48,8 @@ from node.broker.queues.commands.internal import (
     tick,
 )
 from node.broker.queues.commands.publishing import (
+    INBOX,
+    NUMBERED,
     EntryTraits,
     MessageOptions,
     bcc_of,
@@ -63,7 +65,9 @@ from node.broker.queues.commands.publishing import (
 
 __all__ = [
     "ALL_IDS",
+    "INBOX",
     "NO_ACK_WINDOW",
+    "NUMBERED",
     "UNLIMITED_WINDOW",
     "CommandKind",
     "EntryTraits",

@@ -60,6 +60,23 @@ class CommandKind(IntEnum):
     CLAIM_CONSUMERS = 32
     DROP_UNCLAIMED = 33
     TRIM_MARK = 34
+    OPEN_SESSION = 35
+    ATTACH_SESSION = 36
+    END_CONNECTION = 37
+    DELETE_SESSION = 38
+    LIST_SESSIONS = 39
+    RECEIVE_QOS2 = 40
+    FORGET_RECEIVED = 41
+    RELEASE_QOS2 = 42
+    FORGET_RELEASED = 43
+    AWAIT_WILL = 44
+    WILLS_DONE = 45
+    STORE_RETAINED = 46
+    READ_RETAINED = 47
+    LIST_TOPICS = 48
+    DROP_VHOST = 49
+    ANNOUNCE = 50
+    EXPIRE_QUEUE = 51
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -78,6 +95,10 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.DROP_ALL_SOURCES,
         CommandKind.BACKFILL,
         CommandKind.SET_READ_AHEAD,
+        CommandKind.FORGET_RELEASED,
+        CommandKind.WILLS_DONE,
+        CommandKind.DROP_VHOST,
+        CommandKind.EXPIRE_QUEUE,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )
@@ -133,7 +154,7 @@ def request_ids(parts: Parts) -> list[int]:
 
 
 def decode_one(data: bytes, body: int, end: int) -> int:
-    """Return the number that is the body of fence (request id) and drop_source (uid)."""
+    """Return the number that is the body of fence, drop_source, wills_done, drop_vhost and expire_queue."""
     if end - body != U64.size:
         raise MalformedCommand
     (value,) = U64.unpack_from(data, body)

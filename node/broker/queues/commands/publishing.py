@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from node.broker.errors import UnknownCommand
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
+from node.broker.queues.commands.mqtt import records_of
 from node.message import codec
 
 ENQUEUE = struct.Struct(">BIQIH")
@@ -18,6 +19,15 @@ RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
 RECORD_BYTES_MIN = RECORD.size
 KIND_ENQUEUE = int(CommandKind.ENQUEUE)
 KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
+KIND_MQTT_MIN = int(CommandKind.OPEN_SESSION)
+
+NUMBERED = 1 << 62
+"""In a `source_uid`: the messages are deduplicated like dead letters, but their source is no queue."""
+INBOX = 1 << 62
+"""With the uid of a vhost, the target of messages for the clean MQTT sessions of a transient group's owner.
+
+Bit 63 must be clear: those uids are for direct replies, whose addresses clients can make up.
+"""
 
 
 class MessageOptions(NamedTuple):
@@ -28,7 +38,8 @@ class MessageOptions(NamedTuple):
         ttl_ms: the message's own time to live, -1: none.
         delay_ms: how long the message is delayed, 0: not at all.
         deliver_at_ms: when it may be delivered, in ms since 1970, 0: at once. If `delay_ms` is later, that counts.
-        source_uid: the queue that sends the message as a dead letter; 0: the message is no dead letter.
+        source_uid: the queue that sends the message as a dead letter; 0: the message is no dead letter. See also
+            `NUMBERED`.
         source_low: all dead letters of that queue with a number below this one are settled.
         source_seq: number of the first message among the dead letters of that queue. The others follow without gaps.
         dedup_ids: x-dedup-id of each message, at most 255 bytes each. Empty if no message has one.
@@ -163,11 +174,15 @@ def are_valid(data: bytes, offset: int) -> bool:
     `apply` ignores other malformed bodies. But it does not read messages, so damaged ones would reach a delivery.
     """
     try:
-        for kind, command_offset, _, end in frames(data, offset):
+        for kind, command_offset, body, end in frames(data, offset):
             if kind in (KIND_ENQUEUE, KIND_ENQUEUE_WITH):
                 records, count = enqueue_layout(data, command_offset)
                 if not codec.are_records(data, records, count, end):
                     return False
+            elif kind >= KIND_MQTT_MIN and not all(
+                codec.are_records(record, 0, 1, len(record)) for record in records_of(kind, data, body, end)
+            ):
+                return False
     except (UnknownCommand, MalformedCommand, struct.error):
         return False
     return True
@@ -197,7 +212,8 @@ def is_dead_letter(data: bytes, command_offset: int) -> bool:
         return False
     *_, queues = ENQUEUE.unpack_from(data, command_offset)
     at = command_offset + ENQUEUE.size + UID_BYTES * queues + OPTIONS_LENGTH.size
-    return bool(OPTIONS.unpack_from(data, at)[4])
+    source_uid = OPTIONS.unpack_from(data, at)[4]
+    return bool(source_uid) and not source_uid & NUMBERED
 
 
 def bcc_of(data: bytes, command_offset: int) -> bytes:

@@ -25,6 +25,9 @@ def drop_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -
 def drop_all_sources(engine: Engine, _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
     for uid in sorted(engine.targets):
         _drop_source(engine, uid)
+    engine.mqtt.retained.sources.clear()
+    if engine.inbox is not None:
+        engine.inbox.sources.clear()
 
 
 def _drop_source(engine: Engine, uid: int) -> None:

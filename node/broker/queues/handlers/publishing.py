@@ -36,8 +36,10 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
             else:
                 rejected += admit(queue, run, None, sizes, meta.ts, engine.follow_up)
     missing = len(uids) - len(queues)
-    if missing and any(map(engine.moves.has_left, uids)):
-        rejected.append((0, count - 1))
+    if missing:
+        missing -= _pass_to_inbox(engine, uids, data, body, None)
+        if any(map(engine.moves.has_left, uids)):
+            rejected.append((0, count - 1))
     if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
@@ -65,6 +67,8 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
                 if options.source_uid:
                     unmark_dead_letters(queue, options, overflow)
     missing = len(uids) - len(queues)
+    if missing:
+        missing -= _pass_to_inbox(engine, uids, data, body, options)
     if missing and any(map(engine.moves.has_left, uids)):
         if options.source_uid:  # a dead letter that is merely rejected may be dropped
             engine.effects.reply(meta, request_id, Rejection.MOVED)
@@ -76,8 +80,19 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.effects.reply(meta, request_id, missing)
 
 
+def _pass_to_inbox(
+    engine: Engine, uids: tuple[int, ...], data: bytes, body: int, options: MessageOptions | None
+) -> int:
+    """Return how many of the `uids` name the inbox."""
+    if engine.inbox is None:
+        return 0
+    count, effects = engine.inbox.receive(uids, data, body - HEAD.size, options)
+    engine.effects.items += effects
+    return count
+
+
 def _new_ranges(engine: Engine, queue: Queue, options: MessageOptions, count: int) -> list[Range]:
-    """The messages of a command that are new to the queue. Only dead letters can arrive twice."""
+    """The messages of a command that are new to the queue. Only numbered ones can arrive twice."""
     uid = options.source_uid
     if not uid:
         return [(0, count - 1)]

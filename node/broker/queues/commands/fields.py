@@ -1,0 +1,62 @@
+"""Fields of variable length, in commands, replies and rows. Each has its length or count before it, as a u32."""
+
+import struct
+from collections.abc import Collection
+
+from node.broker.queues.commands.framing import MalformedCommand
+
+U32 = struct.Struct(">I")
+
+
+def pack_blob(value: bytes) -> bytes:
+    return U32.pack(len(value)) + value
+
+
+def pack_text(value: str) -> bytes:
+    return pack_blob(value.encode("utf-8", "surrogateescape"))
+
+
+def pack_numbers(code: str, values: Collection[int]) -> bytes:
+    """`code` is their format character of `struct`."""
+    return struct.pack(f">I{len(values)}{code}", len(values), *values)
+
+
+class FieldReader:
+    """Reads `data[offset:end]` in order. Each method raises `MalformedCommand` if the bytes do not fit."""
+
+    __slots__ = ("_data", "_end", "offset")
+
+    def __init__(self, data: bytes, offset: int = 0, end: int | None = None) -> None:
+        self._data = data
+        self.offset = offset
+        self._end = len(data) if end is None else end
+
+    @property
+    def has_more(self) -> bool:
+        return self.offset < self._end
+
+    def fixed(self, layout: struct.Struct) -> tuple[int, ...]:
+        return layout.unpack_from(self._data, self._skip(layout.size))
+
+    def blob(self) -> bytes:
+        (size,) = self.fixed(U32)
+        return self._data[self._skip(size) : self.offset]
+
+    def text(self) -> str:
+        return self.blob().decode("utf-8", "surrogateescape")
+
+    def numbers(self, code: str) -> tuple[int, ...]:
+        (count,) = self.fixed(U32)
+        start = self._skip(count * struct.calcsize(code))
+        return struct.unpack_from(f">{count}{code}", self._data, start)
+
+    def finish(self) -> None:
+        if self.has_more:
+            raise MalformedCommand
+
+    def _skip(self, size: int) -> int:
+        start = self.offset
+        self.offset += size
+        if self.offset > self._end:
+            raise MalformedCommand
+        return start

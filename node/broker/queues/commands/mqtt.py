@@ -1,0 +1,357 @@
+"""The commands of MQTT sessions and retained messages (`Behaviour.MQTT`).
+
+`vhost` is the uid of a vhost, and `session` that of a session. `connection` is the id that a node has given to its
+client; with the node, it is the owner of the session. A command that names a session changes nothing unless its owner
+sends it, and then has the reply `Rejection.TAKEN_OVER`.
+"""
+
+import struct
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from node.broker.queues.commands.consuming import decode_settle, settle
+from node.broker.queues.commands.fields import FieldReader, pack_blob, pack_numbers, pack_text
+from node.broker.queues.commands.framing import (
+    HEAD,
+    U64,
+    U64_PAIR,
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    Range,
+    frame,
+)
+
+NEVER_EXPIRES_S = 0xFFFFFFFF
+"""The Session Expiry Interval of a session that does not expire."""
+
+_OPEN = struct.Struct(">QQQBII")
+_OWNER = struct.Struct(">QQQ")  # request id, connection, session
+_ATTACH = struct.Struct(">QQQQQQ")
+_END = struct.Struct(">QQQBIQ")
+_LIST = struct.Struct(">QQIB")
+_STORE = struct.Struct(">QQQQQQ")
+_READ = struct.Struct(">QQI")
+_NUMBER_END = 1 << 63
+
+
+class Owner(NamedTuple):
+    """How a command on an open session begins."""
+
+    request_id: int
+    connection: int
+    session: int
+
+
+class OpenSession(NamedTuple):
+    request_id: int
+    connection: int
+    vhost: int
+    clean_start: int
+    expiry_s: int
+    will_delay_s: int
+    client_id: str
+    user: str
+    will: bytes
+
+
+class Retained(NamedTuple):
+    """A retained message as one packed record. An empty record deletes it. `expires_ms` 0: it does not expire."""
+
+    topic: str
+    record: bytes
+    expires_ms: int = 0
+
+
+class StoreRetained(NamedTuple):
+    request_id: int
+    vhost: int
+    count_max: int
+    bytes_max: int
+    source: int
+    number: int
+    items: list[Retained]
+
+
+Position = tuple[int, str]
+"""In a list of topic filters: the index of one, and the topic after which its matches resume. (0, "") is the start."""
+
+
+# --- sessions ---
+
+
+def open_session(
+    request_id: int,
+    connection: int,
+    vhost: int,
+    client_id: str,
+    user: str,
+    *,
+    clean_start: bool,
+    expiry_s: int,
+    will: bytes,
+    will_delay_s: int,
+) -> Parts:
+    """Become the owner of a client id's session. The reply is `SessionOpened`, or `Rejection.OTHER_USER`.
+
+    An earlier owner gets the effect `TakenOver`, and its connection ends with its will. Resuming the session cancels a
+    will that is not due yet.
+
+    Args:
+        will: one packed record; empty: the client has no will.
+    """
+    head = _OPEN.pack(request_id, connection, vhost, clean_start, expiry_s, will_delay_s)
+    return frame(CommandKind.OPEN_SESSION, head + pack_text(client_id) + pack_text(user) + pack_blob(will))
+
+
+def decode_open_session(data: bytes, body: int, end: int) -> OpenSession:
+    reader = FieldReader(data, body, end)
+    command = OpenSession._make((*reader.fixed(_OPEN), reader.text(), reader.text(), reader.blob()))
+    reader.finish()
+    return command
+
+
+def attach_session(
+    request_id: int, connection: int, session: int, uid: int, consumer: int, *, window: int
+) -> Parts:
+    """Name the session's queue, and attach a consumer that inherits the held deliveries with their ids.
+
+    The reply is the first new delivery id, or a `Rejection` as for `attach`. The held deliveries follow it, as
+    redelivered. Delivery ids ascend from one connection of a session to the next.
+    """
+    return frame(
+        CommandKind.ATTACH_SESSION, _ATTACH.pack(request_id, connection, session, uid, consumer, window)
+    )
+
+
+def decode_attach_session(data: bytes, body: int, end: int) -> tuple[Owner, int, int, int]:
+    request_id, connection, session, uid, consumer, window = _decode_fixed(_ATTACH, data, body, end)
+    return Owner(request_id, connection, session), uid, consumer, window
+
+
+def end_connection(
+    request_id: int, connection: int, session: int, *, has_will: bool, expiry_s: int, first_unsent: int
+) -> Parts:
+    """Give up a session. It ends after `expiry_s`, with its queue. The reply is None.
+
+    Send this before `close_session` for the same connection, which would requeue the held deliveries.
+
+    Args:
+        has_will: the will is due after its delay, or when the session ends. Otherwise it is discarded.
+        first_unsent: new deliveries from this id on return to the queue as unsent; 0: none. The others stay held.
+    """
+    body = _END.pack(request_id, connection, session, has_will, expiry_s, first_unsent)
+    return frame(CommandKind.END_CONNECTION, body)
+
+
+def decode_end_connection(data: bytes, body: int, end: int) -> tuple[Owner, bool, int, int]:
+    request_id, connection, session, has_will, expiry_s, first_unsent = _decode_fixed(_END, data, body, end)
+    return Owner(request_id, connection, session), bool(has_will), expiry_s, first_unsent
+
+
+def delete_session(request_id: int, vhost: int, client_id: str) -> Parts:
+    """End a session at once, and send its will. The reply is 1, or 0 if there is none."""
+    return frame(CommandKind.DELETE_SESSION, U64_PAIR.pack(request_id, vhost) + pack_text(client_id))
+
+
+def await_will(request_id: int, vhost: int, client_id: str) -> Parts:
+    """The reply, None, comes once no will of this client id is in the outbox."""
+    return frame(CommandKind.AWAIT_WILL, U64_PAIR.pack(request_id, vhost) + pack_text(client_id))
+
+
+def decode_client(data: bytes, body: int, end: int) -> tuple[int, int, str]:
+    """Decode delete_session and await_will."""
+    reader = FieldReader(data, body, end)
+    (request_id, vhost), client_id = reader.fixed(U64_PAIR), reader.text()
+    reader.finish()
+    return request_id, vhost, client_id
+
+
+def wills_done(last_number: int) -> Parts:
+    """Remove the wills up to this number from the outbox: they have reached their targets."""
+    return frame(CommandKind.WILLS_DONE, U64.pack(last_number))
+
+
+def drop_vhost(vhost: int) -> Parts:
+    """End the sessions of a deleted vhost without their wills, and delete its retained messages.
+
+    One command does a bounded part of that. Repeat it while `MqttState.vhosts` has the vhost.
+    """
+    return frame(CommandKind.DROP_VHOST, U64.pack(vhost))
+
+
+def expire_queue(uid: int) -> Parts:
+    """End a queue as x-expires does, unless it has an attached consumer. There is no reply."""
+    return frame(CommandKind.EXPIRE_QUEUE, U64.pack(uid))
+
+
+def list_sessions(request_id: int, vhost: int, after: str, count: int) -> Parts:
+    """The reply is bytes for `pages.decode_sessions`: the sessions of the next `count` client ids. Vhost 0: all."""
+    return frame(CommandKind.LIST_SESSIONS, _LIST.pack(request_id, vhost, count, False) + pack_text(after))
+
+
+def find_session(request_id: int, vhost: int, client_id: str) -> Parts:
+    """Like `list_sessions`, for one client id."""
+    return frame(CommandKind.LIST_SESSIONS, _LIST.pack(request_id, vhost, 1, True) + pack_text(client_id))
+
+
+def decode_list_sessions(data: bytes, body: int, end: int) -> tuple[int, int, int, bool, str]:
+    """Return (request_id, vhost, count, whether it is `find_session`, client id)."""
+    reader = FieldReader(data, body, end)
+    (request_id, vhost, count, is_exact), client_id = reader.fixed(_LIST), reader.text()
+    reader.finish()
+    return request_id, vhost, count, bool(is_exact), client_id
+
+
+# --- QoS 2 ---
+
+
+def receive_qos2(
+    request_id: int, connection: int, session: int, first_number: int, packet_ids: Sequence[int]
+) -> Parts:
+    """Record the client's PUBLISH packets, with consecutive numbers. The reply is None."""
+    head = _OWNER.pack(request_id, connection, session) + U64.pack(first_number)
+    return frame(CommandKind.RECEIVE_QOS2, head + pack_numbers("H", packet_ids))
+
+
+def decode_receive_qos2(data: bytes, body: int, end: int) -> tuple[Owner, int, tuple[int, ...]]:
+    reader = FieldReader(data, body, end)
+    owner, (first_number,) = Owner._make(reader.fixed(_OWNER)), reader.fixed(U64)
+    packet_ids = reader.numbers("H")
+    if reader.has_more or first_number + len(packet_ids) >= _NUMBER_END:
+        raise MalformedCommand
+    return owner, first_number, packet_ids
+
+
+def forget_received(request_id: int, connection: int, session: int, packet_ids: Sequence[int]) -> Parts:
+    """The client has sent PUBREL. The reply is None."""
+    body = _OWNER.pack(request_id, connection, session) + pack_numbers("H", packet_ids)
+    return frame(CommandKind.FORGET_RECEIVED, body)
+
+
+def forget_released(connection: int, session: int, packet_ids: Sequence[int]) -> Parts:
+    """The client has sent PUBCOMP. There is no reply."""
+    body = _OWNER.pack(0, connection, session) + pack_numbers("H", packet_ids)
+    return frame(CommandKind.FORGET_RELEASED, body)
+
+
+def decode_forget(data: bytes, body: int, end: int) -> tuple[Owner, tuple[int, ...]]:
+    reader = FieldReader(data, body, end)
+    owner, packet_ids = Owner._make(reader.fixed(_OWNER)), reader.numbers("H")
+    reader.finish()
+    return owner, packet_ids
+
+
+def release_qos2(
+    request_id: int, connection: int, session: int, consumer: int, deliveries: Sequence[tuple[int, int]]
+) -> Parts:
+    """The client has sent PUBREC: settle these (delivery id, packet id), and keep the packet ids. The reply is None."""
+    ranges: list[Range] = []
+    for delivery_id, _ in deliveries:
+        is_next = ranges and ranges[-1][1] + 1 == delivery_id
+        ranges.append((ranges.pop()[0] if is_next else delivery_id, delivery_id))
+    packet_ids = pack_numbers("H", [packet_id for _, packet_id in deliveries])
+    settled = b"".join(settle(consumer, ranges))[HEAD.size :]
+    return frame(
+        CommandKind.RELEASE_QOS2, _OWNER.pack(request_id, connection, session) + packet_ids + settled
+    )
+
+
+def decode_release_qos2(data: bytes, body: int, end: int) -> tuple[Owner, tuple[int, ...], int]:
+    """Return (owner, packet ids, offset of the rest). The rest is the body of a valid `settle`."""
+    reader = FieldReader(data, body, end)
+    owner, packet_ids = Owner._make(reader.fixed(_OWNER)), reader.numbers("H")
+    decode_settle(data, reader.offset, end)
+    return owner, packet_ids, reader.offset
+
+
+# --- retained messages ---
+
+
+def store_retained(
+    request_id: int,
+    vhost: int,
+    items: Sequence[Retained],
+    *,
+    count_max: int,
+    bytes_max: int,
+    source: int = 0,
+    number: int = 0,
+) -> Parts:
+    """Replace or delete retained messages. The reply is None, or `Overflowed` with the positions of refused items.
+
+    Args:
+        count_max, bytes_max: of the vhost. An item is refused if it would grow the vhost beyond one of them.
+        source: the shard whose will this is. Then it is ignored unless `number` is above that shard's last one.
+    """
+    parts = [_STORE.pack(request_id, vhost, count_max, bytes_max, source, number)]
+    for topic, record, expires_ms in items:
+        parts += (pack_text(topic), pack_blob(record), U64.pack(expires_ms))
+    return frame(CommandKind.STORE_RETAINED, b"".join(parts))
+
+
+def decode_store_retained(data: bytes, body: int, end: int) -> StoreRetained:
+    reader = FieldReader(data, body, end)
+    head, items = reader.fixed(_STORE), []
+    while reader.has_more:
+        items.append(Retained(reader.text(), reader.blob(), *reader.fixed(U64)))
+        if not items[-1].topic:
+            raise MalformedCommand
+    return StoreRetained._make((*head, items))
+
+
+def read_retained(request_id: int, vhost: int, filters: Sequence[str], position: Position) -> Parts:
+    """Read one page of the retained messages that match. The reply is bytes for `pages.decode_retained_page`."""
+    texts = b"".join(map(pack_text, (position[1], *filters)))
+    return frame(CommandKind.READ_RETAINED, _READ.pack(request_id, vhost, position[0]) + texts)
+
+
+def decode_read_retained(data: bytes, body: int, end: int) -> tuple[int, int, list[str], Position]:
+    reader = FieldReader(data, body, end)
+    (request_id, vhost, index), after, filters = reader.fixed(_READ), reader.text(), []
+    while reader.has_more:
+        filters.append(reader.text())
+    return request_id, vhost, filters, (index, after)
+
+
+def list_topics(request_id: int, vhost: int, prefix: str | None, after: str, count: int) -> Parts:
+    """List the levels below `prefix` (None: the first levels). The reply is bytes for `pages.decode_topics`."""
+    head = _LIST.pack(request_id, vhost, count, prefix is not None)
+    return frame(CommandKind.LIST_TOPICS, head + pack_text(prefix or "") + pack_text(after))
+
+
+def decode_list_topics(data: bytes, body: int, end: int) -> tuple[int, int, str | None, str, int]:
+    reader = FieldReader(data, body, end)
+    (request_id, vhost, count, has_prefix), prefix, after = reader.fixed(_LIST), reader.text(), reader.text()
+    reader.finish()
+    return request_id, vhost, prefix if has_prefix else None, after, count
+
+
+# --- between nodes ---
+
+
+def announce(request_id: int, payload: bytes) -> Parts:
+    """Give the owner of a transient group the effect `Announced`. The reply is None."""
+    return frame(CommandKind.ANNOUNCE, U64.pack(request_id) + payload)
+
+
+def decode_announce(data: bytes, body: int, end: int) -> tuple[int, bytes]:
+    reader = FieldReader(data, body, end)
+    return reader.fixed(U64)[0], data[reader.offset : end]
+
+
+def records_of(kind: int, data: bytes, body: int, end: int) -> list[bytes]:
+    """Return the packed records in a command of this module."""
+    if kind == CommandKind.OPEN_SESSION:
+        records = [decode_open_session(data, body, end).will]
+    elif kind == CommandKind.STORE_RETAINED:
+        records = [item.record for item in decode_store_retained(data, body, end).items]
+    else:
+        return []
+    return [record for record in records if record]
+
+
+def _decode_fixed(layout: struct.Struct, data: bytes, body: int, end: int) -> tuple[int, ...]:
+    if end - body != layout.size:
+        raise MalformedCommand
+    return layout.unpack_from(data, body)

@@ -1,0 +1,98 @@
+"""The replies to the commands that read MQTT state. They are bytes, so the relay passes them on as they are."""
+
+import struct
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_text
+from node.broker.queues.commands.mqtt import Position
+
+_SESSION = struct.Struct(">QQHQIQQ?II")
+_TOPIC = struct.Struct(">QQQ")
+_MATCHES = struct.Struct(">II")
+_LAST_PAGE = 0xFFFFFFFF
+
+
+class SessionInfo(NamedTuple):
+    """An MQTT session, for operators.
+
+    Args:
+        node, connection: its owner. Node 0: it has no connection.
+        expires_ts: when it ends, in ms since 1970. 0: it has a connection, or does not expire.
+        queue_uid: 0: it has no queue.
+        received_count: QoS 2 messages from the client that wait for PUBREL.
+        released_count: QoS 2 messages to the client that wait for PUBCOMP.
+    """
+
+    client_id: str
+    user: str
+    session: int
+    vhost: int
+    node: int
+    connection: int
+    expiry_s: int
+    expires_ts: int
+    queue_uid: int
+    has_will: bool
+    received_count: int
+    released_count: int
+
+
+class TopicInfo(NamedTuple):
+    """A level in the tree of retained topics.
+
+    Args:
+        topics_below: retained messages at deeper levels.
+        record_bytes, expires_ms: of its own retained message. `record_bytes` 0: it has none.
+    """
+
+    level: str
+    topics_below: int
+    record_bytes: int
+    expires_ms: int
+
+
+Matches = tuple[int, int, bytes]
+"""The index of a topic filter, the number of retained messages, and their packed records."""
+
+
+def encode_session(info: SessionInfo) -> bytes:
+    return pack_text(info.client_id) + pack_text(info.user) + _SESSION.pack(*info[2:])
+
+
+def decode_sessions(page: bytes) -> list[SessionInfo]:
+    """By client id, then by vhost. A page may have fewer than were asked for; only an empty one is the last."""
+    reader, sessions = FieldReader(page), []
+    while reader.has_more:
+        sessions.append(SessionInfo._make((reader.text(), reader.text(), *reader.fixed(_SESSION))))
+    return sessions
+
+
+def encode_topic(info: TopicInfo) -> bytes:
+    return pack_text(info.level) + _TOPIC.pack(*info[1:])
+
+
+def decode_topics(page: bytes) -> list[TopicInfo]:
+    """By level. A page may have fewer than were asked for. It ends with the empty level only if that is the last."""
+    reader, topics = FieldReader(page), []
+    while reader.has_more:
+        topics.append(TopicInfo(reader.text(), *reader.fixed(_TOPIC)))
+    return topics
+
+
+def encode_retained_page(matches: Iterable[Matches], following: Position | None) -> bytes:
+    index, after = following or (_LAST_PAGE, "")
+    parts = [U32.pack(index), pack_text(after)]
+    for filter_index, count, records in matches:
+        parts += (_MATCHES.pack(filter_index, count), pack_blob(records))
+    return b"".join(parts)
+
+
+def decode_retained_page(page: bytes) -> tuple[list[Matches], Position | None]:
+    """Return the matches, and where the next page begins (None: this is the last). Any page may be empty."""
+    reader, matches = FieldReader(page), []
+    (index,), after = reader.fixed(U32), reader.text()
+    while reader.has_more:
+        filter_index, count = reader.fixed(_MATCHES)
+        matches.append((filter_index, count, reader.blob()))
+    return matches, None if index == _LAST_PAGE else (index, after)

@@ -1,0 +1,39 @@
+"""Checksums of the MQTT state. Each session is an entity, and one more covers the wills and retained messages."""
+
+import struct
+import zlib
+from bisect import bisect_left
+
+from node.broker.queues.mqtt.rows import session_head
+from node.broker.queues.mqtt.sessions import Session
+from node.broker.queues.mqtt.state import MqttState
+
+FIRST_ENTITY = 1 << 61
+"""Above the uids of all queues. The entity of a session is this plus its uid."""
+
+
+def checksums(state: MqttState, start: int, size: int) -> tuple[dict[int, int], int]:
+    """Make checksums of at most `size` entities, from `start` on; see `StateMachine.checksums`."""
+    sessions = state.sessions.by_uid
+    if not (state.last_session or state.retained.count or state.retained.sources):
+        return {}, 0
+    uids = [0, *sessions]
+    first = bisect_left(uids, start - FIRST_ENTITY)
+    by_entity = {
+        FIRST_ENTITY + uid: _of_session(sessions[uid]) if uid else _of_rest(state)
+        for uid in uids[first : first + size]
+    }
+    return by_entity, FIRST_ENTITY + uids[first + size] if first + size < len(uids) else 0
+
+
+def _of_session(session: Session) -> int:
+    sizes = struct.pack(">III", len(session.will), len(session.received or ()), len(session.released or ()))
+    names = f"{session.client_id}\0{session.user}".encode("utf-8", "surrogateescape")
+    return zlib.crc32(session_head(session) + sizes + names)
+
+
+def _of_rest(state: MqttState) -> int:
+    wills, retained = state.wills, state.retained
+    numbers = [state.last_session, wills.last_number, len(wills.due), len(wills.waiters), retained.digest]
+    numbers += [number for source in sorted(retained.sources.items()) for number in source]
+    return zlib.crc32(struct.pack(f">{len(numbers)}Q", *numbers))

@@ -1,0 +1,45 @@
+"""Timers that fire in the same order on all replicas."""
+
+from collections.abc import Callable
+from heapq import heappop, heappush
+from typing import Generic, TypeVar
+
+from node.broker.queues.state.queue import TIME_MAX
+from node.broker.queues.state.timers import STALE_TIMERS_MAX
+
+K = TypeVar("K", int, tuple[int, str])
+
+
+class Deadlines(Generic[K]):
+    """Invariant: if `due_of(key)` is not 0, the heap has that time with the key.
+
+    All other items are stale. Replicas differ in those, so `pop_due` never returns one.
+    """
+
+    __slots__ = ("_due_of", "_heap")
+
+    def __init__(self, due_of: Callable[[K], int]) -> None:
+        self._due_of: Callable[[K], int] = due_of
+        self._heap: list[tuple[int, K]] = []
+
+    @property
+    def next_ts(self) -> int:
+        """It may be too early. `TIME_MAX`: no timer is set."""
+        return self._heap[0][0] if self._heap else TIME_MAX
+
+    def add(self, due_ts: int, key: K) -> None:
+        heappush(self._heap, (due_ts, key))
+
+    def pop_due(self, now: int) -> K | None:
+        """Return the next key that is due. The caller must end its timer, or set a later one."""
+        heap = self._heap
+        while heap and heap[0][0] <= now:
+            due_ts, key = heappop(heap)
+            if self._due_of(key) == due_ts:
+                return key
+        return None
+
+    def trim(self, live_count: int) -> None:
+        """Drop the stale items if they may be the majority. At most `live_count` keys have a timer."""
+        if len(self._heap) > 2 * live_count + STALE_TIMERS_MAX:
+            self._heap = sorted({item for item in self._heap if self._due_of(item[1]) == item[0]})

@@ -1,0 +1,75 @@
+"""Keeps the unacked deliveries of a session from one connection to the next, under the same delivery ids.
+
+Between connections they belong to a holder: a detached consumer with the key (0, session uid). No node has the id 0, so
+no command can settle them, and no failure of a node requeues them.
+"""
+
+from node.broker.queues.engine import Engine
+from node.broker.queues.mqtt.sessions import Session
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import attempted
+
+
+def attach(engine: Engine, session: Session, queue: Queue, number: int, window: int) -> None:
+    """Attach the owner's consumer, and send it the held deliveries again. The caller follows up on the queue."""
+    consumer = Consumer((session.node, number), (session.node, session.connection), window, attached=True)
+    consumer.next_id, session.consumer = session.first_new_id, number
+    holder = queue.consumers.by_key.get(_holder_key(session))
+    if holder is not None:
+        consumer.chunks, consumer.unacked = holder.chunks, holder.unacked
+        consumer.dirty_chunks = dict.fromkeys(holder.chunks)
+        engine.consumers.remove(holder, queue)
+    engine.consumers.add(consumer, queue)
+    queue.consumers.attach(consumer)
+    engine.dirty.touch(queue.uid)
+    for chunk in consumer.chunks.values():
+        for first_id, run in chunk:
+            engine.effects.deliver(consumer, attempted(run, failed=False), first_id, 0)
+
+
+def detach(engine: Engine, session: Session, first_unsent: int, now: int) -> Queue | None:
+    """Remove the owner's consumer. Returns its queue, on which the caller follows up."""
+    indexed = engine.consumers.by_key.get((session.node, session.consumer))
+    session.consumer = 0
+    if indexed is None:
+        return None
+    consumer, queue = indexed
+    if queue.uid != session.queue_uid or consumer.session != (session.node, session.connection):
+        return None  # the consumer has ended, and another one has its id
+    if consumer.attached:
+        queue.consumers.detach(consumer)
+    engine.consumers.remove(consumer, queue)
+    if first_unsent:
+        # An inherited delivery may have reached the client through an earlier connection.
+        _undo(engine, consumer, queue, max(first_unsent, session.first_new_id), now)
+    session.first_new_id = consumer.next_id
+    if consumer.unacked:
+        _hold(engine, consumer, queue, _holder_key(session))
+    queue.used_ts = now
+    queue.consumers.activate_next()
+    engine.dirty.touch(queue.uid)
+    return queue
+
+
+def _undo(engine: Engine, consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:
+    """Return unsent deliveries. Their ids are free again, so reconnects do not use up the packet ids."""
+    held = consumer.unacked
+    engine.refcounts.release(queue, consumer.release(first_id, consumer.purged))
+    queue.undo(consumer.release(first_id, consumer.next_id), now, as_redelivered=False)
+    queue.unacked_count -= held - consumer.unacked
+    consumer.next_id = min(consumer.next_id, first_id)
+
+
+def _hold(engine: Engine, consumer: Consumer, queue: Queue, key: ConsumerKey) -> None:
+    """Turn a removed consumer into the holder."""
+    consumer.key = consumer.session = key
+    consumer.window = consumer.read_ahead = consumer.purged = 0
+    consumer.dirty_chunks = dict.fromkeys(consumer.chunks)
+    queue.consumers.by_key[key] = consumer
+    queue.consumers.dirty[key] = None
+    engine.consumers.add(consumer, queue)
+
+
+def _holder_key(session: Session) -> ConsumerKey:
+    return 0, session.uid

@@ -1,0 +1,92 @@
+"""The retained messages of the vhosts whose home is this shard. They are state, and keep no log entry alive."""
+
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+import xxhash
+
+from node.broker.queues.mqtt.deadlines import Deadlines
+from node.broker.topics.topic_tree import TopicTree
+
+TopicKey = tuple[int, str]
+"""The uid of a vhost, and a topic name."""
+
+
+class RetainedMessage(NamedTuple):
+    record: bytes
+    expires_ms: int  # 0: never
+
+
+@dataclass(slots=True, eq=False)
+class RetainedTopics:
+    """The retained messages of one vhost. `size_bytes` counts their records and topic names."""
+
+    tree: TopicTree[RetainedMessage] = field(default_factory=TopicTree)
+    size_bytes: int = 0
+
+
+class RetainedStore:
+    """Invariant: each vhost in `by_vhost` has a message.
+
+    Attributes:
+        digest: the XOR of the hashes of all messages.
+        sources: by shard, the number of its last will that was applied here.
+        dirty: what has changed since the last checkpoint.
+    """
+
+    def __init__(self) -> None:
+        self.by_vhost: dict[int, RetainedTopics] = {}
+        self.count = self.size_bytes = self.digest = 0
+        self.sources: dict[int, int] = {}
+        self.deadlines: Deadlines[TopicKey] = Deadlines(self._due_of)
+        self.dirty: dict[TopicKey, None] = {}
+
+    def get(self, vhost: int, topic: str) -> RetainedMessage | None:
+        topics = self.by_vhost.get(vhost)
+        return topics.tree.get(topic) if topics is not None else None
+
+    def has_room(self, vhost: int, topic: str, record: bytes, *, count_max: int, bytes_max: int) -> bool:
+        """A message that is no larger than the one it replaces always has room, also if a limit was lowered."""
+        topics = self.by_vhost.get(vhost) or RetainedTopics()
+        old = topics.tree.get(topic)
+        if old is not None:
+            growth = len(record) - len(old.record)
+            return growth <= 0 or topics.size_bytes + growth <= bytes_max
+        growth = len(record) + len(encode_topic(topic))
+        return len(topics.tree) < count_max and topics.size_bytes + growth <= bytes_max
+
+    def put(self, vhost: int, topic: str, message: RetainedMessage) -> None:
+        topics = self.by_vhost.get(vhost)
+        if topics is None:
+            topics = self.by_vhost[vhost] = RetainedTopics()
+        if (old := topics.tree.get(topic)) is not None:
+            self._account(vhost, topic, old, -1)
+        topics.tree.put(topic, message)
+        self._account(vhost, topic, message, 1)
+        if message.expires_ms:
+            self.deadlines.add(message.expires_ms, (vhost, topic))
+
+    def delete(self, vhost: int, topic: str) -> None:
+        topics = self.by_vhost.get(vhost)
+        if topics is not None and (old := topics.tree.pop(topic)) is not None:
+            self._account(vhost, topic, old, -1)
+            if not len(topics.tree):
+                del self.by_vhost[vhost]
+
+    def _account(self, vhost: int, topic: str, message: RetainedMessage, sign: int) -> None:
+        name = encode_topic(topic)
+        size_bytes = sign * (len(name) + len(message.record))
+        self.by_vhost[vhost].size_bytes += size_bytes
+        self.size_bytes += size_bytes
+        self.count += sign
+        seed = xxhash.xxh3_64_intdigest(name, vhost ^ message.expires_ms)
+        self.digest ^= xxhash.xxh3_64_intdigest(message.record, seed)
+        self.dirty[vhost, topic] = None
+
+    def _due_of(self, key: TopicKey) -> int:
+        message = self.get(*key)
+        return message.expires_ms if message is not None else 0
+
+
+def encode_topic(topic: str) -> bytes:
+    return topic.encode("utf-8", "surrogateescape")

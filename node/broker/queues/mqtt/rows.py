@@ -1,0 +1,204 @@
+"""The checkpoint rows of the MQTT state; checkpoint/layout.py lists their keys.
+
+A client id or a topic name may be longer than a key of the store. So the key has its SHA-256, and the value the name.
+"""
+
+import struct
+from collections.abc import Iterable, Iterator
+from hashlib import sha256
+from itertools import chain
+
+from cluster.replication.state_machine import Row
+from node.broker.queues.commands.fields import FieldReader, pack_blob, pack_numbers, pack_text
+from node.broker.queues.commands.framing import U64, U64_PAIR
+from node.broker.queues.mqtt.retained import RetainedMessage, TopicKey
+from node.broker.queues.mqtt.sessions import Session
+from node.broker.queues.mqtt.state import MqttState
+from node.broker.queues.mqtt.wills import Client, DueWill, Request
+
+_PREFIX = b"T"
+_COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (_PREFIX + bytes((section,)) for section in range(5))
+_SESSION_VALUE = struct.Struct(">QHQIQIQQQQQ")
+
+
+def all_rows(state: MqttState) -> list[tuple[bytes, bytes]]:
+    """In the order of their keys."""
+    wills = state.wills
+    rows: list[Row] = [(_COUNTERS, _counters(state))]
+    rows += [_session_row(uid, session) for uid, session in state.sessions.by_uid.items()]
+    rows += [_will_row(will.number, will) for will in wills.due]
+    rows += [_waiters_row(client, requests) for client, requests in wills.waiters.items()]
+    for vhost, topics in state.retained.by_vhost.items():
+        rows += [_retained_row((vhost, topic), message) for topic, message in topics.tree.items()]
+    return sorted([(key, value) for key, value in rows if value is not None])
+
+
+def take_rows(state: MqttState, *, full: bool) -> list[Row]:
+    """Return all rows, or those that have changed since the last call."""
+    rows: list[Row] = list(all_rows(state) if full else _changed_rows(state))
+    _mark_saved(state)
+    return rows
+
+
+def _changed_rows(state: MqttState) -> Iterator[Row]:
+    sessions, wills, retained = state.sessions, state.wills, state.retained
+    if (counters := _counters(state)) != state.saved_counters:
+        yield _COUNTERS, counters
+    for uid in sessions.dirty:
+        yield _session_row(uid, sessions.by_uid.get(uid))
+    for number, will in wills.dirty.items():
+        yield _will_row(number, will)
+    for client in wills.dirty_waiters:
+        yield _waiters_row(client, wills.waiters.get(client))
+    for key in retained.dirty:
+        yield _retained_row(key, retained.get(*key))
+
+
+def _mark_saved(state: MqttState) -> None:
+    state.saved_counters = _counters(state)
+    state.sessions.dirty, state.wills.dirty, state.wills.dirty_waiters, state.retained.dirty = {}, {}, {}, {}
+
+
+def split(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[tuple[bytes, bytes]], MqttState]:
+    """Return the other rows of a queue machine, and the MQTT state. Raises ValueError for a malformed row."""
+    others, own, state = [], [], MqttState()
+    for row in rows:
+        if row[0][:2] in _READERS:
+            own.append(row)
+        else:
+            others.append(row)
+    for key, value in sorted(own):
+        reader = FieldReader(value)
+        _READERS[key[:2]](state, FieldReader(key, 2), reader)
+        reader.finish()
+    _mark_saved(state)
+    state.refresh(0)
+    return others, state
+
+
+def _counters(state: MqttState) -> bytes | None:
+    """A shard that has never seen MQTT has no such row."""
+    sources = state.retained.sources
+    if not (state.sessions.last_uid or sources):
+        return None
+    head = U64_PAIR.pack(state.sessions.last_uid, state.wills.last_number)
+    return head + _pack_pairs(sorted(sources.items()))
+
+
+def _read_counters(state: MqttState, _key: FieldReader, value: FieldReader) -> None:
+    state.sessions.last_uid, state.wills.last_number = value.fixed(U64_PAIR)
+    state.retained.sources = dict(_read_pairs(value))
+
+
+def _session_row(uid: int, session: Session | None) -> Row:
+    key = _SESSION + U64.pack(uid)
+    if session is None:
+        return key, None
+    received, released = session.received or {}, session.released or {}
+    parts = [
+        pack_text(session.client_id),
+        pack_text(session.user),
+        session_head(session),
+        pack_blob(session.will),
+    ]
+    if received or released:
+        parts += (
+            pack_numbers("H", received),
+            pack_numbers("Q", received.values()),
+            pack_numbers("H", released),
+        )
+    return key, b"".join(parts)
+
+
+def session_head(session: Session) -> bytes:
+    """The fields of fixed size."""
+    return _SESSION_VALUE.pack(
+        session.vhost,
+        session.node,
+        session.connection,
+        session.expiry_s,
+        session.ends_ts,
+        session.will_delay_s,
+        session.will_ts,
+        session.queue_uid,
+        session.consumer,
+        session.first_new_id,
+        session.next_number,
+    )
+
+
+def _read_session(state: MqttState, key: FieldReader, value: FieldReader) -> None:
+    session = Session(key.fixed(U64)[0], 0, value.text(), value.text())
+    (
+        session.vhost,
+        session.node,
+        session.connection,
+        session.expiry_s,
+        session.ends_ts,
+        session.will_delay_s,
+        session.will_ts,
+        session.queue_uid,
+        session.consumer,
+        session.first_new_id,
+        session.next_number,
+    ) = value.fixed(_SESSION_VALUE)
+    session.will = value.blob()
+    if value.has_more:
+        session.received = dict(zip(value.numbers("H"), value.numbers("Q"), strict=True)) or None
+        session.released = dict.fromkeys(value.numbers("H")) or None
+    state.sessions.add(session)
+
+
+def _will_row(number: int, will: DueWill | None) -> Row:
+    key = _WILL + U64.pack(number)
+    if will is None:
+        return key, None
+    return key, U64.pack(will.vhost) + pack_blob(will.record) + pack_text(will.client_id)
+
+
+def _read_will(state: MqttState, key: FieldReader, value: FieldReader) -> None:
+    state.wills.add(DueWill(key.fixed(U64)[0], value.fixed(U64)[0], value.blob(), value.text()))
+
+
+def _waiters_row(client: Client, requests: list[Request] | None) -> Row:
+    name = pack_text(client[1])
+    return _named_key(_WAITERS, client[0], name), name + _pack_pairs(requests) if requests else None
+
+
+def _read_waiters(state: MqttState, key: FieldReader, value: FieldReader) -> None:
+    client = (key.fixed(U64)[0], value.text())
+    state.wills.waiters[client] = _read_pairs(value)
+
+
+def _retained_row(topic_key: TopicKey, message: RetainedMessage | None) -> Row:
+    name = pack_text(topic_key[1])
+    key = _named_key(_RETAINED, topic_key[0], name)
+    if message is None:
+        return key, None
+    return key, b"".join((name, pack_blob(message.record), U64.pack(message.expires_ms)))
+
+
+def _read_retained(state: MqttState, key: FieldReader, value: FieldReader) -> None:
+    state.retained.put(key.fixed(U64)[0], value.text(), RetainedMessage(value.blob(), *value.fixed(U64)))
+
+
+def _named_key(section: bytes, vhost: int, name: bytes) -> bytes:
+    return section + U64.pack(vhost) + sha256(name).digest()
+
+
+def _pack_pairs(pairs: Iterable[tuple[int, int]]) -> bytes:
+    return pack_numbers("Q", list(chain.from_iterable(pairs)))
+
+
+def _read_pairs(reader: FieldReader) -> list[tuple[int, int]]:
+    numbers = reader.numbers("Q")
+    return list(zip(numbers[::2], numbers[1::2], strict=True))
+
+
+_READERS = {
+    _COUNTERS: _read_counters,
+    _SESSION: _read_session,
+    _WILL: _read_will,
+    _WAITERS: _read_waiters,
+    _RETAINED: _read_retained,
+}

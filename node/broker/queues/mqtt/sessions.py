@@ -1,0 +1,99 @@
+"""The MQTT sessions whose home is this shard."""
+
+from dataclasses import dataclass
+
+from node.broker.queues.mqtt.deadlines import Deadlines
+
+
+@dataclass(slots=True, eq=False)
+class Session:
+    """Invariant: only a session without an owner has a `will_ts` or an `ends_ts`, and `will_ts` is not the later."""
+
+    uid: int
+    vhost: int
+    client_id: str
+    user: str
+    node: int = 0  # with `connection`, its owner; 0: it has none
+    connection: int = 0
+    expiry_s: int = 0
+    ends_ts: int = 0  # 0: never
+    will: bytes = b""  # a packed record
+    will_delay_s: int = 0
+    will_ts: int = 0  # when the will is due; 0: it is not
+    queue_uid: int = 0
+    consumer: int = 0  # of the owner, on that queue
+    first_new_id: int = 1  # deliveries below this id were made to earlier connections
+    next_number: int = 1  # of the client's next QoS 2 message
+    # Most sessions never use QoS 2, and two empty dicts would add a third to their memory.
+    received: dict[int, int] | None = None  # packet id -> number, until PUBREL
+    released: dict[int, None] | None = None  # packet ids until PUBCOMP, oldest first
+
+    @property
+    def due_ts(self) -> int:
+        return self.will_ts or self.ends_ts
+
+
+class Sessions:
+    """Invariant: the indexes have no empty dicts, and `by_uid` is in ascending order.
+
+    Attributes:
+        by_node: the sessions that have an owner, by uid.
+        last_uid: the highest that was ever given.
+        dirty: uids of the sessions that have changed or ended since the last checkpoint.
+    """
+
+    def __init__(self) -> None:
+        self.by_uid: dict[int, Session] = {}
+        self.by_vhost: dict[int, dict[str, Session]] = {}
+        self.by_node: dict[int, dict[int, Session]] = {}
+        self.last_uid = 0
+        self.deadlines: Deadlines[int] = Deadlines(self._due_of)
+        self.dirty: dict[int, None] = {}
+
+    def find(self, vhost: int, client_id: str) -> Session | None:
+        sessions = self.by_vhost.get(vhost)
+        return sessions.get(client_id) if sessions else None
+
+    def create(self, vhost: int, client_id: str, user: str, now: int) -> Session:
+        """The uid follows from the time. So a shard that a recovery has set back does not give one twice."""
+        self.last_uid = max(self.last_uid + 1, now << 16)
+        session = Session(self.last_uid, vhost, client_id, user)
+        self.add(session)
+        return session
+
+    def add(self, session: Session) -> None:
+        self.by_uid[session.uid] = session
+        self.by_vhost.setdefault(session.vhost, {})[session.client_id] = session
+        if session.node:
+            self.own(session, session.node, session.connection)
+        self.touch(session)
+
+    def remove(self, session: Session) -> None:
+        """Remove a session that has no owner."""
+        del self.by_uid[session.uid]
+        sessions = self.by_vhost[session.vhost]
+        del sessions[session.client_id]
+        if not sessions:
+            del self.by_vhost[session.vhost]
+        self.dirty[session.uid] = None
+
+    def own(self, session: Session, node: int, connection: int) -> None:
+        session.node, session.connection = node, connection
+        self.by_node.setdefault(node, {})[session.uid] = session
+
+    def disown(self, session: Session) -> None:
+        owned = self.by_node[session.node]
+        del owned[session.uid]
+        if not owned:
+            del self.by_node[session.node]
+        session.node = session.connection = 0
+
+    def touch(self, session: Session) -> None:
+        """Call this after each change to a session."""
+        self.dirty[session.uid] = None
+        if due_ts := session.due_ts:
+            self.deadlines.add(due_ts, session.uid)
+
+    def _due_of(self, uid: int) -> int:
+        session = self.by_uid.get(uid)
+        return session.due_ts if session is not None else 0

@@ -1,0 +1,70 @@
+"""The wills that are due, until the shard's leader has sent them, and the requests that wait for that."""
+
+from collections import deque
+from typing import NamedTuple
+
+Client = tuple[int, str]
+"""The uid of a vhost, and a client id."""
+Request = tuple[int, int]
+"""A node, and its request id."""
+
+
+class DueWill(NamedTuple):
+    number: int
+    vhost: int
+    record: bytes
+    client_id: str
+
+
+class WillOutbox:
+    """Invariant: the numbers in `due` have no gaps and end with `last_number`. Only clients in `pending` have waiters.
+
+    Attributes:
+        pending: the number of each client's newest will in `due`.
+        dirty, dirty_waiters: what has changed since the last checkpoint.
+    """
+
+    def __init__(self) -> None:
+        self.due: deque[DueWill] = deque()
+        self.last_number = 0
+        self.pending: dict[Client, int] = {}
+        self.waiters: dict[Client, list[Request]] = {}
+        self.dirty: dict[int, DueWill | None] = {}
+        self.dirty_waiters: dict[Client, None] = {}
+
+    def append(self, vhost: int, client_id: str, record: bytes) -> None:
+        self.last_number += 1
+        self.add(DueWill(self.last_number, vhost, record, client_id))
+
+    def add(self, will: DueWill) -> None:
+        self.due.append(will)
+        self.pending[will.vhost, will.client_id] = will.number
+        self.dirty[will.number] = will
+
+    def wait(self, client: Client, request: Request) -> None:
+        self.waiters.setdefault(client, []).append(request)
+        self.dirty_waiters[client] = None
+
+    def remove_up_to(self, last_number: int) -> list[Request]:
+        """Return the requests that need wait no longer."""
+        answered: list[Request] = []
+        while self.due and self.due[0].number <= last_number:
+            number, vhost, _, client_id = self.due.popleft()
+            self.dirty[number] = None
+            client = (vhost, client_id)
+            if self.pending[client] == number:
+                del self.pending[client]
+                if client in self.waiters:
+                    answered += self.waiters.pop(client)
+                    self.dirty_waiters[client] = None
+        return answered
+
+    def drop_waiters(self, node: int) -> None:
+        """The node's next process may use the same request ids."""
+        for client, requests in list(self.waiters.items()):
+            kept = [request for request in requests if request[0] != node]
+            if len(kept) < len(requests):
+                self.dirty_waiters[client] = None
+                self.waiters[client] = kept
+                if not kept:
+                    del self.waiters[client]
