@@ -7,6 +7,7 @@ each counts only if it is valid, and agrees with the rest of its record.
 
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import Final
 
@@ -17,7 +18,13 @@ from node.message.content_header import DIRECTIVE_HEADERS
 from node.message.field_types import FieldValue, Long, LongstrBytes, Table, encode_shortstr
 from node.message.properties import BasicProperties, decode_header, encode_header
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX, VARINT_MAX, encode_binary
+from node.protocols.mqtt.wire.fields import (
+    STRING_BYTES_MAX,
+    VARINT_MAX,
+    check_topic,
+    decode_name,
+    encode_binary,
+)
 from node.protocols.mqtt.wire.properties import (
     CONTENT_TYPE,
     CORRELATION_DATA,
@@ -25,7 +32,6 @@ from node.protocols.mqtt.wire.properties import (
     RESPONSE_TOPIC,
     USER_PROPERTY,
     decode_properties,
-    is_topic_name,
 )
 from node.protocols.mqtt.wire.reasons import PacketError
 
@@ -178,11 +184,7 @@ def _header(key_bytes: bytes, properties: bytes) -> Header:
     except AmqpError:  # not in a record that a codec has packed
         amqp = BasicProperties()
     headers = amqp.headers or {}
-    topic = headers.get(_TOPIC)
-    if not (
-        isinstance(topic, str) and _string(topic) and is_topic_name(topic) and record_key_of(topic) == key
-    ):
-        topic = topic_of(key)
+    topic = _topic(key, headers.get(_TOPIC))
     qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS), 2) == 2 else 1
     retain = headers.get(_RETAIN) is True
     replay_id = _number(headers.get(_REPLAY_ID), VARINT_MAX)
@@ -190,6 +192,18 @@ def _header(key_bytes: bytes, properties: bytes) -> Header:
 
 
 _header_cached = lru_cache(CACHED_MAX)(_header)
+
+
+def _topic(key: str, claimed: FieldValue) -> str:
+    """Permissions were checked for the routing key. So a topic in a header counts only if it has that key."""
+    encoded = _string(claimed) if isinstance(claimed, str) else None
+    if encoded is not None:
+        with suppress(PacketError):
+            topic = decode_name(encoded, "the topic")
+            check_topic(topic, "the topic")
+            if record_key_of(topic) == key:
+                return topic
+    return topic_of(key)
 
 
 def _expiry(amqp: BasicProperties) -> tuple[int, int]:

@@ -100,7 +100,7 @@ def read_connect(reader: Reader, version: int) -> tuple[Connect, Terms, PacketEr
 
 
 def _check_flags(flags: int, version: int) -> None:
-    if flags & _RESERVED:
+    if version > 3 and flags & _RESERVED:
         raise malformed("the reserved flag of CONNECT is set")
     if flags & _WILL_QOS == _WILL_QOS:
         raise malformed("the will has QoS 3")

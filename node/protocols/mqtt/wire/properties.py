@@ -52,7 +52,7 @@ def _is_flag(value: int) -> bool:
     return value <= 1
 
 
-def is_topic_name(topic: str) -> bool:
+def _is_topic_name(topic: str) -> bool:
     return bool(topic) and "+" not in topic and "#" not in topic
 
 
@@ -60,7 +60,7 @@ _KINDS: Final = {
     PAYLOAD_FORMAT: _Kind("Payload Format Indicator", Reader.byte, _is_flag),
     MESSAGE_EXPIRY: _Kind("Message Expiry Interval", Reader.four_bytes),
     CONTENT_TYPE: _Kind("Content Type", Reader.string),
-    RESPONSE_TOPIC: _Kind("Response Topic", Reader.string, is_topic_name),
+    RESPONSE_TOPIC: _Kind("Response Topic", Reader.string, _is_topic_name),
     CORRELATION_DATA: _Kind("Correlation Data", Reader.binary),
     SUBSCRIPTION_ID: _Kind("Subscription Identifier", Reader.varint, bool),
     SESSION_EXPIRY: _Kind("Session Expiry Interval", Reader.four_bytes),
@@ -125,7 +125,9 @@ def decode_properties(encoded: bytes, allowed: frozenset[int], packet: str) -> P
             raise malformed(f"{packet} has the unknown property 0x{identifier:02X}")
         value = kind.read(reader, kind.name)
         if identifier not in allowed:
-            raise protocol_error(f"{packet} must not have the property {kind.name}")
+            # PUBLISH has subscription identifiers, but only toward the client (3.3.4).
+            error = protocol_error if (packet, identifier) == ("PUBLISH", SUBSCRIPTION_ID) else malformed
+            raise error(f"{packet} must not have the property {kind.name}")
         if identifier in values:
             raise protocol_error(f"{packet} has the property {kind.name} twice")
         if kind.is_valid is not None and not kind.is_valid(value):
