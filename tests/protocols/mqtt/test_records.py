@@ -1,0 +1,178 @@
+"""The mapping between MQTT messages and AMQP records."""
+
+from dataclasses import replace
+from random import Random
+from typing import Any
+
+import pytest
+
+from node.limits import FRAME_MAX_BYTES_DEFAULT, MQTT_PROPERTIES_BYTES_MAX
+from node.message.content_header import is_special
+from node.message.field_types import Decimal, LongstrBytes
+from node.message.properties import BasicProperties
+from node.message.records import Record, pack_record, read_record, with_header
+from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.records import pack_records, record_key_of, unpack_records
+from tests.protocols.mqtt import samples
+from tests.protocols.mqtt.client import encode_properties
+from tests.protocols.mqtt.transcript import opened
+
+
+def to_amqp(header: Header) -> Record:
+    return read_record(pack_records(header, [b"body"]), 0)[0]
+
+
+def to_mqtt(key: str, properties: BasicProperties) -> Header:
+    ((header, payloads),) = unpack_records(pack_record("any", key, properties, b"body"), 0, 1)
+    assert payloads == [b"body"]
+    return header
+
+
+def users(*pairs: tuple[str, str]) -> bytes:
+    return encode_properties([("user_property", pair) for pair in pairs])
+
+
+@pytest.mark.parametrize("qos", [0, 1])
+def test_a_plain_message_has_no_header(qos: int) -> None:
+    expected = pack_record("amq.topic", ".a.b", BasicProperties(delivery_mode=qos + 1), b"x")
+    assert pack_records(Header("/a/b", qos), [b"x"]) == expected
+
+
+def test_properties_map_as_in_rabbitmq() -> None:
+    properties = {
+        "content_type": "t",
+        "response_topic": "r/1",
+        "correlation_data": b"c",
+        "user_property": ("k", "v"),
+    }
+    header = Header("a/b", 1, properties=encode_properties(properties))
+    amqp = BasicProperties("t", None, {"k": "v", "x-reply-to-topic": "r.1"}, 2, correlation_id="c")
+    assert to_amqp(header).properties == amqp
+    assert to_mqtt("a.b", amqp) == header
+
+
+def test_expiry_becomes_expiration_and_timestamp() -> None:
+    amqp = to_amqp(Header("a", expiry_s=3, published_ms=7_500)).properties
+    assert (amqp.expiration, amqp.timestamp) == ("3000", 7)
+    assert to_mqtt("a", replace(amqp, expiration=None)) == Header("a"), "a dead letter"
+    assert to_mqtt("a", BasicProperties(expiration="3000")) == Header("a")
+
+
+@pytest.mark.parametrize("data", [b"\xff", b"c" * 256])
+def test_binary_or_long_correlation_data_is_a_header(data: bytes) -> None:
+    amqp = to_amqp(Header("a", properties=encode_properties({"correlation_data": data}))).properties
+    assert amqp.correlation_id is None
+    assert amqp.headers in ({"x-correlation-id": data}, {"x-correlation-id": data.decode("latin-1")})
+
+
+def test_amqp_sees_the_first_of_repeated_user_properties() -> None:
+    headers = to_amqp(Header("a", properties=users(("k", "1"), ("k", "2")))).properties.headers
+    assert headers is not None
+    assert headers["k"] == "1"
+
+
+def test_headers_become_text_or_are_left_out() -> None:
+    headers: Any = {
+        "n": -5,
+        "f": 1.5,
+        "b": True,
+        "a": [1],
+        "t": {},
+        "v": None,
+        "x": b"\xff",
+        "z": "\0",
+        "CC": "c",
+    }
+    amqp = BasicProperties(headers=headers, reply_to="q", message_id="m", type="t")
+    assert to_mqtt("a", amqp) == Header("a", properties=users(("n", "-5"), ("f", "1.5"), ("b", "true")))
+
+
+def test_a_long_key_is_cut_at_a_character() -> None:
+    topic = "a/" + "€" * 100
+    assert to_amqp(Header(topic)).routing_key == record_key_of(topic) == "a." + "€" * 84
+
+
+@pytest.mark.parametrize(
+    "name",
+    ["CC", "BCC", "x-delay", "x-deliver-at", "x-dedup-id", "x-death", "x-first-death-queue", "x-delivery-count",
+     "x-mqtt-topic", "x-mqtt-retain", "x-reply-to-topic", "x-correlation-id"],
+)  # fmt: skip
+def test_a_user_property_is_no_directive(name: str) -> None:
+    header = Header("a", properties=users((name, "1")))
+    record = to_amqp(header)
+    assert not is_special(record.header)
+    assert list(record.properties.headers or {}) == ["x-mqtt-properties"]
+    assert to_mqtt("a", record.properties) == header
+
+
+def test_round_trips() -> None:
+    for seed in range(300):
+        random = Random(seed)
+        items = []
+        for topic in random.sample(samples.TOPICS, 3):
+            properties = encode_properties(samples.forwarded_properties(random))
+            expiry = random.choice(((-1, 0), (-1, 0), (0, 1), (9, 0), (0xFFFFFFFF, 1_800_000_000_123)))
+            replay_id = random.choice((-1, -1, 0, 268_435_455))
+            header = Header(topic, random.randrange(3), random.random() < 0.3, properties, *expiry, replay_id)
+            items.append((header, [random.randbytes(random.randrange(3)) for _ in range(3)]))
+        data = b"pad" + b"".join(pack_records(*item) for item in items)
+        assert unpack_records(data, 3, 9) == items, seed
+        assert unpack_records(with_header(data, 3, 9, "x-delivery-count", 1), 0, 9) == items, seed
+
+
+def test_the_largest_header_fits_into_a_frame() -> None:
+    properties = b"\1\1" + users(("k", "v" * (MQTT_PROPERTIES_BYTES_MAX - 8)))
+    assert len(properties) == MQTT_PROPERTIES_BYTES_MAX
+    header = Header("t" * 65535, 2, True, properties, 0xFFFFFFFF, 1 << 41, 1)
+    record = to_amqp(header)
+    assert len(record.header) + 8 <= FRAME_MAX_BYTES_DEFAULT
+    assert to_mqtt(record.routing_key, record.properties) == header
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        *({"x-mqtt-topic": each} for each in ("secret", "", 5, "a/b/c", b"a.b")),
+        *({"x-mqtt-qos": each} for each in (3, "2", -1)),
+        *({"x-mqtt-replay-id": each} for each in (1 << 28, -2, True)),
+        *({"x-mqtt-properties": each} for each in (b"\x23\0\1", b"\x26\0", b"\x08\0\1#", "text")),
+        {"x-mqtt-retain": "yes"},
+        {"x-mqtt-published-ms": 5},
+    ],
+)
+def test_forged_headers_are_ignored(headers: Any) -> None:
+    assert to_mqtt("a.b", BasicProperties(headers=headers, delivery_mode=2)) == Header("a/b", 1)
+
+
+def test_a_forged_topic_has_no_wildcard_or_control_character() -> None:
+    assert to_mqtt("a.#", BasicProperties(headers={"x-mqtt-topic": "a/#"})).topic == "a/%23"
+    assert to_mqtt("a.\1", BasicProperties(headers={"x-mqtt-topic": "a/\1"})).topic == "a/%01"
+
+
+def test_what_an_amqp_client_changes_in_a_copy_counts() -> None:
+    original = users(("k", "1"), ("k", "2"))
+    amqp = to_amqp(Header("a.b", properties=original)).properties
+    assert amqp.headers is not None
+    added = replace(amqp, headers={**amqp.headers, "new": 1})
+    assert to_mqtt("reply", added) == Header("reply", properties=original + users(("new", "1")))
+    assert to_mqtt("a.b", replace(amqp, headers={**amqp.headers, "k": "3"})).properties == users(("k", "3"))
+    assert to_mqtt("a.b", replace(amqp, correlation_id="c")).properties == b"\x09\0\1c" + users(("k", "1"))
+
+
+def test_any_record_becomes_a_well_formed_packet() -> None:
+    texts = ["", "a.b", "#", "+.\0", "\udcff", "9" * 255, "²", "-1"]
+    values: list[Any] = [*texts, "x" * 70_000, LongstrBytes(b"\xff"), b"\1\1", b"\1", 2, -1, 1 << 62, True]
+    values += [None, [1], {"a": 1}, float("nan"), Decimal(1, 5)]
+    extras = ("topic", "qos", "retain", "replay-id", "published-ms", "properties", "unmapped-properties")
+    names = [*texts, "x-reply-to-topic", "x-correlation-id", *(f"x-mqtt-{each}" for each in extras)]
+    peer = opened()
+    for seed in range(1000):
+        random = Random(seed)
+        content_type, correlation_id, expiration = random.choices([None, None, *texts], k=3)
+        headers = {name: random.choice(values) for name in random.sample(names, 5)}
+        amqp = BasicProperties(
+            content_type, None, headers, random.randrange(4), None, correlation_id, None, expiration
+        )
+        header = to_mqtt(random.choice(texts), amqp)
+        peer.deliver(header, [b"body"], header.qos, subscription_ids=(max(header.replay_id, 1),))
+        assert [packet.payload for packet in peer.packets()] == [b"body"], seed
