@@ -14,7 +14,8 @@ from node.config.addresses import Address
 from node.net.tls.transport import ProtocolFactory
 from node.system.file_descriptors import REMEDY, budget
 
-BACKLOG: Final = 4096
+BACKLOG: Final = 65535
+"""Linux lowers it to net.core.somaxconn."""
 ACCEPTED_MAX: Final = 16
 """Clients that are accepted on one socket in one turn. After the failure of a node thousands come at once."""
 BACKOFF_S: Final = 0.1

@@ -12,9 +12,10 @@ class ByteCounter:
 
     __slots__ = ("_newer", "_older", "count", "total")
 
-    def __init__(self, now_s: float) -> None:
+    def __init__(self, start: tuple[float, int]) -> None:
+        """`start` is the time in seconds, and 0. Both directions share it, to save memory."""
         self.total = self.count = 0
-        self._older = self._newer = (now_s, 0)
+        self._older = self._newer = start
 
     def add(self, size_bytes: int) -> None:
         self.total += size_bytes

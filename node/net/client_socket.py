@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from functools import lru_cache
 from time import perf_counter
 from typing import Protocol, cast
 
@@ -26,6 +27,12 @@ GRACE_S = 3.0
 amqp091-go takes an end that comes before its own close for a broken connection."""
 LINGER_S = 5.0
 """After a close, the client has so much time to read the output and to close its side. Then the socket is aborted."""
+
+
+@lru_cache(maxsize=256)
+def _local_end(host: str, port: int, tls_version: str = "", tls_cipher: str = "") -> LocalEnd:
+    """The clients of a port share theirs."""
+    return LocalEnd(Address(host, port), tls_version, tls_cipher)
 
 
 class SocketEvents(Protocol):
@@ -54,7 +61,6 @@ class ClientSocket(asyncio.Protocol):
         "conn",
         "is_paused",
         "local",
-        "name",
         "new_session",
         "peer",
     )
@@ -67,14 +73,18 @@ class ClientSocket(asyncio.Protocol):
         self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
         self._read_bytes = 0
         self._read_s = 0.0
-        now_s = asyncio.get_running_loop().time()
-        self._received, self._sent = ByteCounter(now_s), ByteCounter(now_s)
+        start = (asyncio.get_running_loop().time(), 0)
+        self._received, self._sent = ByteCounter(start), ByteCounter(start)
         self._close_timer: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
         self.conn = conn
         self.peer = ""  # address and port of the client
         self.local = NO_SOCKET
-        self.name = ""  # of the connection, as the API shows it; "": the client is this node
         self.is_paused = False
+
+    @property
+    def name(self) -> str:
+        """Of the connection, as the API shows it; "": the client is this node."""
+        return "" if self.local is NO_SOCKET else f"{self.peer} -> {self.local.address}"
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # A cast and no isinstance, because the transports of uvloop do not derive from those of asyncio.
@@ -85,8 +95,7 @@ class ClientSocket(asyncio.Protocol):
         own = transport.get_extra_info("sockname")
         if own and peer[1]:
             tls = transport.get_extra_info("ssl_object")
-            self.local = LocalEnd(Address(*own[:2]), *((tls.version(), tls.cipher()[0]) if tls else ()))
-            self.name = f"{self.peer} -> {self.local.address}"
+            self.local = _local_end(*own[:2], *((tls.version(), tls.cipher()[0]) if tls else ()))
         self._listener.opened(
             self,
             self.peer,

@@ -1,6 +1,6 @@
 """The budget of file descriptors: a reserve that clients cannot take from probes, peers and the store.
 
-The kernel always gives out the lowest free number. So nothing has to be counted: an AMQP client whose socket gets a
+The kernel always gives out the lowest free number. So nothing has to be counted: a client whose socket gets a
 number in the reserve, at the top of the range, is refused. The ports for HTTP, metrics and peers each bound their
 connections, and the reserve is the sum of these bounds and of what the node opens by itself.
 """
@@ -31,7 +31,7 @@ class Budget(NamedTuple):
 
     Args:
         http, metrics: connections that each of the two servers may have, with and without TLS together.
-        reserve_from: the lowest number that the socket of an AMQP client may not have.
+        reserve_from: the lowest number that the socket of a client may not have.
     """
 
     limit: int
@@ -61,7 +61,7 @@ def raise_limit() -> None:
 
 
 def clients_max(connections_max: int) -> int:
-    """How many AMQP clients fit, about. Call it before they connect. It logs if that is less than the setting."""
+    """How many clients fit, about. Call it before they connect. It logs if that is less than the setting."""
     shares = budget()
     available = max(0, shares.reserve_from - len(os.listdir("/proc/self/fd")))
     if available < connections_max:

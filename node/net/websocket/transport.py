@@ -15,7 +15,8 @@ from node.net.client_socket import LINGER_S
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.tls.transport import HANDSHAKE_RECORD, ProtocolFactory
 from node.net.websocket.fragmenter import Fragmenter
-from node.net.websocket.upgrade import LIBRARY_LOG, Answer, answer, refuse
+from node.net.websocket.library import LIBRARY_LOG, dispose
+from node.net.websocket.upgrade import Answer, answer, refuse
 
 REQUEST_TIMEOUT_S: Final = 10.0
 REQUEST_BYTES_MAX: Final = 16 << 10
@@ -138,7 +139,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         self._shared.cancel_timeout(self)
         if self._linger_timer is not None:
             self._linger_timer.cancel()
-        self._frames.parser.close()  # it refers to its owner, and only the garbage collector would free them
+        dispose(self._frames)
         self._release_client(exc)
 
     def _release_client(self, exc: Exception | None = None) -> None:

@@ -5,7 +5,6 @@ A browser lets any page open a WebSocket to any address, from inside its user's 
 """
 
 import contextlib
-import logging
 from collections.abc import Collection
 from http import HTTPStatus
 from typing import Final, NamedTuple
@@ -18,12 +17,11 @@ from websockets.typing import Subprotocol
 
 from node.auth.client_address import is_loopback
 from node.config.origins import ANY_ORIGIN, parse_origin
+from node.net.websocket.library import LIBRARY_LOG, dispose
 
 PATHS: Final = ("/ws", "/mqtt")
 SUBPROTOCOLS: Final = (Subprotocol("mqtt"), Subprotocol("mqttv3.1"))
 QUOTED_CHARACTERS_MAX: Final = 200
-LIBRARY_LOG: Final = logging.Logger("websockets", logging.ERROR)  # noqa: LOG001 - no setting may lower its level
-"""At lower levels, `websockets` logs each connection, and frames with their passwords."""
 _PROXY_HEADERS: Final = ("Forwarded", "X-Forwarded-For", "X-Real-IP")
 
 
@@ -43,6 +41,13 @@ class Answer(NamedTuple):
 def answer(head: bytes, origins: Collection[str]) -> Answer:
     """Answer a whole request. `origins` are allowed besides those of the host that the request names."""
     server = ServerProtocol(subprotocols=SUBPROTOCOLS, logger=LIBRARY_LOG)
+    try:
+        return _answer(server, head, origins)
+    finally:
+        dispose(server)
+
+
+def _answer(server: ServerProtocol, head: bytes, origins: Collection[str]) -> Answer:
     server.receive_data(head)
     request = next(iter(server.events_received()), None)
     if not isinstance(request, Request):
@@ -63,7 +68,9 @@ def answer(head: bytes, origins: Collection[str]) -> Answer:
 
 
 def refuse(status: HTTPStatus, reason: str) -> Answer:
-    response = ServerProtocol(logger=LIBRARY_LOG).reject(status, f"Warren refuses this client: {reason}\n")
+    server = ServerProtocol(logger=LIBRARY_LOG)
+    response = server.reject(status, f"Warren refuses this client: {reason}\n")
+    dispose(server)
     response.headers["X-Content-Type-Options"] = "nosniff"
     return Answer(response.serialize(), reason)
 

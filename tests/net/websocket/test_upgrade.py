@@ -1,0 +1,78 @@
+"""Which requests open a WebSocket, and which of their clients count as local."""
+
+import pytest
+
+from node.config.origins import parse_origins
+from node.net.websocket.upgrade import answer
+
+
+def request(*headers: str, path: str = "/ws", host: str = "localhost:15675", protocol: str = "mqtt") -> bytes:
+    lines = [f"GET {path} HTTP/1.1", f"Host: {host}", "Upgrade: websocket", "Connection: Upgrade", *headers]
+    lines += ["Sec-WebSocket-Key: AAECAwQFBgcICQoLDA0ODw==", "Sec-WebSocket-Version: 13"]
+    lines += [f"Sec-WebSocket-Protocol: {protocol}"] if protocol else []
+    return "\r\n".join([*lines, "", ""]).encode()
+
+
+@pytest.mark.parametrize("path", ["/ws", "/mqtt", "/mqtt?token=1"])
+@pytest.mark.parametrize(("offer", "choice"), [("mqtt", "mqtt"), ("stomp, mqttv3.1", "mqttv3.1")])
+def test_paths_and_subprotocols(path: str, offer: str, choice: str) -> None:
+    reply = answer(request("Sec-WebSocket-Extensions: permessage-deflate", path=path, protocol=offer), ())
+    assert reply.response.startswith(b"HTTP/1.1 101 ") and not reply.refusal
+    assert f"Sec-WebSocket-Protocol: {choice}\r\n".encode() in reply.response
+    assert b"deflate" not in reply.response
+
+
+@pytest.mark.parametrize(
+    ("head", "status", "advice"),
+    [
+        (request(path="/"), 404, "MQTT is at /ws and /mqtt"),
+        (request(protocol=""), 400, "mqtt or mqttv3.1"),
+        (request(protocol="stomp"), 400, "mqtt or mqttv3.1"),
+        (request("Host: other"), 400, "one valid header Host"),
+        (request(host="[::1"), 400, "one valid header Host"),
+        (request("Origin: http://localhost", "Origin: http://a.test"), 400, "Origin"),
+        (request("Content-Length: 5"), 400, "without a body"),
+        (request("Origin: https://a.test"), 403, "add that origin to web_mqtt_origins"),
+        (b"GET /ws HTTP/1.1\r\nHost: a\r\n\r\n", 426, "WebSocket"),
+        (b"\xff\x00\r\n\r\n", 400, "not a valid HTTP"),
+    ],
+)
+def test_refusal_says_why_to_the_client_and_the_log(head: bytes, status: int, advice: str) -> None:
+    reply = answer(head, ())
+    assert reply.response.startswith(f"HTTP/1.1 {status} ".encode())
+    assert advice in reply.refusal and advice.encode() in reply.response
+
+
+@pytest.mark.parametrize(
+    ("host", "header", "setting", "verdict"),
+    [
+        ("127.0.0.1:15675", "X-None: 1", "", "local"),
+        ("[::1]:15675", "Origin: http://localhost:3000", "", "local"),
+        ("localhost", "Origin: http://app.localhost", "", "local"),
+        ("MQ.test:15675", "Origin: https://mq.test", "", "remote"),  # as after DNS rebinding
+        ("localhost", "X-Forwarded-For: 192.0.2.7", "", "remote"),
+        ("mq.test", "Origin: https://mq.test.evil.test", "", "refused"),
+        ("mq.test", "Origin: http://localhost", "", "refused"),
+        ("localhost", "Origin: http://localhost.evil.test", "", "refused"),
+        ("localhost", "Origin: null", "", "refused"),
+        ("localhost", "Origin: http://[", "", "refused"),
+        ("localhost", "Origin: null", "null", "local"),
+        ("localhost", "Origin: https://app.test", "HTTPS://App.test:443/", "local"),
+        ("mq.test", "Origin: https://xn--bcher-kva.test", "https://bücher.test", "remote"),
+        ("mq.test", "Origin: http://app.test", "https://app.test", "refused"),
+        ("mq.test", "Origin: https://app.test:8443", "https://app.test", "refused"),
+        ("localhost", "Origin: https://any.test", "*", "remote"),
+        ("localhost", "Origin: http://localhost:3000", "*", "local"),
+    ],
+)
+def test_origin_and_host_decide(host: str, header: str, setting: str, verdict: str) -> None:
+    reply = answer(request(header, host=host), parse_origins(setting))
+    assert ("refused" if reply.refusal else "remote" if reply.is_remote else "local") == verdict
+
+
+@pytest.mark.parametrize(
+    "text", ["app.test", "app.test:80", "https://*.test", "https://a/page", "http://a:x"]
+)
+def test_setting_refuses_what_no_browser_sends(text: str) -> None:
+    with pytest.raises(ValueError, match="is not an origin such as"):
+        parse_origins(text)
