@@ -2,8 +2,9 @@
 # They start no other program. A shell answers in milliseconds; a new Python takes seconds on a busy machine.
 
 # The node writes this file at its start (node/runtime/rabbitmq_compat/image.py). A port that it does not have is "-".
-read -r http amqp amqps https metrics 2>/dev/null <"${ADDRESSES_FILE:-/dev/shm/warren-addresses}" ||
-  http=${WARREN_HTTP:-15672} amqp=${WARREN_AMQP:-5672} amqps=- https=- metrics=-
+read -r http amqp amqps https metrics mqtt mqtts web_mqtt web_mqtts 2>/dev/null <"${ADDRESSES_FILE:-/dev/shm/warren-addresses}" ||
+  http=${WARREN_HTTP:-15672} amqp=${WARREN_AMQP:-5672} amqps=- https=- metrics=- \
+    mqtt=- mqtts=- web_mqtt=- web_mqtts=-
 
 # connect ADDRESS: opens descriptor 3.
 connect() {

@@ -58,8 +58,17 @@ _ERLANG_KEYS = {
     "rabbitmq_management.listener.port": "management.tcp.port",
     "rabbitmq_management.tcp_config.port": "management.tcp.port",
     "rabbitmq_management.load_definitions": "management.load_definitions",
+    "rabbitmq_mqtt.tcp_listeners": "mqtt.listeners.tcp",
+    "rabbitmq_mqtt.ssl_listeners": "mqtt.listeners.ssl",
 }
 """Those that have another name in rabbitmq.conf. The others of the application `rabbit` only lose that prefix."""
+_ERLANG_PREFIXES = {
+    "rabbitmq_mqtt.": "mqtt.",
+    "rabbitmq_web_mqtt.tcp_config.": "web_mqtt.tcp.",
+    "rabbitmq_web_mqtt.ssl_config.": "web_mqtt.ssl.",
+    "rabbitmq_web_mqtt.": "web_mqtt.",
+    "rabbit.": "",
+}
 
 
 def from_conf(text: str, source: str, variables: Mapping[str, str]) -> Iterator[ConfEntry]:
@@ -139,7 +148,8 @@ def _pairs(term: Term) -> list[tuple[Term, Term]] | None:
 
 
 def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
-    key = _ERLANG_KEYS.get(name, name.removeprefix("rabbit."))
+    renamed = (new + name.removeprefix(old) for old, new in _ERLANG_PREFIXES.items() if name.startswith(old))
+    key = _ERLANG_KEYS.get(name) or next(renamed, name)
     if isinstance(term, str):
         yield ConfEntry(key, term, source, name)
     elif not term:
@@ -152,10 +162,12 @@ def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
             # Of a pair, the first one checks logins.
             first = each[0] if isinstance(each, tuple) and each else each
             yield ConfEntry(f"{key}.{number}", str(first), source, name)
-    elif key.startswith("listeners."):
+    elif key.startswith(("listeners.", "mqtt.listeners.")):
         for number, each in enumerate(term, start=1):
             address = each if isinstance(each, str) else ":".join(map(_host, each))
             yield ConfEntry(f"{key}.{number}", address, source, name)
+    elif key in ("web_mqtt.tcp.ip", "web_mqtt.ssl.ip") and isinstance(term, tuple):
+        yield ConfEntry(key, _host(term), source, name)
     elif pairs := _pairs(term):
         for inner, value in pairs:
             yield from _flattened(f"{name}.{inner}", value, source)

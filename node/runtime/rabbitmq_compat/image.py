@@ -26,8 +26,9 @@ def publish_addresses(config: Config, root: Path = Path("/")) -> None:
     if is_image():
         with contextlib.suppress(OSError):
             addresses = (config.http, config.amqp, config.amqps, config.https, config.metrics)
+            for_mqtt = (config.mqtt, config.mqtts, config.web_mqtt, config.web_mqtts)
             (root / RUNTIME / "warren-addresses").write_text(
-                " ".join(str(each or "-") for each in addresses) + "\n"
+                " ".join(str(each or "-") for each in (*addresses, *for_mqtt)) + "\n"
             )
 
 

@@ -11,7 +11,12 @@ from node.config.settings import ENV_PREFIX, Config, ConfigError, load
 from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 from node.runtime.rabbitmq_compat.sources import Sources
-from node.runtime.rabbitmq_compat.translation import PLUGINS_BUILT_IN, Translation, translate
+from node.runtime.rabbitmq_compat.translation import (
+    PLUGINS_BUILT_IN,
+    PLUGINS_FOR_MQTT,
+    Translation,
+    translate,
+)
 from node.storage.data_directory import OPEN_TO_GUEST, has_data
 
 _IMAGE_ADDRESSES = {
@@ -37,7 +42,7 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     )
     if not is_image and not rabbitmq.entries:
         return own
-    translation = translate(rabbitmq.entries)
+    translation = translate(rabbitmq.entries, rabbitmq.plugins)
     explicit = set(own.model_fields_set)
     notes, defaults = [*rabbitmq.notes, *translation.notes], {}
     if is_image:
@@ -113,6 +118,6 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
         for entry in unused
     ):
         yield f"RabbitMQ's peer discovery forms no cluster here: {ENV_PREFIX}PEERS does (docs/operations/containers.md)"
-    missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN]
+    missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN | PLUGINS_FOR_MQTT]
     if missing:
         yield f"{rabbitmq.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"

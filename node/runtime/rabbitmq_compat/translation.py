@@ -5,7 +5,7 @@ A rule consumes the keys that it translates. Whatever is left afterwards has no 
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 from urllib.parse import urlencode
@@ -19,6 +19,8 @@ PLUGINS_BUILT_IN = frozenset({
     "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_rtopic_exchange",
     "rabbitmq_web_dispatch",
 })  # fmt: skip
+PLUGINS_FOR_MQTT = frozenset({"rabbitmq_mqtt", "rabbitmq_web_mqtt"})
+"""Built in too, but each opens a port."""
 
 _ALL = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
 _SAME = {
@@ -40,6 +42,14 @@ _LIMITS = {
     "frame_max": ("frame_size_bytes_max", 128 << 20),
 }
 """Each with its setting and the largest value of that. RabbitMQ writes no limit as 0 or `infinity`."""
+_MQTT = {
+    "mqtt.vhost": "mqtt_vhost",
+    "mqtt.default_user": "mqtt_anonymous_user",  # up to RabbitMQ 3.13
+    "mqtt.default_pass": "mqtt_anonymous_password",
+    "anonymous_login_user": "mqtt_anonymous_user",
+    "anonymous_login_pass": "mqtt_anonymous_password",
+}
+_EXPIRY_S_MAX = 0xFFFF_FFFF
 _OAUTH = {
     "resource_server_id": "oauth_resource_server_id",
     "resource_server_type": "oauth_resource_server_type",
@@ -58,6 +68,8 @@ _TRUE_ALREADY = re.compile(
     r"|auth_mechanisms\.\d+=(PLAIN|AMQPLAIN|EXTERNAL)|proxy_protocol=false|anonymous_login_user=none"
     r"|management\.listener\.ip=(0\.0\.0\.0|::)|management\.listener\.ssl=false"
     r"|listeners\.ssl=none|ssl_options\.fail_if_no_peer_cert=false|log\.console\.formatter=plaintext"
+    r"|mqtt\.exchange=amq\.topic|mqtt\.(ssl_cert_login|sparkplug)=false|mqtt\.listeners\.ssl=none"
+    r"|web_mqtt\.ws_path=/(ws|mqtt)|(web_)?mqtt\.proxy_protocol=false"
 )
 """Lines that ask for what a node does anyway."""
 _LEVELS = {"debug": "debug", "info": "info", "notice": "info", "warning": "warning"} | dict.fromkeys(
@@ -89,13 +101,17 @@ class Translation:
     notes: list[str] = field(default_factory=list)
 
 
-def translate(entries: Iterable[ConfEntry]) -> Translation:
-    """Translate entries; of two with the same key, the later one counts. Raises ConfigError for a wrong value."""
-    return _Translator(entries).run()
+def translate(entries: Iterable[ConfEntry], plugins: Mapping[str, str]) -> Translation:
+    """Translate entries; of two with the same key, the later one counts. Raises ConfigError for a wrong value.
+
+    `plugins` has the name of each enabled one, and where it is enabled.
+    """
+    return _Translator(entries, plugins).run()
 
 
 class _Translator:
-    def __init__(self, entries: Iterable[ConfEntry]) -> None:
+    def __init__(self, entries: Iterable[ConfEntry], plugins: Mapping[str, str]) -> None:
+        self._plugins = {name: ConfEntry(name, "", source, name) for name, source in plugins.items()}
         self._remaining = {entry.key: entry for entry in entries}
         self._result = Translation()
 
@@ -109,7 +125,11 @@ class _Translator:
             )
         self._limits()
         self._listeners()
+        self._mqtt_listeners()
         self._tls()
+        if PLUGINS_FOR_MQTT & self._plugins.keys():
+            self._mqtt_logins()
+            self._mqtt_limits()
         self._logins()
         self._passwords()
         self._oauth()
@@ -136,6 +156,11 @@ class _Translator:
         )
         return [self._remaining.pop(key) for key in keys]
 
+    def _take_value(self, key: str, value: str) -> ConfEntry | None:
+        """Take an entry only if it has this value."""
+        entry = self._remaining.get(key)
+        return self._remaining.pop(key) if entry is not None and entry.value == value else None
+
     def _limits(self) -> None:
         for key, (setting, maximum) in _LIMITS.items():
             if entry := self._remaining.pop(key, None):
@@ -155,13 +180,7 @@ class _Translator:
             ("http", "management.tcp", 15672),
             ("metrics", "prometheus.tcp", 15692),
         ):
-            port, host = (
-                self._remaining.pop(f"{prefix}.port", None),
-                self._remaining.pop(f"{prefix}.ip", None),
-            )
-            if entry := port or host:
-                address = f"{host.value if host else _ALL}:{port.value if port else default_port}"
-                self._set(setting, address, entry)
+            self._port_and_ip(setting, prefix, default_port)
         is_tls = (tls := self._remaining.get("management.listener.ssl")) is not None and tls.value == "true"
         if is_tls:
             del self._remaining["management.listener.ssl"]
@@ -173,12 +192,76 @@ class _Translator:
         if (entry := self._remaining.get("proxy_protocol")) and entry.value == "true":
             self._set("proxy_protocol_from", "0.0.0.0/0,::/0", self._remaining.pop(entry.key))
 
+    def _port_and_ip(self, setting: str, prefix: str, default_port: int) -> None:
+        port, host = self._remaining.pop(f"{prefix}.port", None), self._remaining.pop(f"{prefix}.ip", None)
+        if entry := port or host:
+            self._set(
+                setting, f"{host.value if host else _ALL}:{port.value if port else default_port}", entry
+            )
+
     def _listener(self, setting: str, entries: list[ConfEntry]) -> None:
         """A node has one address for each protocol. That of a variable goes first, then that for all interfaces."""
         if entries:
             first, *others = sorted(entries, key=lambda entry: (bool(entry.source), ":" in entry.value))
             self._set(setting, first.value if ":" in first.value else f"{_ALL}:{first.value}", first)
             self._result.unused += others
+
+    def _mqtt_listeners(self) -> None:
+        """The keys count only with their plugin. That for WebSocket enables the other one, too."""
+        web = self._plugins.get("rabbitmq_web_mqtt")
+        if plugin := self._plugins.get("rabbitmq_mqtt", web):
+            if not self._take_value("mqtt.listeners.tcp", "none"):
+                self._set("mqtt", f"{_ALL}:1883", plugin)
+            self._listener("mqtt", self._take(r"mqtt\.listeners\.tcp\..+"))
+            self._listener("mqtts", self._take(r"mqtt\.listeners\.ssl\..+"))
+            self._mqtt_proxy("mqtt", plugin)
+        if web is not None:
+            if not self._take_value("web_mqtt.tcp.listener", "none"):
+                self._set("web_mqtt", f"{_ALL}:15675", web)
+                self._port_and_ip("web_mqtt", "web_mqtt.tcp", 15675)
+                self._listener("web_mqtt", self._take(r"web_mqtt\.tcp\.listener"))
+            if not self._take_value("web_mqtt.ssl.listener", "none"):
+                self._port_and_ip("web_mqtts", "web_mqtt.ssl", 15676)
+                self._listener("web_mqtts", self._take(r"web_mqtt\.ssl\.listener"))
+            self._mqtt_proxy("web_mqtt", web)
+
+    def _mqtt_proxy(self, prefix: str, plugin: ConfEntry) -> None:
+        wanted = self._take_value(f"{prefix}.proxy_protocol", "true")
+        if (wanted is None) == ("proxy_protocol_from" in self._result.settings):
+            self._result.notes.append(
+                f"{(wanted or plugin).source}: {prefix}.proxy_protocol cannot differ from proxy_protocol, which "
+                "counts for all ports: list the proxies in proxy_protocol_from"
+            )
+
+    def _mqtt_logins(self) -> None:
+        for key, setting in _MQTT.items():
+            self._copy(key, setting)
+        settings = self._result.settings
+        if (user := settings.get("mqtt_anonymous_user")) and user.value in ("none", "undefined"):
+            self._set("mqtt_anonymous_user", "", user.entry)
+        if (password := settings.get("mqtt_anonymous_password")) and password.value.startswith("encrypted:"):
+            self._result.notes.append(
+                f"{settings.pop('mqtt_anonymous_password').entry.origin}: Warren cannot decrypt it: "
+                "set mqtt_anonymous_password_file"
+            )
+        for entry in self._take(r"mqtt\.allow_anonymous"):
+            if entry.value not in ("true", "false"):
+                raise ConfigError(f"{entry.origin}: must be true or false")
+            if entry.value == "false":
+                self._set("mqtt_anonymous_user", "", entry)
+        if "tls_ca_file" in settings and (wanted := self._take_value("mqtt.ssl_cert_login", "true")):
+            self._set("mqtt_certificate_login", "true", wanted)
+
+    def _mqtt_limits(self) -> None:
+        for key, units_per_s in (("subscription_ttl", 1000), ("max_session_expiry_interval_seconds", 1)):
+            for entry in self._take(rf"mqtt\.{key}"):
+                is_endless = entry.value in ("infinity", "undefined")
+                expiry_s = (
+                    _EXPIRY_S_MAX if is_endless else min(-(-_size(entry) // units_per_s), _EXPIRY_S_MAX)
+                )
+                self._set("mqtt_session_expiry_s_max", expiry_s, entry)
+        for entry in self._take(r"mqtt\.max_packet_size_authenticated"):
+            self._set("mqtt_packet_size_bytes_max", max(_size(entry), 1 << 10), entry)
 
     def _tls(self) -> None:
         settings = self._result.settings
@@ -188,13 +271,16 @@ class _Translator:
             and "amqps" not in settings
         ):
             self._set("amqps", f"{_ALL}:5671", entry)  # the variable alone opened this port
-        if "amqps" not in settings and "https" not in settings:
+        if not settings.keys() & {"amqps", "https", "mqtts", "web_mqtts"}:
             return
         for name, setting in (("certfile", "tls_certificate_file"), ("keyfile", "tls_key_file")):
-            # A node has one certificate for both protocols.
-            for entry in self._take(rf"(ssl_options|management\.ssl|management\.listener\.ssl_opts)\.{name}")[
+            # A node has one certificate for all protocols.
+            entries = self._take(rf"(ssl_options|management\.ssl|management\.listener\.ssl_opts)\.{name}")[
                 ::-1
-            ]:
+            ]
+            if "web_mqtts" in settings:
+                entries += self._take(rf"web_mqtt\.ssl\.{name}")
+            for entry in entries:
                 if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
                     self._result.unused.append(entry)
         verify = self._remaining.pop("ssl_options.verify", None)

@@ -170,7 +170,7 @@ def test_config_file_may_be_named_without_its_ending(container: Container) -> No
 
 def test_each_key_and_plugin_without_effect_is_named_once_and_no_value_is(container: Container) -> None:
     container.write(
-        "etc/rabbitmq/enabled_plugins", "[rabbitmq_management,\n rabbitmq_mqtt, rabbitmq_mqtt].\n"
+        "etc/rabbitmq/enabled_plugins", "[rabbitmq_management,\n rabbitmq_stomp, rabbitmq_stomp].\n"
     )
     container.write("etc/rabbitmq/conf.d/a.conf", "mqtt.default_pass = private")
     keys = [
@@ -181,7 +181,7 @@ def test_each_key_and_plugin_without_effect_is_named_once_and_no_value_is(contai
         "default_permissions.read",
     ]
     log = "\n".join(container.load("".join(f"{key} = private\n" for key in keys)).notes)
-    assert [log.count(name) for name in (*keys, "rabbitmq_mqtt")] == [1] * 6
+    assert [log.count(name) for name in (*keys, "rabbitmq_stomp")] == [1] * 6
     assert "private" not in log
     assert "rabbitmq_management" not in log
 

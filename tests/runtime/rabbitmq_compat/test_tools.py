@@ -24,6 +24,8 @@ CHECKS = [
     "rabbitmq-diagnostics -q check_local_alarms",
     "rabbitmq-diagnostics check_port_listener 5673",
     "rabbitmq-diagnostics check_protocol_listener amqp",
+    "rabbitmq-diagnostics check_port_listener 15675",
+    "rabbitmq-diagnostics check_protocol_listener web-mqtt",
     "rabbitmq-diagnostics -n rabbit@localhost check_virtual_hosts",
     "rabbitmqctl status",
     "rabbitmqctl node_health_check",
@@ -72,7 +74,7 @@ def node(container: Container) -> Iterator[Node]:
     with Node(("127.0.0.1", 0), Answers) as server:
         server.root = container.root
         conf = f"listeners.tcp.default = 5673\nmanagement.tcp.port = {server.server_port}"
-        publish_addresses(container.load(conf), container.root)
+        publish_addresses(container.load(conf, WARREN_WEB_MQTT="15675"), container.root)
         thread = threading.Thread(target=server.serve_forever, args=(0.005,))
         thread.start()
         yield server
@@ -120,6 +122,15 @@ def test_other_command_fails_and_says_what_to_use(node: Node, line: str, advice:
 
 
 def test_plugins_that_a_node_lacks_are_named_and_stop_no_start_script(node: Node) -> None:
-    line = f"rabbitmq-plugins enable --offline {' '.join(sorted(PLUGINS_BUILT_IN))} rabbitmq_mqtt"
-    assert node.run(line) == (0, "rabbitmq-plugins: Warren does not have these plugins: rabbitmq_mqtt\n")
+    line = f"rabbitmq-plugins enable --offline {' '.join(sorted(PLUGINS_BUILT_IN))} rabbitmq_stomp"
+    assert node.run(line) == (0, "rabbitmq-plugins: Warren does not have these plugins: rabbitmq_stomp\n")
+    assert node.run("rabbitmq-plugins is_enabled rabbitmq_stomp")[0] == 69
+
+
+def test_plugin_for_mqtt_is_enabled_if_the_node_has_its_port(node: Node) -> None:
+    advice = (
+        "rabbitmq-plugins: this command opens no port for MQTT: start Warren with WARREN_MQTT=0.0.0.0:1883\n"
+    )
+    assert node.run("rabbitmq-plugins enable rabbitmq_mqtt") == (0, advice)
     assert node.run("rabbitmq-plugins is_enabled rabbitmq_mqtt")[0] == 69
+    assert node.run("rabbitmq-plugins is_enabled rabbitmq_web_mqtt")[0] == 0
