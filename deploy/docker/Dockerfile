@@ -60,7 +60,7 @@ FROM runtime
 ENV PATH=/opt/warren/bin:$PATH PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 WARREN_IN_IMAGE=1
 WORKDIR /data
 VOLUME /data
-EXPOSE 5672 15672 15692 7672
+EXPOSE 5672 15672 15692 7672 1883 15675
 # Healthy means ready: the node serves clients. One that has no majority is unhealthy, and a restart does not help it.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=20s --retries=3 CMD ["warren-ready"]
 # The node is PID 1: it handles SIGTERM itself and has no children to reap.

@@ -246,7 +246,9 @@ def test_port_that_is_no_service_link_has_a_note(monkeypatch: pytest.MonkeyPatch
 
 def test_variables_of_the_compose_file_are_no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     """They are exported in the shell in which somebody also runs `warren serve`."""
-    names = re.findall(r"\$\{(WARREN_\w+)", (ROOT / "deploy/compose/docker-compose.yml").read_text())
+    names = re.findall(
+        r"\$\{(WARREN_\w+)", "".join(file.read_text() for file in ROOT.glob("deploy/compose/*.yml"))
+    )
     assert "WARREN_PORT_AMQP_1" in names
     for name in names:
         monkeypatch.setenv(name, "5700" * 4)
