@@ -44,12 +44,20 @@ def topic_error(
     """403 where the user may not `write` or `read` with one of these routing keys at the exchange."""
     node, grant = session.node, session.grant
     if grant is None:
-        return node.metadata.accounts.check_topic(session.user, session.vhost, action, exchange, routing_keys)
+        return node.metadata.accounts.check_topic(
+            session.user, session.vhost, action, exchange, routing_keys, client_id=session.client_id
+        )
     record = node.metadata.topology.exchange(session.vhost, exchange)
     if record is None or record.type != "topic":
         return None
     return grant.check_topic(
-        session.user, session.vhost, action, exchange, routing_keys, now_ms=node.now_ms()
+        session.user,
+        session.vhost,
+        action,
+        exchange,
+        routing_keys,
+        now_ms=node.now_ms(),
+        client_id=session.client_id,
     )
 
 

@@ -34,14 +34,15 @@ class ClientSession(ClientConnection):
     Attributes:
         local: the node's end of its socket.
         grant: what the token of the client allows; None: it has none, and the metadata has its permissions.
+        client_id: what `{client_id}` stands for in topic permissions; None: the protocol has no such id.
         traffic: the message counters of its vhost.
         connected_ms: when its socket was accepted.
         may_own: the client has declared an exclusive queue, or counts for a connection limit.
     """
 
     __slots__ = (
-        "_reply_bytes", "connected_ms", "context", "grant", "is_loopback", "local", "may_own", "plans", "requests",
-        "timer_due_ms", "traffic",
+        "_reply_bytes", "client_id", "connected_ms", "context", "grant", "is_loopback", "local", "may_own", "plans",
+        "requests", "timer_due_ms", "traffic",
     )  # fmt: skip
 
     def __init__(
@@ -53,6 +54,7 @@ class ClientSession(ClientConnection):
         self.local = NO_SOCKET
         self.is_loopback = is_loopback
         self.grant: Grant | None = None
+        self.client_id: str | None = None
         self.plans = context.plans_of(self, None)
         self.traffic = context.counters.vhost("")
         self.connected_ms = context.node.now_ms()

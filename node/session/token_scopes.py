@@ -3,6 +3,7 @@
 The scopes of a token are written as for RabbitMQ: `configure:VHOST/NAME`, `write:VHOST/NAME/KEY`, `tag:TAG`. In a
 name or a key, a star stands for any text, and other special characters are URL-encoded. `{vhost}` stands for the
 vhost that is used, and `{sub}` for the text of the claim `sub`. Such a text is never a pattern, whatever is in it.
+In a key, `{client_id}` stands for the id of an MQTT client, unless the token has a claim of that name.
 """
 
 import re
@@ -16,6 +17,7 @@ from node.broker.metadata.accounts.permissions import (
     topic_access_error,
     vhost_access_error,
 )
+from node.broker.metadata.accounts.topic_patterns import CLIENT_ID, is_literal
 from node.errors import AccessRefused, NotAllowed
 
 ACTIONS: Final = ("configure", "write", "read")
@@ -36,12 +38,25 @@ def is_token(password: str) -> bool:
 
 
 class TokenScope(NamedTuple):
-    """One scope. Without a `routing_key` it allows no routing key of a topic exchange."""
+    """One scope. Without a `routing_key` it allows no routing key of a topic exchange.
+
+    `key_template` is the key as it was written, if it has the variable `{client_id}`.
+    """
 
     action: str
     vhost: Wildcard
     name: Wildcard
     routing_key: Wildcard | None
+    key_template: str = ""
+
+    def key_for(self, client_id: str | None) -> Wildcard | None:
+        """The routing keys that the scope allows to this client."""
+        if client_id is None or not self.key_template:
+            return self.routing_key
+        if not client_id or not is_literal(client_id, self.action):
+            return None
+        parts = self.key_template.split("*")
+        return tuple([client_id.join(map(unquote_plus, part.split(CLIENT_ID))) for part in parts])
 
 
 @dataclass(slots=True, frozen=True)
@@ -87,13 +102,20 @@ class Grant:
         return AccessRefused(resource_access_error(kind, name, vhost, user).text + expiry)
 
     def check_topic(
-        self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str], *, now_ms: int
+        self,
+        user: str,
+        vhost: str,
+        action: str,
+        exchange: str,
+        routing_keys: Iterable[str],
+        *,
+        now_ms: int,
+        client_id: str | None = None,
     ) -> AccessRefused | None:
         """403 where the user may not use one of the routing keys at a topic exchange."""
         expiry = self._expiry(now_ms)
-        patterns = [
-            each.routing_key for each in self._find(action, vhost, exchange) if each.routing_key is not None
-        ]
+        keys = [each.key_for(client_id) for each in self._find(action, vhost, exchange)]
+        patterns = [key for key in keys if key is not None]
         for key in routing_keys:
             if expiry or not any(matches(pattern, key) for pattern in patterns):
                 return AccessRefused(topic_access_error(key, exchange, vhost, user).text + expiry)
@@ -134,6 +156,12 @@ class Identity(NamedTuple):
     grant: Grant | None = None
 
 
+class TryLater(str):
+    """The reason for a refused login whose credentials were not checked. The client may be right, and should retry."""
+
+    __slots__ = ()
+
+
 def read_scopes(
     scopes: Iterable[str], prefix: str, ends_s: int, claims: Mapping[str, object] | None = None
 ) -> Grant:
@@ -161,8 +189,8 @@ def read_scopes(
 
 def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
     """The text of a claim, URL-encoded so that it is no pattern. Without such a text, the braces mean themselves."""
-    if variable[0] == _VHOST:
-        return _VHOST
+    if variable[0] == _VHOST or (variable[0] == CLIENT_ID and variable[1] not in claims):
+        return variable[0]
     text = claims.get(variable[1])
     if isinstance(text, str) and 0 < len(text) <= VARIABLE_CHARS_MAX:
         return quote(text, safe="")
@@ -172,7 +200,10 @@ def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
 def _read_permission(scope: str) -> TokenScope:
     action, _, rest = scope.partition(":")
     vhost, name, *routing_key = [read_wildcard(part) for part in rest.split("/")]
-    return TokenScope(action, vhost, name, routing_key[0] if routing_key else None)
+    if not routing_key:
+        return TokenScope(action, vhost, name, None)
+    key = rest.rpartition("/")[2]
+    return TokenScope(action, vhost, name, routing_key[0], key if CLIENT_ID in key else "")
 
 
 def read_wildcard(pattern: str) -> Wildcard:

@@ -150,3 +150,22 @@ def test_variable_without_a_text_means_itself(team: object) -> None:
 def test_claim_makes_no_tag_and_no_variable() -> None:
     assert read_scopes(["tag:{sub}"], "", ENDS_S, {"sub": "administrator"}).tags == ("{sub}",)
     assert not may_read("read:v/{{sub}}", "v", "v", sub="vhost")
+
+
+def test_a_key_names_the_id_of_an_mqtt_client_unless_a_claim_has_that_name() -> None:
+    """A client chooses its id, so the id must not replace what the issuer has signed."""
+
+    def allowed(key: str, client_id: str | None, claims: dict[str, object]) -> list[str]:
+        token = read_scopes([f"read:{{vhost}}/x/{key}"], "", ENDS_S, claims)
+        return [
+            each
+            for each in ("a.1", "b.1", "*.1", "a*.1", "%61.1", "{client_id}.1")
+            if token.check_topic("u", "/", "read", "x", (each,), now_ms=NOW_MS, client_id=client_id) is None
+        ]
+
+    for client_id in ("a", "a*", "%61"):
+        assert allowed("{client_id}.*", client_id, {}) == [f"{client_id}.1"]
+    assert allowed("{client_id}.*", "*", {}) == []
+    assert allowed("{client_id}.*", None, {}) == ["{client_id}.1"]
+    assert allowed("{client_id}.*", "a", {"client_id": "b"}) == ["b.1"]
+    assert allowed("{sub}.*", "a", {"sub": "{client_id}"}) == ["{client_id}.1"]

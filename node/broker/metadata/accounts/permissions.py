@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from functools import lru_cache
+from operator import methodcaller
 from typing import Final
 
 from node.broker.regex.automaton import TABLES_KEPT_MAX, Automaton, decode_automaton
@@ -26,11 +27,14 @@ _NEW_SYNTAX: Final = re.compile(
 )
 _NOT_FOR_PYTHON: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
 """Python would be slow with it, or read it in another way than PCRE."""
+_PREFIX: Final = re.compile(r"\^((?:[\w :/@-]|\\[-./]){1,255})(\$|\.\*|)", re.ASCII)
+"""A name, or the start of names. Where each of many users has its own pattern, it is mostly such a one."""
 
 
 def check_pattern(pattern: str) -> None:
     """Raise 406 for a pattern that is invalid, too long or too complex."""
-    compile_pattern(pattern)
+    if not _PREFIX.fullmatch(pattern):
+        compile_pattern(pattern)
 
 
 def check_sizes(*patterns: str, version: int) -> None:
@@ -103,6 +107,9 @@ def _has_inner_lookahead(pattern: str) -> bool:
 
 @lru_cache(TABLES_KEPT_MAX)
 def _matcher(pattern: str) -> Callable[[str], object] | None:
+    if prefix := _PREFIX.fullmatch(pattern):  # needs no compilation
+        text = prefix[1].replace("\\", "")
+        return (text, text + "\n").__contains__ if prefix[2] == "$" else methodcaller("startswith", text)
     if not _NOT_FOR_PYTHON.search(pattern) and sum(pattern.count(sign) for sign in "*+?{") <= 1:
         with suppress(re.error):
             return re.compile(pattern, re.ASCII).search

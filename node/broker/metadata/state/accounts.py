@@ -9,11 +9,11 @@ from cluster.replication.state_machine import Meta
 from node.broker.metadata.accounts.permissions import (
     allows,
     check_sizes,
-    expand_variables,
     resource_access_error,
     topic_access_error,
     vhost_access_error,
 )
+from node.broker.metadata.accounts.topic_patterns import allows_key
 from node.broker.metadata.effects import UserChanged
 from node.broker.metadata.records import Permission, TopicPermission, UserRecord
 from node.broker.metadata.rows import PermissionRow, RowKind, TopicPermissionRow
@@ -87,7 +87,14 @@ class Accounts:
         return None if is_allowed else resource_access_error(kind, name, vhost, user)
 
     def check_topic(
-        self, user: str, vhost: str, action: str, exchange: str, routing_keys: Iterable[str]
+        self,
+        user: str,
+        vhost: str,
+        action: str,
+        exchange: str,
+        routing_keys: Iterable[str],
+        *,
+        client_id: str | None = None,
     ) -> AccessRefused | None:
         """The 403 if topic permissions deny `action` (write or read) for a routing key. Only for topic exchanges."""
         row = self._topic_permissions.get((user, vhost), {}).get(exchange)
@@ -96,9 +103,11 @@ class Accounts:
         node = self._context.vhosts[vhost].exchanges.get(exchange)
         if node is None or node.record.type != "topic":
             return None
-        pattern = expand_variables(getattr(row.permission, action), user, vhost)
-        denied = [key for key in routing_keys if not allows(pattern, key)]
-        return topic_access_error(denied[0], exchange, vhost, user) if denied else None
+        pattern = getattr(row.permission, action)
+        for key in routing_keys:
+            if not allows_key(pattern, action, key, user=user, vhost=vhost, client_id=client_id):
+                return topic_access_error(key, exchange, vhost, user)
+        return None
 
     def require_user(self, name: str) -> UserRecord:
         record = self._users.get(name)
