@@ -42,6 +42,7 @@ COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
 # Strip the debug symbols from the wheels, and remove the build tools. Only backups in S3 use botocore and what it
 # imports: these get no bytecode, and botocore keeps only the models of S3 and of the services that give credentials.
+# Of websockets, a node imports only the sans-IO layer.
 RUN mkdir cluster && touch README.md cluster/__init__.py node/message/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
@@ -50,7 +51,7 @@ RUN mkdir cluster && touch README.md cluster/__init__.py node/message/__init__.p
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \
         ! -name s3 ! -name sts ! -name 'sso*' ! -name signin -exec rm -r {} + \
-    && /opt/warren/bin/python -m compileall -q -j 0 -x '/(botocore|dateutil|jmespath|urllib3)/' /opt/warren/lib
+    && /opt/warren/bin/python -m compileall -q -j 0 -x '/(botocore|dateutil|jmespath|urllib3|websockets/(asyncio|legacy|sync|trio))/' /opt/warren/lib
 COPY deploy/docker/make-data.c /
 RUN gcc -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /make-data.c
 
