@@ -182,6 +182,24 @@ class SessionOpened(NamedTuple):
     has_will_pending: bool
 
 
+class Rope:
+    """A reply of bytes for another node, in pieces. The relay joins them, and that node gets bytes.
+
+    Each replica keeps such replies for a while (outbox.py). The pieces are its own retained messages, not copies.
+    """
+
+    __slots__ = ("pieces",)
+
+    def __init__(self, pieces: list[bytes]) -> None:
+        self.pieces = pieces
+
+    def __bytes__(self) -> bytes:
+        return b"".join(self.pieces)
+
+    def __repr__(self) -> str:
+        return repr(bytes(self))
+
+
 class TakenOver(NamedTuple):
     """A connection of this node has lost its MQTT session, to another connection or because it `is_deleted`."""
 

@@ -15,6 +15,7 @@ from node.broker.effects import (
     Rejection,
     Reply,
     Rewound,
+    Rope,
     SessionOpened,
     Slice,
     TakenOver,
@@ -65,9 +66,9 @@ def _encode_reply(
     elif isinstance(value, SessionOpened):
         numbers += (OPENED, request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
         numbers += (len(value.released), *value.released, value.has_will_pending)
-    elif isinstance(value, bytes):
+    elif isinstance(value, bytes | Rope):
         numbers += (BLOB, request_id, len(blobs))
-        blobs.append(value)
+        blobs.append(bytes(value))
     else:
         numbers += (REJECTED, request_id, REJECTIONS.index(value))
 

@@ -14,6 +14,7 @@ from node.broker.effects import (
     Rejection,
     Reply,
     Rewound,
+    Rope,
     SessionOpened,
     Slice,
 )
@@ -21,7 +22,7 @@ from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
 
-ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | None
+ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
 
 
 class EffectBuffer:

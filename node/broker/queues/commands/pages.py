@@ -1,10 +1,10 @@
 """The replies to the commands that read MQTT state. They are bytes, so the relay passes them on as they are."""
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Mapping
 from typing import NamedTuple
 
-from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_text
+from node.broker.queues.commands.fields import U32, FieldReader, pack_text
 from node.broker.queues.commands.mqtt import Position
 
 _SESSION = struct.Struct(">QQHQIQQ?II")
@@ -80,12 +80,14 @@ def decode_topics(page: bytes) -> list[TopicInfo]:
     return topics
 
 
-def encode_retained_page(matches: Iterable[Matches], following: Position | None) -> bytes:
+def encode_retained_page(found: Mapping[int, list[bytes]], following: Position | None) -> list[bytes]:
+    """Return the pieces of a page. `found` has the records by the index of their filter."""
     index, after = following or (_LAST_PAGE, "")
     parts = [U32.pack(index), pack_text(after)]
-    for filter_index, count, records in matches:
-        parts += (_MATCHES.pack(filter_index, count), pack_blob(records))
-    return b"".join(parts)
+    for filter_index, records in found.items():
+        parts.append(_MATCHES.pack(filter_index, len(records)) + U32.pack(sum(map(len, records))))
+        parts += records
+    return parts
 
 
 def decode_retained_page(page: bytes) -> tuple[list[Matches], Position | None]:

@@ -13,7 +13,7 @@ K = TypeVar("K", int, tuple[int, str])
 class Deadlines(Generic[K]):
     """Invariant: if `due_of(key)` is not 0, the heap has that time with the key.
 
-    All other items are stale. Replicas differ in those, so `pop_due` never returns one.
+    All other items are stale. Replicas differ in those, so they never count as due.
     """
 
     __slots__ = ("_due_of", "_heap")
@@ -30,14 +30,17 @@ class Deadlines(Generic[K]):
     def add(self, due_ts: int, key: K) -> None:
         heappush(self._heap, (due_ts, key))
 
-    def pop_due(self, now: int) -> K | None:
-        """Return the next key that is due. The caller must end its timer, or set a later one."""
+    def has_due(self, now: int) -> bool:
         heap = self._heap
         while heap and heap[0][0] <= now:
-            due_ts, key = heappop(heap)
-            if self._due_of(key) == due_ts:
-                return key
-        return None
+            if self._due_of(heap[0][1]) == heap[0][0]:
+                return True
+            heappop(heap)
+        return False
+
+    def pop_due(self, now: int) -> K | None:
+        """Return the next key that is due. The caller must end its timer, or set a later one."""
+        return heappop(self._heap)[1] if self.has_due(now) else None
 
     def trim(self, live_count: int) -> None:
         """Drop the stale items if they may be the majority. At most `live_count` keys have a timer."""

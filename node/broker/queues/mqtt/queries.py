@@ -5,12 +5,14 @@ from heapq import nsmallest
 from itertools import islice
 
 from cluster.replication.state_machine import Meta
+from node.broker.effects import Rope
 from node.broker.queues.commands import mqtt, pages
 from node.broker.queues.commands.mqtt import Position
 from node.broker.queues.commands.pages import SessionInfo, TopicInfo
 from node.broker.queues.engine import Engine
 from node.broker.queues.mqtt.retained import RetainedMessage, RetainedTopics
 from node.broker.queues.mqtt.sessions import Session
+from node.broker.queues.mqtt.state import ReadWork
 from node.broker.topics.topic_tree import TopicTree
 
 PAGE_ITEMS_MAX = 1000
@@ -18,26 +20,45 @@ PAGE_BYTES_MAX = 1 << 20
 """The last item of a page may exceed it."""
 PAGE_STEPS_MAX = 4000
 """Filters and nodes of the topic tree that one page of retained messages visits, also if none matches."""
+ENTRY_STEPS_MAX = 4 * PAGE_STEPS_MAX
+ENTRY_BYTES_MAX = 4 * PAGE_BYTES_MAX
+"""One entry may have the reads of thousands of clients. Beyond these sums, each gets an empty page and asks again."""
 
 
 def read_retained(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, vhost, filters, position = mqtt.decode_read_retained(data, body, end)
     if not engine.effects.is_awaited(meta, request_id):
         return
+    work = engine.mqtt.read_work
+    if work.index != meta.index:
+        work.index, work.steps, work.size_bytes = meta.index, 0, 0
+    if work.steps < ENTRY_STEPS_MAX and work.size_bytes < ENTRY_BYTES_MAX:
+        pieces = _read_page(_tree(engine, vhost), filters, position, meta.ts, work)
+    else:
+        pieces = pages.encode_retained_page({}, position)
+    is_local = meta.origin == engine.effects.local_node
+    engine.effects.reply(meta, request_id, b"".join(pieces) if is_local else Rope(pieces))
+
+
+def _read_page(
+    tree: TopicTree[RetainedMessage], filters: list[str], position: Position, now: int, work: ReadWork
+) -> list[bytes]:
     found: dict[int, list[bytes]] = {}
-    count = size_bytes = 0
+    count = size_bytes = steps = 0
     following: Position | None = None
-    for steps, (reached, message) in enumerate(_scan(_tree(engine, vhost), filters, position)):
+    for reached, message in _scan(tree, filters, position):
         if count >= PAGE_ITEMS_MAX or size_bytes >= PAGE_BYTES_MAX or steps >= PAGE_STEPS_MAX:
             following = position
             break
         position = reached
-        if message is not None and not 0 < message.expires_ms <= meta.ts:
+        steps += 1
+        if message is not None and not 0 < message.expires_ms <= now:
             found.setdefault(reached[0], []).append(message.record)
             count += 1
             size_bytes += len(message.record)
-    matches = [(index, len(records), b"".join(records)) for index, records in found.items()]
-    engine.effects.reply(meta, request_id, pages.encode_retained_page(matches, following))
+    work.steps += steps
+    work.size_bytes += size_bytes
+    return pages.encode_retained_page(found, following)
 
 
 def _scan(

@@ -55,7 +55,7 @@ def _changed_rows(state: MqttState) -> Iterator[Row]:
 
 
 def _mark_saved(state: MqttState) -> None:
-    state.saved_counters = _counters(state)
+    state.saved_counters, state.sessions.saved_uid = _counters(state), state.sessions.last_uid
     state.sessions.dirty, state.wills.dirty, state.wills.dirty_waiters, state.retained.dirty = {}, {}, {}, {}
 
 
@@ -67,13 +67,19 @@ def split(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[tuple[bytes, bytes]
             own.append(row)
         else:
             others.append(row)
-    for key, value in sorted(own):
+    for key, value in sorted(own, key=_restore_order):
         reader = FieldReader(value)
         _READERS[key[:2]](state, FieldReader(key, 2), reader)
         reader.finish()
     _mark_saved(state)
     state.refresh(0)
     return others, state
+
+
+def _restore_order(row: tuple[bytes, bytes]) -> bytes:
+    """By key, but retained messages by topic: a wide level of the tree is much faster to build in order."""
+    key, value = row
+    return key[: 2 + U64.size] + FieldReader(value).blob() if key[:2] == _RETAINED else key
 
 
 def _counters(state: MqttState) -> bytes | None:

@@ -39,6 +39,7 @@ class Sessions:
     Attributes:
         by_node: the sessions that have an owner, by uid.
         last_uid: the highest that was ever given.
+        saved_uid: `last_uid` at the last checkpoint. Younger sessions have no row to delete.
         dirty: uids of the sessions that have changed or ended since the last checkpoint.
     """
 
@@ -46,7 +47,8 @@ class Sessions:
         self.by_uid: dict[int, Session] = {}
         self.by_vhost: dict[int, dict[str, Session]] = {}
         self.by_node: dict[int, dict[int, Session]] = {}
-        self.last_uid = 0
+        self.last_uid = self.saved_uid = 0
+        self._newest = (0, "")
         self.deadlines: Deadlines[int] = Deadlines(self._due_of)
         self.dirty: dict[int, None] = {}
 
@@ -62,6 +64,11 @@ class Sessions:
         return session
 
     def add(self, session: Session) -> None:
+        # Sessions mostly come with equal users and vhosts. Sharing the objects saves a sixth of their memory.
+        if (session.vhost, session.user) == self._newest:
+            session.vhost, session.user = self._newest
+        else:
+            self._newest = (session.vhost, session.user)
         self.by_uid[session.uid] = session
         self.by_vhost.setdefault(session.vhost, {})[session.client_id] = session
         if session.node:
@@ -75,7 +82,10 @@ class Sessions:
         del sessions[session.client_id]
         if not sessions:
             del self.by_vhost[session.vhost]
-        self.dirty[session.uid] = None
+        if session.uid <= self.saved_uid:
+            self.dirty[session.uid] = None
+        else:
+            del self.dirty[session.uid]
 
     def own(self, session: Session, node: int, connection: int) -> None:
         session.node, session.connection = node, connection

@@ -1,6 +1,7 @@
 """All MQTT state of a shard, and the queries on it."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from node.broker.queues.mqtt.retained import RetainedStore
@@ -17,6 +18,15 @@ class MqttCounts(NamedTuple):
     due_wills: int
 
 
+@dataclass(slots=True)
+class ReadWork:
+    """What the reads of retained messages in one log entry have cost so far. It is not replicated."""
+
+    index: int = 0
+    steps: int = 0
+    size_bytes: int = 0
+
+
 class MqttState:
     """The machine reads only two attributes for an entry without MQTT. Call `refresh` after a change.
 
@@ -31,6 +41,7 @@ class MqttState:
         self.sessions = Sessions()
         self.wills = WillOutbox()
         self.retained = RetainedStore()
+        self.read_work = ReadWork()
         self.due_ts = TIME_MAX
         self.is_unfinished = self.has_leader_tasks = False
         self.saved_counters: bytes | None = None
@@ -39,8 +50,8 @@ class MqttState:
         sessions, retained = self.sessions, self.retained
         sessions.deadlines.trim(len(sessions.by_uid))
         retained.deadlines.trim(retained.count)
+        self.is_unfinished = sessions.deadlines.has_due(now) or retained.deadlines.has_due(now)
         self.due_ts = min(sessions.deadlines.next_ts, retained.deadlines.next_ts)
-        self.is_unfinished = self.due_ts <= now
         self.has_leader_tasks = self.is_unfinished or bool(self.wills.due)
 
     def due_wills(self) -> Sequence[DueWill]:

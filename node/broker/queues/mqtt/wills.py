@@ -50,7 +50,8 @@ class WillOutbox:
         answered: list[Request] = []
         while self.due and self.due[0].number <= last_number:
             number, vhost, _, client_id = self.due.popleft()
-            self.dirty[number] = None
+            if self.dirty.pop(number, None) is None:  # otherwise it was never saved
+                self.dirty[number] = None
             client = (vhost, client_id)
             if self.pending[client] == number:
                 del self.pending[client]
