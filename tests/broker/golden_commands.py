@@ -9,6 +9,7 @@ from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope, VhostMetadata
+from node.broker.metadata.subscriptions import Subscription
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
 from node.broker.queues.checkpoint.export import export_queue
@@ -25,6 +26,7 @@ from node.broker.queues.commands import (
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.message.field_types import Table
+from tests.broker.golden_mqtt import make_mqtt_command
 
 QUEUES: dict[int, Table] = {
     1: {},
@@ -287,6 +289,16 @@ def _move_queues(rng: random.Random) -> Parts:
     return tuple(made)
 
 
+def _subscribe(rng: random.Random) -> Parts:
+    filters = ["a", "a/#", "+/b", "$share/g/a"]
+    options = Subscription(rng.randrange(3), rng.random() < 0.5, rng.random() < 0.5, rng.randrange(3))
+    added, removed = dict.fromkeys(rng.sample(filters, 2), options), rng.sample(filters, 1)
+    vhost, client_id, session = rng.choice("///a"), _name(rng), rng.randint(1, 3)
+    return changes.subscribe(
+        1, vhost, client_id, session, group=1, arguments={}, added=added, removed=removed
+    )
+
+
 CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (9, _declare_exchange),
     (9, _declare_queue),
@@ -323,6 +335,9 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: changes.clear_parameter(1, "/", "shovel", _name(rng))),
     (1, lambda _: changes.skip_uids()),
     (1, _move_queues),
+    (5, _subscribe),
+    (1, lambda rng: changes.join_mqtt(1, rng.randint(1, 3))),
+    (2, lambda rng: changes.declare_share(1, "/", f"$share/{_name(rng)}/a/#", group=2, arguments={})),
     (1, lambda rng: changes.adopt_queue(rng.randint(1, 200) << 16, 1, b"")),
 )
 """As `COMMANDS`."""
@@ -332,9 +347,9 @@ def _make(rng: random.Random, makers: tuple[tuple[int, Callable[[random.Random],
     return rng.choices([maker for _, maker in makers], [weight for weight, _ in makers])[0](rng)
 
 
-def make_command(rng: random.Random) -> Parts:
-    """Any command for a shard."""
-    return _make(rng, COMMANDS)
+def make_command(rng: random.Random, ts: int) -> Parts:
+    """Any command for a shard, in an entry of this time."""
+    return make_mqtt_command(rng, ts) if rng.random() < 0.25 else _make(rng, COMMANDS)
 
 
 def make_change(rng: random.Random) -> Parts:

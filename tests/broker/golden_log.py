@@ -44,7 +44,7 @@ UPGRADE_INDEX = 20
 """Index of the entry by which the group comes to the newest version."""
 START_MS = 1_700_000_000_000
 NODES = (1, 2, 3)
-LOCAL_KINDS = {CommandKind.ANSWER}
+LOCAL_KINDS = {CommandKind.ANSWER, CommandKind.ANNOUNCE}
 """These go to transient groups, which have no logs."""
 
 Checksums = dict[int, int]
@@ -109,8 +109,8 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
             kind, data = EntryKind.ORIGIN_GONE, GONE.pack(node, epoch)
             streams[node] = [epoch + 1, 1]
         else:
-            maker = make_command if group else make_change
-            commands = [b"".join(maker(rng)) for _ in range(rng.choice((2, 4)))]
+            count = rng.choice((2, 4))
+            commands = [b"".join(make_command(rng, ts) if group else make_change(rng)) for _ in range(count)]
             kind, data = EntryKind.BATCH, HEADER.pack(node, epoch, seq) + b"".join(commands)
             streams[node][1] += 1
         log.append(Entry(index, 1, kind, ts, data))

@@ -1,0 +1,74 @@
+"""The MQTT commands of golden logs."""
+
+import random
+from collections.abc import Callable
+
+from node.broker.queues import commands
+from node.broker.queues.commands import Parts, QueueConfig, mqtt
+from tests.broker.queues.driver import enqueue, packed
+
+VHOSTS = (1, 1, 1, 2)
+CLIENTS = "abcd"
+TOPICS = ("a", "a/b", "a/c", "/", "$x/y")
+
+
+def _connect(rng: random.Random, ts: int) -> Parts:
+    """A connection with some traffic. Its later commands hit if it has begun the first session of this millisecond."""
+    vhost, client_id, connection = rng.choice(VHOSTS), rng.choice(CLIENTS), rng.randint(10, 12)
+    owner, uid, consumer = (connection, ts << 16), rng.randrange(10_000, 20_000), rng.randint(10, 99)
+    made = _open(rng, connection, vhost, client_id, clean_start=True)
+    made += commands.create_queue(1, uid, QueueConfig().encode()) + enqueue([uid], 6)
+    made += mqtt.attach_session(1, *owner, uid, consumer, window=4)
+    made += mqtt.receive_qos2(1, *owner, 1, [7, 3, 5]) + mqtt.forget_received(1, *owner, [3])
+    made += mqtt.release_qos2(1, *owner, consumer, [(2, 2), (1, 1)]) + mqtt.forget_released(*owner, [1])
+    if rng.random() < 0.6:
+        ending = {"expiry_s": rng.choice((0, 2, 60)), "first_unsent": rng.choice((0, 5))}
+        made += mqtt.end_connection(1, *owner, has_will=rng.random() < 0.7, **ending)
+    if rng.random() < 0.4:
+        made += _open(rng, connection, vhost, client_id, clean_start=False)
+        made += mqtt.attach_session(1, *owner, uid, consumer + 100, window=3)
+    return made + mqtt.expire_queue(rng.choice((uid, 0, 0, 0)))
+
+
+def _open(rng: random.Random, connection: int, vhost: int, client_id: str, *, clean_start: bool) -> Parts:
+    return mqtt.open_session(
+        1,
+        connection,
+        vhost,
+        client_id,
+        rng.choice(("ann", "ann", "ann", "bob")),
+        clean_start=clean_start,
+        expiry_s=rng.choice((0, 3, 60, mqtt.NEVER_EXPIRES_S)),
+        will=packed(rng.randint(0, 1), 3),
+        will_delay_s=rng.choice((0, 1, 9)),
+    )
+
+
+def _store_retained(rng: random.Random, ts: int) -> Parts:
+    items = [
+        mqtt.Retained(
+            topic, packed(rng.choice((0, 1, 1)), rng.choice((1, 30))), rng.choice((0, ts, ts + 2_000))
+        )
+        for topic in rng.sample(TOPICS, 3)
+    ]
+    will = {"source": rng.randint(0, 1), "number": rng.randint(1, 9)}
+    return mqtt.store_retained(1, rng.choice(VHOSTS), items, count_max=3, bytes_max=90, **will)
+
+
+COMMANDS: tuple[tuple[int, Callable[[random.Random, int], Parts]], ...] = (
+    (8, _connect),
+    (5, lambda rng, _: _open(rng, 10, rng.choice(VHOSTS), rng.choice(CLIENTS), clean_start=False)),
+    (8, _store_retained),
+    (3, lambda rng, _: mqtt.await_will(1, rng.choice(VHOSTS), rng.choice(CLIENTS))),
+    (2, lambda rng, _: mqtt.wills_done(rng.randint(1, 20))),
+    (2, lambda rng, _: mqtt.delete_session(1, rng.choice(VHOSTS), rng.choice(CLIENTS))),
+    (1, lambda *_: mqtt.drop_vhost(2)),
+    (1, lambda *_: mqtt.list_sessions(1, 0, "", 3)),
+    (1, lambda *_: mqtt.read_retained(1, 1, ["#"], (0, ""))),
+    (1, lambda *_: mqtt.list_topics(1, 1, None, "", 3)),
+)
+"""How often each comes, relative to the others."""
+
+
+def make_mqtt_command(rng: random.Random, ts: int) -> Parts:
+    return rng.choices([maker for _, maker in COMMANDS], [weight for weight, _ in COMMANDS])[0](rng, ts)

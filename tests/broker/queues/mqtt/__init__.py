@@ -1,0 +1,1 @@
+"""Tests of the MQTT state in the queue machine."""
