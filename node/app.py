@@ -471,7 +471,7 @@ class Node:
             self._core.frontend.login_result(conn, answer)
             self._driver.wake()
 
-        self._logins.answer(request, result)
+        self._logins.answer(request, result, self._core.frontend.is_connected)
 
     async def _drain(self) -> None:
         """Close the client connections gracefully, and transfer every leadership to another node."""

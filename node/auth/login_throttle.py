@@ -1,5 +1,6 @@
 """Rate limit for failed logins. It slows down whoever guesses a user's password, and nobody else."""
 
+from node.broker.metadata.records import NAME_SIZE_MAX
 from node.rate_limit import TokenBucket
 
 BURST_COUNT = 10
@@ -21,7 +22,7 @@ class LoginThrottle:
 
         The token is taken at once, so that concurrent logins cannot get around the limit.
         """
-        key, now_ms = (address, user), int(now_s * 1000)
+        key, now_ms = (address, user[: NAME_SIZE_MAX + 1]), int(now_s * 1000)
         bucket = self._buckets.get(key)
         if bucket is None:
             if len(self._buckets) >= BUCKETS_MAX:
@@ -36,7 +37,10 @@ class LoginThrottle:
         self._buckets.pop((address, user), None)
 
     def _evict(self, now_ms: int) -> None:
-        """Drop the buckets that are full again or, if there are none, the oldest."""
-        self._buckets = {k: b for k, b in self._buckets.items() if not b.has_refilled(BURST_COUNT, now_ms)}
-        if len(self._buckets) >= BUCKETS_MAX:
-            del self._buckets[next(iter(self._buckets))]
+        """Free a tenth of the buckets at least, so that this is rare: those that are full again, or else the oldest.
+
+        Buckets that are in debt go last. They are those of guessers, who must not be freed by a storm of logins.
+        """
+        used = [item for item in self._buckets.items() if not item[1].has_refilled(BURST_COUNT, now_ms)]
+        used.sort(key=lambda item: not item[1].has_refilled(1, now_ms))
+        self._buckets = dict(used[-(BUCKETS_MAX * 9 // 10) :])

@@ -11,9 +11,9 @@ from node.auth.client_address import is_loopback
 from node.config.settings import Config
 from node.runtime.discovery import pause
 from node.session.ports import NOT_LOOPBACK, CheckLogin
-from node.session.token_scopes import Identity
+from node.session.token_scopes import Identity, TryLater
 
-CATCHING_UP = "this node does not know the users of its cluster yet"
+CATCHING_UP = TryLater("this node does not know the users of its cluster yet")
 
 
 class LoginGate:
@@ -43,10 +43,16 @@ class LoginGate:
             return CATCHING_UP
         return self._admit(await self._authenticator.identify(user, password, address), address)
 
-    def answer(self, request: CheckLogin, result: Callable[[int, Identity | str], None]) -> None:
+    def answer(
+        self,
+        request: CheckLogin,
+        result: Callable[[int, Identity | str], None],
+        is_connected: Callable[[int], bool] = lambda _conn: True,
+    ) -> None:
         """For AMQP and MQTT, whose ports open only after `wait_for_users`."""
+        address = request.address  # the callback must not keep the password
         self._authenticator.answer(
-            request, lambda conn, answer: result(conn, self._admit(answer, request.address))
+            request, lambda conn, answer: result(conn, self._admit(answer, address)), is_connected
         )
 
     def _admit(self, answer: Identity | str, address: str) -> Identity | str:

@@ -172,6 +172,11 @@ class Frontend:
         self._context.events.tick()
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
+    def is_connected(self, conn: int) -> bool:
+        """Whether the answer to a CheckLogin could still reach its client."""
+        session = self._sessions.get(conn)
+        return session is not None and not session.ended
+
     def login_result(self, conn: int, answer: Identity | str) -> None:
         """Answer a CheckLogin with who the client is, or with why it is refused, for the log."""
         session = self._sessions.get(conn)

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from node.auth.authenticator import THREADS_MAX, Authenticator
+from node.auth.authenticator import Authenticator
 from node.auth.login_throttle import BURST_COUNT, CHECKS_PER_S, WAIT_S_MAX
 from node.auth.oauth.tokens import TokenVerifier, make_tokens
+from node.auth.password_checks import THREADS_MAX
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import hash_password
 from node.broker.metadata.machine import MetadataMachine
@@ -40,6 +41,10 @@ def run(
     asyncio.run(main())
 
 
+async def is_let_in(logins: Authenticator, user: str, password: str, address: str) -> bool:
+    return isinstance(await logins.identify(user, password, address), Identity)
+
+
 def test_few_passwords_are_checked_at_once() -> None:
     """Each check takes 19 MiB and a core."""
     before = threading.active_count()
@@ -47,7 +52,7 @@ def test_few_passwords_are_checked_at_once() -> None:
     async def scenario(logins: Authenticator) -> None:
         count = THREADS_MAX + 2
         answers = await asyncio.gather(
-            *[logins.check("guest", f"wrong {number}", HERE) for number in range(count)]
+            *[is_let_in(logins, "guest", f"wrong {number}", HERE) for number in range(count)]
         )
         assert answers == [False] * count
         assert threading.active_count() - before <= THREADS_MAX
@@ -60,9 +65,9 @@ def test_password_that_was_checked_is_answered_at_once(password: str) -> None:
     """Clients come again and again: those with a wrong password must not keep out the others."""
 
     async def scenario(logins: Authenticator) -> None:
-        first = await logins.check("guest", password, HERE)
+        first = await is_let_in(logins, "guest", password, HERE)
         logins.close()  # from here on nothing can be checked
-        assert first is await logins.check("guest", password, HERE) is (password == "guest")
+        assert first is await is_let_in(logins, "guest", password, HERE) is (password == "guest")
 
     run(scenario)
 
@@ -72,9 +77,9 @@ def test_cache_is_invalidated_when_the_password_changes() -> None:
     topology = MetadataDriver()
 
     async def scenario(logins: Authenticator) -> None:
-        assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [True, False]
+        assert [await is_let_in(logins, "guest", each, HERE) for each in ("guest", "new")] == [True, False]
         topology.run(changes.add_user(1, "guest", SALT, hash_password("new", SALT), ()))
-        assert [await logins.check("guest", each, HERE) for each in ("guest", "new")] == [False, True]
+        assert [await is_let_in(logins, "guest", each, HERE) for each in ("guest", "new")] == [False, True]
 
     run(scenario, topology.machine)
 
@@ -83,7 +88,7 @@ def test_many_connections_of_one_program_wait_for_one_check() -> None:
     """They come together when a node restarts, and none of them is taken for somebody who guesses."""
 
     async def scenario(logins: Authenticator) -> None:
-        assert all(await asyncio.gather(*[logins.check("guest", "guest", HERE) for _ in range(500)]))
+        assert all(await asyncio.gather(*[is_let_in(logins, "guest", "guest", HERE) for _ in range(500)]))
 
     run(scenario)
 
@@ -93,10 +98,10 @@ def test_guessing_is_throttled_by_address_and_user() -> None:
 
     async def scenario(logins: Authenticator) -> None:
         wrong = [f"guess {number}" for number in range(BURST_COUNT + WAIT_S_MAX * CHECKS_PER_S + 5)]
-        guesses = [asyncio.create_task(logins.check("guest", each, HERE)) for each in wrong]
+        guesses = [asyncio.create_task(is_let_in(logins, "guest", each, HERE)) for each in wrong]
         await asyncio.sleep(0)  # now all have been asked
-        assert not await logins.check("guest", "guest", HERE)
-        assert await logins.check("guest", "guest", "10.0.0.7")
+        assert not await is_let_in(logins, "guest", "guest", HERE)
+        assert await is_let_in(logins, "guest", "guest", "10.0.0.7")
         for guess in guesses:
             guess.cancel()
 
@@ -107,9 +112,11 @@ def test_trying_many_users_delays_no_other_address() -> None:
     """All checks share few threads, so each address has one check there at a time."""
 
     async def scenario(logins: Authenticator) -> None:
-        flood = [asyncio.create_task(logins.check(f"user {number}", "x", "10.0.0.7")) for number in range(50)]
+        flood = [
+            asyncio.create_task(is_let_in(logins, f"user {number}", "x", "10.0.0.7")) for number in range(50)
+        ]
         await asyncio.sleep(0)
-        assert await logins.check("guest", "guest", HERE)
+        assert await is_let_in(logins, "guest", "guest", HERE)
         assert sum(task.done() for task in flood) < 10
         for task in flood:
             task.cancel()

@@ -14,7 +14,7 @@ from node.auth.oauth.key_ring import KeyRing
 from node.auth.oauth.key_sources import Issuer, JwksUrl, KeyFile, discovery_url
 from node.auth.oauth.keys import ALGORITHMS, Key
 from node.config.settings import Config
-from node.session.token_scopes import Identity, read_scopes
+from node.session.token_scopes import Identity, TryLater, read_scopes
 
 logger = logging.getLogger(__name__)
 
@@ -101,8 +101,8 @@ class TokenVerifier:
             if result != UNKNOWN_KEY:
                 return result
         ring = self._rings[-1]
-        if ring.error:
-            return f"{UNKNOWN_KEY}, and {ring.error}" if ring.keys else ring.error
+        if ring.error:  # the token may be right
+            return TryLater(f"{UNKNOWN_KEY}, and {ring.error}" if ring.keys else ring.error)
         return UNKNOWN_KEY
 
     async def _check_with(self, ring: KeyRing, token: str, user: str) -> Identity | str:

@@ -9,7 +9,7 @@ import hashlib
 import hmac
 from base64 import b64decode, b64encode
 from binascii import Error
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import NamedTuple
 
 from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
@@ -65,7 +65,7 @@ def hash_password(password: str, salt: bytes) -> bytes:
 
 
 def verify_password(user: UserRecord | None, password: str, *, is_scrypt_used: bool = False) -> bool:
-    """Whether the password is the user's. `is_scrypt_used` is the result of `uses_scrypt` for all users.
+    """Whether the password is the user's. `is_scrypt_used` says whether `uses_scrypt` holds for any user.
 
     A failure costs one run of every slow algorithm in use, so its timing does not reveal whether the user exists.
     """
@@ -83,8 +83,21 @@ def verify_password(user: UserRecord | None, password: str, *, is_scrypt_used: b
     return is_valid
 
 
-def uses_scrypt(users: Iterable[UserRecord]) -> bool:
-    return any(_split(user.password_hash)[0] == SCRYPT and not _is_default_guest(user) for user in users)
+def matches_fast_hash(user: UserRecord | None, password: str) -> bool:
+    """Whether the user has one of RabbitMQ's hashes, and the password is right. It takes microseconds.
+
+    False must not reach a client before `verify_password` has taken its time.
+    """
+    if user is None:
+        return False
+    algorithm, expected = _split(user.password_hash)
+    if algorithm in (ARGON2ID, SCRYPT):
+        return False
+    return hmac.compare_digest(expected, ALGORITHMS[algorithm].derive(_encoded(password), user.salt))
+
+
+def uses_scrypt(user: UserRecord) -> bool:
+    return _split(user.password_hash)[0] == SCRYPT and not _is_default_guest(user)
 
 
 def _is_default_guest(user: UserRecord) -> bool:

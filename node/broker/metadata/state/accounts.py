@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from node.broker.metadata.accounts.passwords import uses_scrypt
 from node.broker.metadata.accounts.permissions import (
     allows,
     check_sizes,
@@ -27,6 +28,7 @@ class Accounts:
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
         self._users: dict[str, UserRecord] = {}
+        self._scrypt_users: set[str] = set()
         self._permissions: dict[str, dict[str, PermissionRow]] = {}  # by user, vhost
         self._topic_permissions: dict[
             tuple[str, str], dict[str, TopicPermissionRow]
@@ -38,6 +40,10 @@ class Accounts:
     def users(self) -> Iterator[UserRecord]:
         """All users, in order of creation."""
         return iter(list(self._users.values()))
+
+    @property
+    def has_scrypt_hashes(self) -> bool:
+        return bool(self._scrypt_users)
 
     def permission(self, user: str, vhost: str) -> Permission | None:
         """None if the user has no access to the vhost."""
@@ -168,6 +174,7 @@ class Accounts:
         """Remove a user who has no permissions left."""
         del self._permissions[record.name]
         del self._users[record.name]
+        self._scrypt_users.discard(record.name)
         self._context.rows.drop(RowKind.USER, record.uid)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
@@ -180,11 +187,16 @@ class Accounts:
 
     def clear(self) -> None:
         self._users.clear()
+        self._scrypt_users.clear()
         self._permissions.clear()
         self._topic_permissions.clear()
 
     def _put_user(self, uid: int, name: str, salt: bytes, password_hash: bytes, tags: str) -> None:
         record = self._users[name] = UserRecord(uid, name, salt, password_hash, split_tags(tags))
+        if uses_scrypt(record):
+            self._scrypt_users.add(name)
+        else:
+            self._scrypt_users.discard(name)
         self._permissions.setdefault(name, {})
         self._context.rows.put(RowKind.USER, uid, record)
 

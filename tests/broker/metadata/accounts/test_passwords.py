@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from node.broker.metadata import changes
 from node.broker.metadata.accounts import passwords
 from node.broker.metadata.accounts.passwords import (
     ALGORITHMS,
@@ -69,4 +70,14 @@ def test_default_guest_does_not_count_as_a_scrypt_user() -> None:
     """Else each cluster that has a guest would take longer for each failed login."""
     assert ALGORITHMS[SCRYPT].derive(GUEST_PASSWORD, GUEST_SALT) == GUEST_HASH
     assert GUEST is not None
-    assert [uses_scrypt([each]) for each in (GUEST, MODERN, MOVED, OLD)] == [False, False, False, True]
+    assert [uses_scrypt(each) for each in (GUEST, MODERN, MOVED, OLD)] == [False, False, False, True]
+
+
+def test_the_accounts_know_whether_a_scrypt_hash_is_left() -> None:
+    """So no login has to look at all users."""
+    driver, seen = MetadataDriver(), []
+    old, modern = [changes.add_user(1, "u", SALT, each.password_hash) for each in (OLD, MODERN)]
+    for command in (old, modern, old, changes.delete_user(1, "u")):
+        driver.run(command)
+        seen.append(driver.machine.accounts.has_scrypt_hashes)
+    assert seen == [True, False, True, False]
