@@ -27,7 +27,7 @@ _NEW_SYNTAX: Final = re.compile(
 )
 _NOT_FOR_PYTHON: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
 """Python would be slow with it, or read it in another way than PCRE."""
-_PREFIX: Final = re.compile(r"\^((?:[\w :/@-]|\\[-./]){1,255})(\$|\.\*|)", re.ASCII)
+_PREFIX: Final = re.compile(r"\^((?:[\w :/@-]|\\[-./]|\[\.\]){1,255})(\$|\.\*|)", re.ASCII)
 """A name, or the start of names. Where each of many users has its own pattern, it is mostly such a one."""
 
 
@@ -108,7 +108,7 @@ def _has_inner_lookahead(pattern: str) -> bool:
 @lru_cache(TABLES_KEPT_MAX)
 def _matcher(pattern: str) -> Callable[[str], object] | None:
     if prefix := _PREFIX.fullmatch(pattern):  # needs no compilation
-        text = prefix[1].replace("\\", "")
+        text = prefix[1].replace("\\", "").replace("[.]", ".")
         return (text, text + "\n").__contains__ if prefix[2] == "$" else methodcaller("startswith", text)
     if not _NOT_FOR_PYTHON.search(pattern) and sum(pattern.count(sign) for sign in "*+?{") <= 1:
         with suppress(re.error):

@@ -119,7 +119,7 @@ def test_many_ids_and_users_share_one_reading_of_the_pattern():
     assert sum(cache.cache_info().misses for cache in caches) <= before + 1
 
 
-@pytest.mark.parametrize("pattern", [r"^a\.b-c", r"^a\.b-c$", r"^a\.b-c.*", "^a.b-c", "^" + "a" * 255])
+@pytest.mark.parametrize("pattern", [r"^a\.b-c", r"^a[.]b\-c$", r"^a\.b-c.*", "^a.b-c", "^" + "a" * 255])
 def test_a_prefix_that_needs_no_compilation_matches_as_its_dfa_does(pattern):
     for name in ("a.b-c", "a.b-c\n", "a.b-cd", "axb-c", "xa.b-c", "a", "", "a" * 255):
         assert allows(pattern, name) == read_pattern(pattern).matches(name)
