@@ -24,6 +24,7 @@ from node.session.ports import (
     Output,
     PauseReading,
     QueueMoved,
+    RequestRefused,
     ResumeReading,
     Write,
 )
@@ -69,6 +70,7 @@ class Listener:
         self._behind: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._count = 0
         self._rejections = RejectionLog("clients")
+        self._refusals = RejectionLog("requests")
         self._acceptor = Acceptor(self._rejections)
         self._proxies = Proxies(proxies, self._rejections)
 
@@ -196,7 +198,13 @@ class Listener:
                 case ResumeReading():
                     client.resume_reading()
                     self.received(output.conn, b"")
-                case LoginRefused():
-                    self._failed_logins.note(output.user, client.peer, output.reason)
+                case LoginRefused() | RequestRefused():
+                    self._log_refusal(client, output)
                 case _:
                     assert_never(output)
+
+    def _log_refusal(self, client: ClientSocket, output: LoginRefused | RequestRefused) -> None:
+        if isinstance(output, LoginRefused):
+            self._failed_logins.note(output.user, client.peer, output.reason)
+        else:
+            self._refusals.log(f"a request from {client.peer}", output.reason)

@@ -20,6 +20,7 @@ from node.session.moving_queues import MovingQueues
 from node.session.pending_requests import PendingRequests
 from node.session.ports import NodePort, Output
 from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
+from node.session.publishing.topic_routes import TopicRoutes
 from node.session.queue_creation import QueueCreator
 from node.session.timers import Timers
 
@@ -64,6 +65,7 @@ class SessionContext:
         "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
         "lag_control", "local_transient", "locator", "metadata_sync", "moves", "node", "options", "output_budget",
         "outputs", "pressure", "queue_creator", "repair_waits", "requests", "stalled", "throttles", "timers",
+        "topics",
     )  # fmt: skip
 
     def __init__(
@@ -93,6 +95,7 @@ class SessionContext:
         self.consumers = Consumers(node, self.output_budget, self.stalled)
         self.moves = MovingQueues(node, self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)
+        self.topics = TopicRoutes(node, self._clear_plans)
         self.events = EventPublisher(
             node,
             self.requests,
@@ -108,17 +111,21 @@ class SessionContext:
     def plans_of(self, session: "ClientConnection", grant: "Grant | None") -> PlanCache:
         """The route cache for a client's publishes. Clients without a token share that of their user."""
         vhost = session.vhost
-        account = partial(self.counters.published, vhost)
         if grant is not None:
+            account = partial(self.counters.published, vhost)
             self.evict_plans(session)
             plans = self._token_plans[session.conn] = ExpiringPlanCache(
                 account, self.node.now_ms, grant.ends_s * 1000
             )
             return plans
-        key = (vhost, session.user)
-        if key not in self._plans:
-            self._plans[key] = PlanCache(account)
-        return self._plans[key]
+        return self.shared_plans(vhost, session.user)
+
+    def shared_plans(self, vhost: str, user: str) -> PlanCache:
+        """The route cache of a user. That of the user "" is for callers that check permissions themselves."""
+        plans = self._plans.get((vhost, user))
+        if plans is None:
+            plans = self._plans[vhost, user] = PlanCache(partial(self.counters.published, vhost))
+        return plans
 
     def evict_plans(self, session: "ClientConnection") -> None:
         """Drop the route cache that only this client has."""
@@ -136,6 +143,9 @@ class SessionContext:
     def evict_creations(self) -> None:
         """Have all queues created in their groups again before their next use, because commands were lost."""
         self.queue_creator.created.clear()
+        self._clear_plans()
+
+    def _clear_plans(self) -> None:
         for plans in (*self._plans.values(), *self._token_plans.values()):
             plans.clear()
 

@@ -22,6 +22,7 @@ from node.limits import NAME_BYTES_MAX
 from node.message import codec
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.publishing.route_cache import PlanCache, RoutePlan, options_for
+from node.session.publishing.topic_routes import Targets
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -279,7 +280,7 @@ class DeadLetterForwarder:
         self, record: "QueueRecord", dead_letter: "DeadLetter", data: bytes, offset: int, arrival: Arrival
     ) -> tuple[Prepared, bytes, int]:
         """Return the `Prepared` of the message at `offset`, its new record, and the offset after the message."""
-        version = self._context.node.metadata.routes_version
+        version = self._context.node.metadata.routes_version + self._context.topics.version
         if version != self._version or len(self._cache) >= CACHED_MAX:
             self._cache.clear()
             self._plans.known(version)
@@ -316,23 +317,28 @@ class DeadLetterForwarder:
             has_key=own_key is not None,
         )
         view = DecodedMessage(properties, node.random_bytes)
-        if is_event_exchange(record.vhost, exchange):
-            reached = None
-        elif len(keys) == 1:
-            reached = node.metadata.topology.route(record.vhost, exchange, keys[0], view)
-        else:  # one walk for all keys, as for a publish: CC may have thousands
-            reached = node.metadata.topology.route_all(
-                record.vhost, exchange, list(dict.fromkeys(keys)), view
-            )
-        targets = [target for target in reached or () if not is_cycle(target.name, properties)]
+        reached, inboxes = self._route(record.vhost, exchange, keys, view)
+        targets = [target for target in reached if not is_cycle(target.name, properties)]
         for target in targets:
             self._context.queue_creator.ensure(target)
         packed = pack_record(_truncated(exchange), _truncated(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
-        plan = self._plans.to(targets)
+        plan = self._plans.to(targets, inboxes)
         return Prepared(
             plan, properties.priority or 0, -1, bcc, head, encoded, is_cacheable=not view.is_drawn
         )
+
+    def _route(self, vhost: str, exchange: str, keys: list[str], view: DecodedMessage) -> Targets:
+        topology, topics = self._context.node.metadata.topology, self._context.topics
+        if is_event_exchange(vhost, exchange):
+            return Targets(())
+        keys = list(dict.fromkeys(keys))
+        if topics.concerns(vhost, exchange):
+            return topics.route(vhost, exchange, keys, view)
+        if len(keys) == 1:
+            return Targets(topology.route(vhost, exchange, keys[0], view) or ())
+        # One walk for all keys, as for a publish: CC may have thousands.
+        return Targets(topology.route_all(vhost, exchange, keys, view) or ())
 
     def _prepare_moved(
         self, record: "QueueRecord", dead_letter: "DeadLetter", message: Record, arrival: Arrival

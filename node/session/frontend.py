@@ -7,13 +7,14 @@ The shell passes in its events, and then takes all output of the turn at once. N
 turn depends on its runs and effects, and not on the number of connections.
 """
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.effects import Cancelled, Deliver, Overflowed, Probed, Recall, Reply, Rewound
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.records import Scope
+from node.broker.metadata.subscriptions import SubscriptionsChanged
 from node.broker.queues import commands
 from node.errors import ConnectionForced, InternalError
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
@@ -40,11 +41,15 @@ _ALL_REFUSED = Overflowed(((0, 1 << 32),))
 
 
 class Frontend:
-    """The entry point of the shell (sockets, time) and of the node core (effects) into the sessions."""
+    """The entry point of the shell (sockets, time) and of the node core (effects) into the sessions.
+
+    Attributes:
+        effect_handlers: by the type of an effect that only one protocol knows.
+    """
 
     __slots__ = (
-        "_context", "_is_cut_off", "_node", "_sessions", "_unlimited_windows", "dead_lettering", "is_draining",
-        "lag_control", "moves",
+        "_context", "_is_cut_off", "_node", "_sessions", "_unlimited_windows", "dead_lettering", "effect_handlers",
+        "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
@@ -55,6 +60,7 @@ class Frontend:
         self.moves = self._context.moves
         self.dead_lettering = DeadLetterForwarders(self._context)
         self._unlimited_windows = UnlimitedWindows(self._context.consumers, self._context.pressure)
+        self.effect_handlers: dict[type, Callable[[Any], None]] = {}
         self._is_cut_off = False
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
@@ -127,6 +133,10 @@ class Frontend:
             session.set_unread(size_bytes)
             if session.writable and session.stalled:
                 self._context.stalled[conn] = session
+
+    @property
+    def context(self) -> SessionContext:
+        return self._context
 
     @property
     def metadata_sync(self) -> "MetadataSync":
@@ -326,6 +336,8 @@ class Frontend:
                     consumer.writer.cancelled(consumer)
             elif group == METADATA_GROUP:
                 self._on_metadata_effect(effect)
+            elif kind in self.effect_handlers:
+                self.effect_handlers[kind](effect)
 
     def on_records(self) -> None:
         """Resume the deliveries that wait for `NodePort.fetch_records`."""
@@ -412,6 +424,9 @@ class Frontend:
     def _on_metadata_effect(self, effect: object) -> None:
         if isinstance(effect, QueueDeleted):
             self._context.queue_creator.created.pop(effect.record.uid, None)
+        elif isinstance(effect, SubscriptionsChanged):
+            for topic_filter in effect.filters:
+                self._context.topics.changed(effect.vhost, topic_filter)
         elif isinstance(effect, RowsChanged):
             self._context.events.on_rows_changed(effect)
         elif isinstance(effect, VhostDeleted):

@@ -8,6 +8,8 @@ from collections import deque
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from node.session.connection import ClientConnection
     from node.session.ports import NodePort
 
@@ -26,6 +28,25 @@ class Waiter(Protocol):
 
     def abandoned(self) -> None:
         """The group will never reply. For this reason the connection is about to be closed."""
+
+
+class Callback:
+    """A waiter without a deadline that only wants the reply."""
+
+    __slots__ = ("_then", "session")
+
+    def __init__(self, then: "Callable[[object], None]", session: "ClientConnection | None" = None) -> None:
+        self._then = then
+        self.session = session
+
+    def answered(self, value: object) -> None:
+        self._then(value)
+
+    def expired(self) -> None:
+        raise AssertionError
+
+    def abandoned(self) -> None:
+        """Nothing to do."""
 
 
 class PendingRequests:

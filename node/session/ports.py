@@ -220,6 +220,13 @@ class LoginRefused(NamedTuple):
     reason: str
 
 
+class RequestRefused(NamedTuple):
+    """A client that has logged in was refused something, and its protocol may not tell it why. Write it to the log."""
+
+    conn: int
+    reason: str
+
+
 class EventsDropped(NamedTuple):
     """Events for `amq.rabbitmq.event` were dropped. Write their number to the log. It concerns no connection."""
 
@@ -247,6 +254,7 @@ Output = (
     | CheckLogin
     | Fault
     | LoginRefused
+    | RequestRefused
     | EventsDropped
     | QueueMoved
 )

@@ -85,6 +85,15 @@ class Sequencer(ABC, Generic[Event]):
     def abandoned(self) -> None:
         """Do nothing: no reply will come, but the connection is about to end anyway."""
 
+    def drop_all(self) -> list[Event]:
+        """Give up the running script and the waiting events. Returns these events."""
+        if self._script is not None:
+            self._drop_script()
+        dropped = list(self._waiting)
+        self._waiting.clear()
+        self.session.release(EVENT_BYTES * len(dropped))
+        return dropped
+
     def _step(self, value: object) -> None:
         script = self._script
         assert script is not None, "a reply without a request"

@@ -4,6 +4,7 @@ The caller has validated each change. An operation takes time only for what it t
 step for each of its bindings.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Sequence
 
 from node.broker.argument_tables import EMPTY
@@ -48,6 +49,7 @@ class Vhost:
     """
 
     __slots__ = (
+        "_alternates",
         "_cache_weight",
         "_cached",
         "_has_looked_up_queues",
@@ -73,6 +75,7 @@ class Vhost:
         self._cache_weight = 0  # of all cached routes
         # How many bindings lead to exchanges, and how many exchanges were declared with an alternate one.
         self._links = 0
+        self._alternates: Counter[str] = Counter()  # how many exchanges were declared with each
         # Whether a cached route may lead through the default exchange, as the alternate exchange of another.
         self._has_looked_up_queues = False
         self.exchanges[""] = ExchangeNode(ExchangeRecord(0, name, "", "direct"))
@@ -132,6 +135,7 @@ class Vhost:
         node = self.exchanges[record.name] = ExchangeNode(record)
         self._rows.put(RowKind.EXCHANGE, record.uid, record)
         self._links += ALTERNATE in record.arguments
+        self._alternates[str(record.arguments.get(ALTERNATE))] += 1
         self._on_new_name()
         return node
 
@@ -201,6 +205,23 @@ class Vhost:
             return tuple(sorted(records.values(), key=lambda record: record.uid))
         node = self.exchanges.get(exchange)
         return self._walk(node, routing_keys, message)[0] if node is not None else None
+
+    def may_lead_to(self, exchange: str) -> bool:
+        """Whether a message can come to an exchange from another one."""
+        return (
+            bool(self.exchanges[exchange].incoming or self._alternates[exchange])
+            or self.vhost_policies.has_alternates
+        )
+
+    def route_via(
+        self, exchange: str, routing_keys: Sequence[str], message: RoutableMessage, via: str
+    ) -> tuple[tuple[QueueRecord, ...], bool]:
+        """Like `route_all`, and whether the message passes the exchange `via`."""
+        node = self.exchanges.get(exchange)
+        if node is None:
+            return (), False
+        route, _, visited = self._walk(node, routing_keys, message)
+        return route, self.exchanges[via] in visited
 
     def trace(
         self, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
@@ -305,6 +326,7 @@ class Vhost:
         del self.exchanges[node.record.name]
         self._rows.drop(RowKind.EXCHANGE, node.record.uid)
         self._links -= ALTERNATE in node.record.arguments
+        self._alternates -= Counter({str(node.record.arguments.get(ALTERNATE)): 1})
         return bindings
 
     def _auto_delete(self, removed: Iterable[Binding]) -> None:

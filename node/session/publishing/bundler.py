@@ -22,13 +22,17 @@ if TYPE_CHECKING:
 
 
 class Bundler:
-    """Sorts the messages of a burst into bundles. `first_seq` is their first confirm number; 0 without confirms."""
+    """Sorts the messages of a burst into bundles. `first_seq` is their first confirm number; 0 without confirms.
 
-    __slots__ = ("_bundles", "_lanes", "_next_seq", "_publisher", "_receipt_by_groups", "_receipts", "_uids")
+    Attributes:
+        next_seq: of the next message. Raise it for messages that are confirmed elsewhere.
+    """
+
+    __slots__ = ("_bundles", "_lanes", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "next_seq")
 
     def __init__(self, publisher: "Publisher", first_seq: int) -> None:
         self._publisher = publisher
-        self._next_seq = first_seq
+        self.next_seq = first_seq
         self._bundles: dict[RoutePlan, tuple[Bundle, Receipt]] = {}
         self._receipts: list[Receipt] = []
         self._receipt_by_groups: dict[tuple[int, ...], Receipt] = {}  # those that any bundle may join
@@ -55,9 +59,9 @@ class Bundler:
         if dedup_ids:
             bundle.dedup_ids += dedup_ids
         receipt.size_bytes += size_bytes
-        first_seq = self._next_seq
+        first_seq = self.next_seq
         if first_seq:
-            self._next_seq = first_seq + count
+            self.next_seq = first_seq + count
             if receipt.ranges and receipt.ranges[-1][1] + 1 == first_seq:
                 receipt.ranges[-1] = (receipt.ranges[-1][0], first_seq + count - 1)
             else:
@@ -94,9 +98,9 @@ class Bundler:
 
     def _confirm_unstored(self, count: int, size_bytes: int) -> None:
         """Confirm the next messages of the burst, which no group has to store."""
-        if self._next_seq:
-            self._publisher.confirm([(self._next_seq, self._next_seq + count - 1)])
-            self._next_seq += count
+        if self.next_seq:
+            self._publisher.confirm([(self.next_seq, self.next_seq + count - 1)])
+            self.next_seq += count
         self._publisher.session.release(size_bytes)
 
     def _begin(self, plan: "RoutePlan") -> tuple[Bundle, Receipt]:
@@ -112,7 +116,7 @@ class Bundler:
 
     def _receipt(self, plan: "RoutePlan") -> Receipt:
         """The receipt of all that go to the same groups; a new one where a reply counts the messages of a bundle."""
-        if plan.may_refuse and self._next_seq:
+        if plan.may_refuse and self.next_seq:
             receipt: Receipt = RefusableReceipt(self._publisher, plan)
         elif plan.groups in self._receipt_by_groups:
             return self._receipt_by_groups[plan.groups]

@@ -69,7 +69,7 @@ class RoutePlan:
 
     def with_options(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
         """The plan for messages that have the same route and these options."""
-        if len(options.bcc) > BCC_BYTES_MAX:
+        if len(options.bcc) > BCC_BYTES_MAX or options.source_uid:
             return self._new_variant(options, has_dedup_ids=has_dedup_ids)
         plan = self._variants.get((options, has_dedup_ids))
         if plan is None:
@@ -171,10 +171,18 @@ class PlanCache:
             self._by_key.clear()
         self._by_key[key] = CacheEntry(exchange, plan)
 
-    def to(self, records: "Sequence[QueueRecord]") -> RoutePlan:
+    def evict(self, key: Hashable) -> None:
+        entry = self._by_key.pop(key, None)
+        if entry is not None and entry.count:
+            self._account(entry.exchange, entry.plan.uids, entry.count)
+
+    def to(self, records: "Sequence[QueueRecord]", inboxes: "Sequence[tuple[int, int]]" = ()) -> RoutePlan:
+        """The plan for these queues and inboxes; see `Targets`."""
         by_group: dict[int, list[int]] = {}
         for record in records:
             by_group.setdefault(record.group, []).append(record.uid)
+        for group, uid in inboxes:
+            by_group.setdefault(group, []).append(uid)
         route = tuple([(group, tuple(uids)) for group, uids in by_group.items()])
         plan = self._by_route.get(route)
         if plan is None:

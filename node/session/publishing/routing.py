@@ -7,6 +7,7 @@ the directives of such a message (`directives.py`) are part of its plan.
 from typing import TYPE_CHECKING, NamedTuple
 
 from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.topics.names import topic_of
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.session import direct_reply
 from node.session.access_control import check_access, check_topic, topic_error
@@ -17,6 +18,9 @@ from node.session.publishing.messages import Messages
 from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, options_for
 
 if TYPE_CHECKING:
+    from collections.abc import Hashable, Sequence
+
+    from node.broker.metadata.records import QueueRecord
     from node.message.published_run import PublishedRun
     from node.session.client import ClientSession
     from node.session.publishing.publisher import Publisher
@@ -64,6 +68,9 @@ def route(
         if is_current:
             raise
         return [], None
+    topics = session.context.topics
+    if not is_current and topics.is_behind and topics.concerns(session.vhost, messages.destination.exchange):
+        return [], None
     try:
         parts, error = _parts(publisher, run, messages)
     except QueueMoving:
@@ -85,7 +92,7 @@ def _parts(
     plan = _plan_for(session, messages, ())
     if not messages.was_inspected:
         if plan.groups:
-            session.plans.keep(args, messages.destination.exchange, plan)
+            _keep(session, args, messages, plan)
         return [Part(plan, count, packed, len(packed))], None
     parts: list[Part] = []
     size = 0  # messages that follow each other and go by `plan`
@@ -129,7 +136,7 @@ def _special_parts(publisher: "Publisher", messages: Messages) -> tuple[list[Par
                 and not messages.was_inspected
                 and (not directives.keys or _are_short(directives.keys))
             ):
-                session.plans.keep(key, messages.destination.exchange, plan)
+                _keep(session, key, messages, plan)
         options = (
             options_for(session.node, plan.groups, directives.options)
             if directives.keys
@@ -145,6 +152,13 @@ def _special_parts(publisher: "Publisher", messages: Messages) -> tuple[list[Par
             Part(plan, 1, stored, len(record), (directives.dedup_id,) if directives.dedup_id else ())
         )
     return parts, None
+
+
+def _keep(session: "ClientSession", key: "Hashable", messages: Messages, plan: "RoutePlan") -> None:
+    exchange, routing_key, _ = messages.destination
+    topics, vhost = session.context.topics, session.vhost
+    if not topics.concerns(vhost, exchange) or topics.watch(vhost, topic_of(routing_key), session.plans, key):
+        session.plans.keep(key, exchange, plan)
 
 
 def _are_short(keys: tuple[str, ...]) -> bool:
@@ -168,7 +182,12 @@ def _plan_for(session: "ClientSession", messages: Messages, more_keys: tuple[str
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):
         group, uid = reply
         return ReplyPlan(((group, (uid,)),))
-    if more_keys:
+    topics = session.context.topics
+    records: Sequence[QueueRecord]
+    inboxes: Sequence[tuple[int, int]] = ()
+    if topics.concerns(session.vhost, exchange):
+        records, inboxes = topics.route(session.vhost, exchange, (routing_key, *more_keys), messages)
+    elif more_keys:
         records = (
             metadata.topology.route_all(session.vhost, exchange, (routing_key, *more_keys), messages) or ()
         )
@@ -178,4 +197,4 @@ def _plan_for(session: "ClientSession", messages: Messages, more_keys: tuple[str
         raise QueueMoving
     for record in records:
         session.context.queue_creator.ensure(record)
-    return RETURN_PLAN if is_mandatory and not records else session.plans.to(records)
+    return RETURN_PLAN if is_mandatory and not (records or inboxes) else session.plans.to(records, inboxes)

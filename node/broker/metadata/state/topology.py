@@ -159,6 +159,17 @@ class Topology:
         host = self._vhosts.get(vhost)
         return host.route_all(exchange, routing_keys, message) if host is not None else None
 
+    def may_lead_to(self, vhost: str, exchange: str) -> bool:
+        """Whether a message can come to a predeclared exchange from another one."""
+        return vhost in self._vhosts and self._vhosts[vhost].may_lead_to(exchange)
+
+    def route_via(
+        self, vhost: str, exchange: str, routing_keys: Sequence[str], message: RoutableMessage, via: str
+    ) -> tuple[tuple[QueueRecord, ...], bool]:
+        """As `route_all`, and whether the message passes the predeclared exchange `via`."""
+        host = self._vhosts.get(vhost)
+        return host.route_via(exchange, routing_keys, message, via) if host is not None else ((), False)
+
     def trace(
         self,
         vhost: str,

@@ -1,0 +1,189 @@
+"""Routes through `amq.topic` to MQTT's subscribers, whoever publishes.
+
+Their filters are no bindings: they match the true levels of a topic, and they change all the time. So a change evicts
+only the cached plans of the topics that the filter matches, and publishers to other exchanges notice nothing.
+"""
+
+from collections.abc import Callable, Hashable
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from cluster.types import transient_group_of
+from node.broker.queues import commands
+from node.broker.topics.filter_trie import FilterTrie
+from node.broker.topics.names import topic_of
+from node.broker.topics.topic_tree import TopicTree
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from node.broker.exchanges.routable import RoutableMessage
+    from node.broker.metadata.records import QueueRecord
+    from node.broker.metadata.subscriptions import Subscription
+    from node.session.ports import NodePort
+    from node.session.publishing.route_cache import PlanCache
+
+TOPIC_EXCHANGE: Final = "amq.topic"
+WATCHED_MAX: Final = 65_536
+"""Cached plans that depend on filters. If there are more, all are evicted."""
+
+Filters = dict[str, FilterTrie[int, None]]
+"""The filters of another node's clean sessions, by vhost."""
+
+
+class Targets(NamedTuple):
+    """Where a message goes. `inboxes` has the group and the uid for each node whose clean sessions want it."""
+
+    queues: "Sequence[QueueRecord]"
+    inboxes: "Sequence[tuple[int, int]]" = ()
+
+
+class TopicRoutes:
+    """Finds the subscribers of a topic, and keeps cached plans up to date.
+
+    Args:
+        clear_plans: empties all route caches of the node.
+
+    Attributes:
+        local: the filters of this node's clean sessions, by vhost.
+        remote: by node.
+        version: rises with every change of a filter.
+    """
+
+    __slots__ = (
+        "_clear_plans", "_flooded", "_has_changed", "_node", "_revision_min", "_watched", "_watched_count", "local",
+        "remote", "version",
+    )  # fmt: skip
+
+    def __init__(self, node: "NodePort", clear_plans: Callable[[], None]) -> None:
+        self._node = node
+        self._clear_plans = clear_plans
+        self.local: dict[str, FilterTrie[Any, Subscription]] = {}
+        self.remote: dict[int, Filters] = {}
+        self._flooded: tuple[int, ...] = ()
+        self._revision_min = 0
+        self._watched: dict[str, TopicTree[list[tuple[PlanCache, Hashable]]]] = {}
+        self._watched_count = 0
+        self._has_changed = False
+        self.version = 0
+
+    # Routing
+
+    def concerns(self, vhost: str, exchange: str) -> bool:
+        """Whether a message to this exchange may reach a subscriber. Never in a cluster that has had no MQTT client."""
+        metadata = self._node.metadata
+        if not (self._has_changed or metadata.mqtt.shard_count):
+            return False
+        return exchange == TOPIC_EXCHANGE or (
+            exchange != "" and metadata.topology.may_lead_to(vhost, TOPIC_EXCHANGE)
+        )
+
+    def route(
+        self, vhost: str, exchange: str, routing_keys: "Sequence[str]", message: "RoutableMessage"
+    ) -> Targets:
+        """Route an AMQP message. Its first routing key is its topic."""
+        topology = self._node.metadata.topology
+        queues, is_reached = topology.route_via(vhost, exchange, routing_keys, message, TOPIC_EXCHANGE)
+        return (
+            self.with_subscribers(queues, vhost, topic_of(routing_keys[0])) if is_reached else Targets(queues)
+        )
+
+    def with_subscribers(
+        self,
+        queues: "Sequence[QueueRecord]",
+        vhost: str,
+        topic: str,
+        *,
+        sender: int = 0,
+        is_local: bool = True,
+    ) -> Targets:
+        """Add the subscribers of a topic to the queues that bindings lead to.
+
+        Args:
+            sender: the uid of the publisher's own queue, for the option No Local.
+            is_local: False: the caller delivers to this node's clean sessions itself.
+        """
+        node = self._node
+        metadata = node.metadata
+        if matched := metadata.mqtt.matching(vhost, topic):
+            uids = {
+                uid
+                for each in matched
+                for uid, options in each.items()
+                if uid != sender or not options.no_local
+            }
+            found = map(metadata.topology.queue_by_uid, sorted(uids.union([queue.uid for queue in queues])))
+            queues = [queue for queue in found if queue is not None]
+        nodes = [*self._flooded]
+        nodes += [
+            peer
+            for peer, filters in self.remote.items()
+            if peer not in self._flooded and vhost in filters and filters[vhost].matching(topic)
+        ]
+        if is_local and vhost in self.local and self.local[vhost].matching(topic):
+            nodes.append(node.node_id)
+        if not nodes:
+            return Targets(queues)
+        inbox = commands.INBOX | metadata.vhosts.uid_of(vhost)
+        groups = map(transient_group_of, sorted(nodes))
+        return Targets(queues, [(group, inbox) for group in groups if node.has_group(group)])
+
+    @property
+    def is_behind(self) -> bool:
+        """Another node has acknowledged a subscription that the metadata here still lacks. Route after a barrier."""
+        return self._revision_min > self._node.metadata.revision
+
+    # Cached plans
+
+    def watch(self, vhost: str, topic: str, plans: "PlanCache", key: Hashable) -> bool:
+        """Evict `key` from `plans` when a filter of the topic changes. False: do not cache it now."""
+        if self.is_behind:
+            return False
+        if self._watched_count >= WATCHED_MAX:
+            self.evict_all()
+        tree = self._watched.get(vhost)
+        if tree is None:
+            tree = self._watched[vhost] = TopicTree()
+        if (watchers := tree.get(topic)) is None:
+            tree.put(topic, [(plans, key)])
+        else:
+            watchers.append((plans, key))
+        self._watched_count += 1
+        return True
+
+    def changed(self, vhost: str, topic_filter: str) -> None:
+        """A filter has come or gone."""
+        self._note_change()
+        tree = self._watched.get(vhost)
+        if tree is None:
+            return
+        for topic, watchers in list(tree.matching(topic_filter)):
+            tree.pop(topic)
+            self._watched_count -= len(watchers)
+            for plans, key in watchers:
+                plans.evict(key)
+
+    def flood(self, nodes: tuple[int, ...]) -> None:
+        """Send every message to these nodes: they have clients, and their filters are not known here."""
+        if nodes != self._flooded:
+            self._flooded = nodes
+            self.evict_all()
+
+    def expect(self, revision: int) -> None:
+        """Route no more messages until the metadata has this revision."""
+        self._revision_min = max(self._revision_min, revision)
+        if self.is_behind:
+            self.evict_all()
+
+    def evict_all(self) -> None:
+        self._note_change()
+        watched, self._watched, self._watched_count = self._watched, {}, 0
+        for tree in watched.values():
+            for _, watchers in tree.items():  # noqa: PERF102 - no dict
+                for plans, key in watchers:
+                    plans.evict(key)
+
+    def _note_change(self) -> None:
+        self.version += 1
+        if not self._has_changed:  # the plans so far are not watched
+            self._has_changed = True
+            self._clear_plans()
