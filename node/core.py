@@ -27,12 +27,16 @@ from node.control.alarms import propagate_alarms
 from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
 from node.control.leader_tasks import LeaderTaskRunner
+from node.control.mqtt_cleanup import MqttCleanup
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
 from node.control.usage_reports import UsageReports
+from node.protocols.mqtt.options import MqttOptions
+from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.wills import WillSender
 from node.relay.endpoint import NoteKind, RelayEndpoint
 from node.relay.postbox import Postbox
 from node.session.context import SessionOptions
@@ -64,6 +68,7 @@ class NodeCore:
         draw: Callable[[int, int], int],
         draw_bytes: Callable[[int], bytes],
         now_ms: int,
+        mqtt: MqttOptions | None = None,
     ) -> None:
         """Args: draw: a random integer within bounds; draw_bytes: so many random bytes."""
         self.node_id = options.node
@@ -81,12 +86,14 @@ class NodeCore:
         self.names: Mapping[int, str] = self.host.membership.names
         self.frontend = Frontend(sessions, self)
         self.frontend.fence(self.host.leases.lapsed)
+        self.mqtt = MqttService(mqtt or MqttOptions(), self, self.frontend)
+        self._mqtt_cleanup = MqttCleanup(self.host, self.metadata, self.shards, self.mqtt)
         self.relay = self.host.relay.port = RelayEndpoint(self.host, self.frontend.on_records)
         self._open_reports()
         self._placement = QueuePlacement(self.host, self.metadata)
         self._reconciler = Reconciler(self.host, self.metadata, self.queues)
         self._leader_tasks = LeaderTaskRunner(
-            self.host, self.queues, self._reconciler, self.frontend.dead_lettering
+            self.host, self.queues, self._reconciler, self.frontend.dead_lettering, WillSender(self.mqtt)
         )
         self.mover = MoveCoordinator(self.host, self.metadata, self.shards, self.frontend)
         self.move_policy = MovePolicy(self.host, self.metadata, self.shards, self.mover)
@@ -200,6 +207,19 @@ class NodeCore:
     def random_bytes(self, size_bytes: int) -> bytes:
         return self._draw_bytes(size_bytes)
 
+    # -- MqttPort --------------------------------------------------------------------------------------
+
+    @property
+    def shard_count(self) -> int:
+        return self.host.roster.shard_count
+
+    def cluster_ms(self) -> int:
+        return self.host.transient.time.now()
+
+    def reachable_peers(self) -> dict[int, int]:
+        peers = self.host.peers
+        return {link.owner: peers[link.owner].boot for link in self.host.links.values() if link.via}
+
     # -- for the driver -------------------------------------------------------------------------------
 
     def receive(self, envelope: Envelope) -> None:
@@ -225,6 +245,8 @@ class NodeCore:
         propagate_alarms(self.host, self.frontend, self.node_id, self.names)
         self.relay.tick()
         self.frontend.tick()
+        self.mqtt.tick()
+        self._mqtt_cleanup.tick()
         self._flows.tick()
         self._leader_tasks.tick()
         self._ticks += 1
@@ -234,6 +256,7 @@ class NodeCore:
             self._placement.recount()
             self.usage_reports.report()
             self._reconciler.start_pass()
+            self._mqtt_cleanup.start_pass()
             self.mover.sweep()
             self.move_policy.start_pass()
         self._reconciler.sync_queues()
@@ -245,9 +268,15 @@ class NodeCore:
 
     def has_pending_work(self) -> bool:
         has_flows = self._flows.is_urgent and bool(self._flows.arrived)
-        return has_flows or self.frontend.has_pending_work() or self.host.has_pending_work()
+        return (
+            has_flows
+            or self.frontend.has_pending_work()
+            or self.host.has_pending_work()
+            or self.mqtt.has_pending_work()
+        )
 
     def take_output(self) -> list[Output]:
+        self.mqtt.step()
         return self.frontend.take_output()
 
     def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:
@@ -282,22 +311,24 @@ class NodeCore:
             self._flows.report()
         if self._postbox.waiting:
             self._postbox.send(self.host.addressed)
-        outputs = self.frontend.take_output()
+        outputs = self.take_output()
         if self.host.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
         self.host.transient.evict_dead()
         turn = self.host.close_turn()
         turn.resets, turn.outputs = resets, outputs
-        turn.more = turn.more or self.frontend.has_work
+        turn.more = turn.more or self.frontend.has_work or self.mqtt.has_pending_work()
         return turn
 
     def _dispatch(self, turn: Turn) -> None:
         frontend = self.frontend
         for group in turn.lost:
             self._forwarded.pop(group, None)
+            self.mqtt.on_link_restarted(group)
             frontend.on_group_lost(group)
         for group in turn.unreachable:
             self._forwarded.pop(group, None)
+            self.mqtt.on_link_restarted(group)
             frontend.on_group_unreachable(group)
         for group in turn.resets:
             self._queue_queries = {
@@ -305,6 +336,7 @@ class NodeCore:
             }
             self.relay.cache.clear()  # a recovery may give the indexes to other entries
             frontend.on_group_reset(group)
+            self.mqtt.on_group_reset(group)
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
                 for effect in effects:

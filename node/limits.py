@@ -60,6 +60,11 @@ MQTT_TOPIC_LEVELS_MAX: Final = 200
 """Below the first level of a topic or filter, as in Mosquitto. Each is a step in matching."""
 MQTT_FILTERS_MAX: Final = 10_000
 """In one SUBSCRIBE or UNSUBSCRIBE, which is handled in one turn. Home Assistant sends 500."""
+MQTT_SUBSCRIPTIONS_MAX: Final = 50_000
+MQTT_FILTERS_SIZE_MAX: Final = 4 * 1024 * 1024
+"""Filters of one session, and their characters together. Every node keeps them. Home Assistant has some thousands."""
+MQTT_SHARES_MAX: Final = 1_000
+"""Shared subscriptions of one session. Each is a consumer that every acknowledgement of the client looks at."""
 MQTT_RECEIVE_MAX: Final = 1024
 """Unacknowledged publishes of a client at QoS 1 and 2: enough to keep a replicated queue busy."""
 MQTT_TOPIC_ALIASES_MAX: Final = 64

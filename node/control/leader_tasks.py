@@ -7,11 +7,12 @@ from node.broker.backfill import Backfiller
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.control.reconciler import Reconciler
+from node.protocols.mqtt.session.wills import WillSender
 from node.session.dead_lettering import DeadLetterForwarders
 
 
 class LeaderTaskRunner:
-    """Fires timers, deletes expired queues, forwards dead letters, resumes long assignments, and backfills."""
+    """Fires timers, deletes expired queues, forwards dead letters and wills, resumes assignments, and backfills."""
 
     def __init__(
         self,
@@ -19,11 +20,13 @@ class LeaderTaskRunner:
         queues: Mapping[int, QueueMachine],
         reconciler: Reconciler,
         dead_lettering: DeadLetterForwarders,
+        wills: WillSender,
     ) -> None:
         self._host = host
         self._queues = queues
         self._reconciler = reconciler
         self._dead_lettering = dead_lettering
+        self._wills = wills
         self._backfiller = Backfiller(host.repair.entry, host.submit)
         self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
 
@@ -42,7 +45,7 @@ class LeaderTaskRunner:
                 self._dead_lettering.leave(group)
 
     def tick(self) -> None:
-        if self._dead_lettering.groups:
+        if self._dead_lettering.groups or self._pending:
             self.run()
         self._fire_queue_timers()
         for group, machine in self._queues.items():
@@ -68,5 +71,6 @@ class LeaderTaskRunner:
             )
         else:
             self._dead_lettering.leave(group)
+        self._wills.send(group, machine.mqtt.due_wills())
         if tasks.unfinished and not self._host.stream(group).is_busy:
             self._host.submit(group, commands.tick())

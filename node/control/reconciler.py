@@ -36,6 +36,7 @@ class Reconciler:
         self._metadata = metadata
         self._topology = metadata.topology
         self._queues = queues
+        self._passes = 0
         self._to_sync: list[int] = []  # uids that `sync_queues` has yet to check
         self._deleting: set[int] = set()  # uids of expired queues whose deletion is submitted
         # By group: (epoch, position) in the origin stream.
@@ -44,6 +45,7 @@ class Reconciler:
     def start_pass(self) -> None:
         """Delete orphans and, if the last sweep has ended, give `sync_queues` all queues of the groups led here."""
         self._deleting.clear()
+        self._passes += 1
         budget = DELETIONS_MAX
         is_sweep_done = not self._to_sync
         for group, machine in self._queues.items():
@@ -114,11 +116,14 @@ class Reconciler:
         return len(orphans)
 
     def _prune_dead_letter_sources(self, group: int, machine: QueueMachine) -> None:
-        """A deleted queue sends no more dead letters, so its deduplication state can go."""
-        for uid in machine.source_uids()[:DELETIONS_MAX]:
+        """A deleted queue sends no more dead letters, nor does its MQTT session publish: forget their numbers."""
+        sources = machine.source_uids()
+        start = self._passes * DELETIONS_MAX % len(sources) if len(sources) > DELETIONS_MAX else 0
+        for source in sources[start : start + DELETIONS_MAX]:
+            uid = source & ~commands.NUMBERED
             is_gone = self._is_creation_applied(uid) and self._topology.queue_by_uid(uid) is None
             if is_gone and uid not in self._metadata.uid_gaps:
-                self._host.submit(group, commands.drop_source(uid))
+                self._host.submit(group, commands.drop_source(source))
 
     def _is_creation_applied(self, uid: int) -> bool:
         return uid <= self._metadata.revision

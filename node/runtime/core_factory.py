@@ -11,13 +11,14 @@ from cluster.host import HostOptions
 from cluster.ports import LogStore
 from node import __version__
 from node.broker.version import NEWEST
-from node.config.settings import Config, ConfigError
+from node.config.settings import Config
 from node.core import NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
 from node.net.client_socket import SessionFactory
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.mqtt.options import MqttOptions
+from node.protocols.mqtt.session.session import MqttSession
 from node.runtime.client_ports import ClientPort
 from node.runtime.local_roster import LocalRoster
 from node.session.context import SessionOptions
@@ -48,16 +49,17 @@ def make_core(
         draw=rng.randint,
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
+        mqtt=mqtt_options(config),
     )
     core.move_policy.is_enabled = config.move_queues
     return core
 
 
-def sessions_of(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:  # noqa: ARG001
+def sessions_of(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
     """The session factory of a port."""
     if not port.is_mqtt:
         return amqp_sessions(config)
-    raise ConfigError(f"{port.setting}: this build has no sessions for MQTT")
+    return partial(MqttSession, service=core.mqtt, is_websocket=port.is_websocket)
 
 
 def mqtt_options(config: Config) -> MqttOptions:

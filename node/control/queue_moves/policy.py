@@ -155,6 +155,7 @@ class MovePolicy:
         if (
             record is None
             or uid > self._revisions[0]
+            or self._metadata.mqtt.is_session_queue(uid)
             or self._host.now_ms < self._backoffs.get(uid, (0, 0))[0]
         ):
             return False

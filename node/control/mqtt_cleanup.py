@@ -1,0 +1,70 @@
+"""What the leader of a shard does for MQTT: it ends what has lost its owner.
+
+A session and its queue are in two groups, and so are a vhost and its retained messages. The node that changes one may
+die before it has changed the other.
+"""
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from cluster.host import Host
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.machine import QueueMachine
+from node.protocols.mqtt.session.service import MqttService
+
+if TYPE_CHECKING:
+    from node.broker.metadata.subscriptions import MqttQueue
+
+SWEPT_MAX = 100
+"""Queues that one tick looks at."""
+
+
+class MqttCleanup:
+    def __init__(
+        self, host: Host, metadata: MetadataMachine, shards: Mapping[int, QueueMachine], service: MqttService
+    ) -> None:
+        self._host = host
+        self._metadata = metadata
+        self._shards = shards
+        self._service = service
+        self._sweep: Iterator[MqttQueue] | None = None
+        self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
+        self._unused_before: dict[int, None] = {}
+
+    def start_pass(self) -> None:
+        """Drop the state of deleted vhosts and, if the last sweep has ended, begin the next."""
+        metadata = self._metadata
+        if not metadata.mqtt.shard_count:
+            return
+        for gid, machine in self._shards.items():
+            for uid in machine.mqtt.vhosts() if self._host.handles[gid].leads else ():
+                if uid <= metadata.revision and metadata.vhosts.name_of(uid) is None:
+                    self._host.submit(gid, mqtt_commands.drop_vhost(uid))
+        if self._sweep is None:
+            self._sweep, self._unused_before, self._unused = metadata.mqtt.queues(), self._unused, {}
+
+    def tick(self) -> None:
+        if self._sweep is None:
+            return
+        queues = list(islice(self._sweep, SWEPT_MAX))
+        if len(queues) < SWEPT_MAX:
+            self._sweep = None
+        for queue in queues:
+            record = self._metadata.topology.queue_by_uid(queue.uid)
+            if record is not None and record.group in self._shards and self._host.handles[record.group].leads:
+                self._check(queue, record.group)
+
+    def _check(self, queue: "MqttQueue", gid: int) -> None:
+        """A session that this replica has not applied yet has a higher uid than all that it has."""
+        machine = self._shards[gid]
+        if not machine.has_queue(queue.uid) or machine.counts(queue.uid)[2]:
+            return
+        if queue.session:
+            if queue.session <= machine.mqtt.last_session and not machine.mqtt.has_session(queue.session):
+                self._host.submit(gid, mqtt_commands.expire_queue(queue.uid))
+        elif not any(self._metadata.mqtt.kept_members(queue.vhost, share) for share in queue.filters):
+            self._unused[queue.uid] = None
+            if queue.uid in self._unused_before:
+                self._service.queue_expiry.suspect(queue.uid)

@@ -1,0 +1,1 @@
+"""What MQTT's packets do: sessions, subscriptions, publishing and delivery."""

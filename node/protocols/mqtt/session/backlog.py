@@ -1,0 +1,160 @@
+"""The messages that wait for a client with a clean session: for its socket, or for its Receive Maximum.
+
+The retained messages of a new subscription have their place in this order, too. They are read page by page as the
+client takes them, and live messages wait behind them. So an older value never follows a newer one.
+"""
+
+from collections import deque
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from node.protocols.mqtt.session.delivery import Options, size_of
+from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.session.retained import Replay
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.pending_requests import Callback
+
+if TYPE_CHECKING:
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.outbound import Outbound
+
+CROWDED_BYTES_MAX: Final = 256 << 10
+"""The limit of one backlog while all of them together exceed the node's budget."""
+
+
+class _Waiting(NamedTuple):
+    header: "Header"
+    payloads: list[bytes]
+    size_bytes: int
+    options: "Subscription | Options"
+
+
+class Backlog:
+    """Stands for its session in the tries of filters. An idle one has no deque."""
+
+    __slots__ = ("_items", "_outbound", "session", "size_bytes")
+
+    def __init__(self, outbound: "Outbound") -> None:
+        self._outbound = outbound
+        self.session = outbound.session
+        self._items: deque[_Waiting | Replay] | None = None
+        self.size_bytes = 0
+
+    @property
+    def message_count(self) -> int:
+        return sum([len(item.payloads) for item in self._items or () if isinstance(item, _Waiting)])
+
+    def send(
+        self, header: "Header", payloads: list[bytes], size_bytes: int, options: "Subscription | Options"
+    ) -> None:
+        """Send messages now, or when it is their turn. A full backlog drops QoS 0; other messages end the session."""
+        session, outbound = self.session, self._outbound
+        if session.ended:
+            return
+        has_ids = header.qos and options.qos
+        if not self._items and self._may_write() and not (has_ids and len(payloads) > outbound.credit):
+            outbound.write(header, payloads, outbound.new_ids(len(payloads)) if has_ids else (), options)
+        elif not self._is_full():
+            self._append(_Waiting(header, payloads, size_bytes, options))
+            self.flush()
+        elif has_ids:
+            self._give_up()
+        else:
+            session.service.counters.dropped += len(payloads)
+
+    def reserve(self, replay: Replay) -> None:
+        """Keep the place for retained messages. Call `flush` when the replay may begin."""
+        if self._is_full():
+            self._give_up()
+        else:
+            self._append(replay)
+
+    def flush(self) -> bool:
+        """Write what the socket and the credit allow."""
+        items, session = self._items, self.session
+        while items:
+            item = items[0]
+            if isinstance(item, Replay):
+                if not item.is_done:
+                    self._read_page(item)
+                    break
+                self._pop()
+            elif item.header.is_expired(session.service.node.cluster_ms()):
+                self._pop()
+            elif not self._may_write():
+                session.stall(self)
+                return False
+            elif not self._write_some(item):
+                break
+        session.stalled.pop(session.id, None)
+        if not items:
+            self._items = None
+        return False
+
+    def clear(self) -> None:
+        self._account(-self.size_bytes)
+        self._items = None
+
+    def _may_write(self) -> bool:
+        session = self.session
+        return (
+            session.writable and session.budget_bytes > 0 and session.context.output_budget.may_send(session)
+        )
+
+    def _write_some(self, item: _Waiting) -> bool:
+        header, payloads, _, options = item
+        outbound, has_ids = self._outbound, header.qos and options.qos
+        count = min(len(payloads), outbound.credit) if has_ids else len(payloads)
+        if count <= 0:
+            return False
+        self._pop()
+        if rest := payloads[count:]:
+            payloads = payloads[:count]
+            self._prepend([_Waiting(header, rest, item.size_bytes - size_of(header, payloads), options)])
+        outbound.write(header, payloads, outbound.new_ids(count) if has_ids else (), options)
+        return True
+
+    def _read_page(self, replay: Replay) -> None:
+        if replay.is_waiting:
+            return
+        replay.is_waiting = True
+        session = self.session
+
+        def received(page: object) -> None:
+            replay.is_waiting = False
+            if not session.ended:
+                self._prepend([
+                    _Waiting(header, payloads, size_of(header, payloads), options)
+                    for header, payloads, options in replay.take(page)
+                ])  # fmt: skip
+                self.flush()
+
+        replay.request(session.requests.issue(Callback(received, session), replay.shard, has_deadline=False))
+
+    def _is_full(self) -> bool:
+        service = self.session.service
+        is_crowded = service.counters.backlog_bytes > service.context.options.budget_bytes_max
+        return self.size_bytes >= (CROWDED_BYTES_MAX if is_crowded else service.options.backlog_bytes_max)
+
+    def _give_up(self) -> None:
+        text = f"{self.size_bytes} bytes of messages wait for the client: take them faster, or use a kept session"
+        self.session.leave(Refusal(Reason.QUOTA_EXCEEDED, text))
+
+    def _append(self, item: _Waiting | Replay) -> None:
+        if self._items is None:
+            self._items = deque()
+        self._items.append(item)
+        self._account(item.size_bytes)
+
+    def _prepend(self, items: list[_Waiting]) -> None:
+        assert self._items is not None, "they take the place of another item"
+        self._items.extendleft(reversed(items))
+        self._account(sum([item.size_bytes for item in items]))
+
+    def _pop(self) -> None:
+        assert self._items is not None, "the caller has seen an item"
+        self._account(-self._items.popleft().size_bytes)
+
+    def _account(self, change: int) -> None:
+        self.size_bytes += change
+        self.session.service.counters.backlog_bytes += change

@@ -1,0 +1,146 @@
+"""The begin and the end of a connection at its session's home shard.
+
+One command there makes this connection the owner of the session, stores its will, and ends the connection of the last
+owner, on whichever node that is.
+"""
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Rejection, SessionOpened
+from node.broker.queues.commands import mqtt as mqtt_commands
+from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.protocols.mqtt.records import pack_records
+from node.protocols.mqtt.session import login
+from node.protocols.mqtt.session.permissions import publish_error
+from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.pending_requests import Callback
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.connection.events import Connect
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.session.sequencer import Script
+
+ASSIGNED_ID_BYTES: Final = 12
+NOT_UPGRADED: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
+
+
+def connect(session: "MqttSession", packet: "Connect") -> "Script":
+    node, service = session.node, session.service
+    session.client_id = packet.client_id or f"warren-{node.random_bytes(ASSIGNED_ID_BYTES).hex()}"
+    session.expiry_s = min(packet.session_expiry_s, service.options.session_expiry_s_max)
+    vhost = yield from login.log_in(session, packet)
+    yield from _await_shards(session, vhost)
+    login.check_vhost(session, vhost)
+    if packet.will is not None and (error := publish_error(session, vhost, packet.will.header.topic)):
+        raise Refusal(Reason.NOT_AUTHORIZED, f"its will: {error}")
+    _open_session(session, vhost, packet)
+    opened = yield
+    if opened is Rejection.OTHER_USER:
+        text = f"the session of client id {session.client_id[:100]!r} is another user's: choose another id"
+        raise Refusal(Reason.NOT_AUTHORIZED, text)
+    assert isinstance(opened, SessionOpened), opened
+    _enter(session, vhost)
+    session.is_kept = opened.is_present or session.expiry_s > 0
+    if opened.is_present:
+        yield from _resume(session, opened)
+    if opened.has_will_pending:  # the old will must come before what the client publishes now
+        uid = node.metadata.vhosts.uid_of(vhost)
+        node.submit(
+            session.home, mqtt_commands.await_will(session.request(session.home), uid, session.client_id)
+        )
+        yield
+    if not session.mqtt.closing:
+        yield from _accept(session, packet, opened)
+
+
+def _await_shards(session: "MqttSession", vhost: str) -> "Script":
+    """A cluster that has just started needs a moment to commit its version."""
+    service, node = session.service, session.node
+    deadline_ms = node.now_ms() + HANDSHAKE_TIMEOUT_MS
+    while not (
+        service.has_joined()
+        and service.is_ready(service.shard_of(vhost, session.client_id))
+        and service.is_ready(service.shard_of(vhost))
+    ):
+        if node.now_ms() > deadline_ms:
+            raise Refusal(Reason.SERVER_UNAVAILABLE, NOT_UPGRADED)
+        service.await_tick(session.request(METADATA_GROUP))
+        yield
+    session.home = service.shard_of(vhost, session.client_id)
+
+
+def _open_session(session: "MqttSession", vhost: str, packet: "Connect") -> None:
+    """The reply has a waiter of its own: if the client is gone by then, its session must still be closed."""
+
+    def answered(value: object) -> None:
+        if isinstance(value, SessionOpened):
+            session.uid = value.session
+            session.service.sessions[session.id] = session
+        if session.ended:
+            end_connection(session, 0)
+        else:
+            session.script.answered(value)
+
+    will = packet.will
+    command = mqtt_commands.open_session(
+        session.requests.issue(Callback(answered, session), session.home, has_deadline=False),
+        session.id,
+        session.node.metadata.vhosts.uid_of(vhost),
+        session.client_id,
+        session.user,
+        clean_start=packet.clean_start,
+        expiry_s=session.expiry_s,
+        will=pack_records(will.header, [will.payload]) if will is not None else b"",
+        will_delay_s=will.delay_s if will is not None else 0,
+    )
+    session.node.submit(session.home, command)
+
+
+def _enter(session: "MqttSession", vhost: str) -> None:
+    context = session.context
+    session.vhost = vhost
+    session.traffic = context.counters.vhost(vhost)
+    context.counters.churn.connection_created += 1
+    context.throttles.apply_limits(session)
+    login.check_vhost(session, vhost)  # the user or the vhost may have been deleted meanwhile
+
+
+def _resume(session: "MqttSession", opened: SessionOpened) -> "Script":
+    if opened.next_number > 1:
+        session.publishing.resume(opened.next_number, dict(opened.received))
+    session.node.barrier(session.request(METADATA_GROUP))
+    yield
+    yield from session.kept_subscriptions.resume(opened.queue_uid)
+
+
+def _accept(session: "MqttSession", packet: "Connect", opened: SessionOpened) -> "Script":
+    session.has_will = True
+    session.mqtt.accept(
+        is_present=opened.is_present,
+        assigned_id="" if packet.client_id else session.client_id,
+        session_expiry_s=None if session.expiry_s == packet.session_expiry_s else session.expiry_s,
+    )
+    if opened.released:
+        session.outbound.resume(opened.released)
+    if opened.is_present:
+        session.subscriptions.begin()
+    session.receive(b"")
+    session.set_timer()
+    session.touch()
+    if opened.is_present:
+        yield from session.kept_subscriptions.rejoin_shares()
+
+
+def end_connection(session: "MqttSession", first_unsent: int) -> None:
+    """See `mqtt_commands.end_connection`. It does nothing if the session is not open."""
+    uid, session.uid = session.uid, 0
+    if not uid:
+        return
+    del session.service.sessions[session.id]
+    session.context.consumers.submit_settlements(session.home)
+    command = mqtt_commands.end_connection(
+        0, session.id, uid, has_will=session.has_will, expiry_s=session.expiry_s, first_unsent=first_unsent
+    )
+    session.node.submit(session.home, command)

@@ -1,0 +1,261 @@
+"""Deliveries from a queue: that of a kept session, or that of a shared subscription.
+
+A stored message is the same for all its queues. So the options of a delivery come from the filters that the session has
+when it is sent.
+"""
+
+import zlib
+from typing import TYPE_CHECKING, Final
+
+from cluster.ports import LostEntry, RepairPending
+from node.broker.topics.filter_trie import FilterTrie
+from node.errors import InternalError
+from node.protocols.mqtt.records import unpack_records
+from node.protocols.mqtt.session.delivery import Options, merged
+from node.protocols.mqtt.session.outbound import WINDOW_MAX, derived_ids
+from node.session.delivery.consumer import UNLIMITED, ClientConsumer
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from node.broker.effects import Slice
+    from node.broker.metadata.records import QueueRecord
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.outbound import Outbound
+
+CONSUMER_TAG: Final = "mqtt"
+SHARE_WINDOW_MAX: Final = 100
+"""Messages that one member of a shared subscription holds. More would wait behind a slow one."""
+UNMATCHED: Final = Options(2)
+"""For a message that no filter matches: the client has unsubscribed since, or it has come by a binding."""
+
+
+class QueueConsumer(ClientConsumer):
+    """It is its own `DeliveryWriter` and `SharedCredit`. Its window is fixed, and it returns nothing while it lives.
+
+    Attributes:
+        is_held: it sends nothing, because a SUBACK must go first.
+    """
+
+    __slots__ = ("_on_cancel", "_outbound", "is_held", "queue", "session")
+
+    def __init__(
+        self,
+        outbound: "Outbound",
+        queue: "QueueRecord",
+        window: int,
+        on_cancel: "Callable[[QueueConsumer], None]",
+    ) -> None:
+        self.session = session = outbound.session
+        consumers = session.context.consumers
+        number = session.node.next_id()
+        super().__init__(
+            consumers, number, queue.group, self, CONSUMER_TAG, b"", no_ack=False, window=window, prefetch=0
+        )
+        self.uid, self.queue = queue.uid, queue.name
+        self._outbound = outbound
+        self._on_cancel = on_cancel
+        self.is_held = True
+        consumers.by_id[number] = self
+
+    # As a consumer
+
+    def deliver(self, slices: "list[Slice]", *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
+        self.read_ahead.add(slices)
+        self.flush()
+
+    def flush(self, count_max: int = UNLIMITED) -> bool:
+        """Messages at QoS 0 give their credit back at once, so one pass may not be enough."""
+        has_sent = False
+        while super().flush(count_max):
+            has_sent = True
+            if not self.read_ahead.count or self.id in self.session.stalled:
+                break
+        return has_sent
+
+    def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = False) -> None:
+        """Return nothing: an earlier connection may have sent these messages, so they must keep their packet ids."""
+
+    # As its writer
+
+    @property
+    def limit(self) -> "QueueConsumer":
+        return self
+
+    @property
+    def credit(self) -> int:
+        return 0 if self.is_held else self._outbound.credit
+
+    def sent(self, consumer: int, count: int) -> None:
+        """`Outbound` has counted them."""
+
+    def write(self, _consumer: ClientConsumer, piece: "Slice") -> None:
+        session = self.session
+        data, offset = self._locate(piece)
+        self._check_ids(piece)
+        first, now_ms = piece.first_id, session.service.node.cluster_ms()
+        session.context.counters.queue(self.uid).deliver += piece.count
+        if piece.redelivered:
+            session.traffic.redeliver += piece.count
+        for header, payloads in unpack_records(data, offset, piece.count):
+            options, count = self._options(header, payloads), len(payloads)
+            if options is not None and header.qos and options.qos:
+                if piece.redelivered or not header.is_expired(now_ms):  # a delivery that has begun must end
+                    self._write_with_ids(header, payloads, options, first, is_dup=piece.redelivered)
+                    first += count
+                    continue
+            elif options is not None and not header.is_expired(now_ms) and not self._was_sent(header, piece):
+                self._outbound.write(header, payloads, (), options)
+            self.ack(first, first + count - 1)
+            first += count
+
+    def _locate(self, piece: "Slice") -> tuple[bytes, int]:
+        session = self.session
+        try:
+            return session.context.locator.locate(self.group, piece)
+        except LostEntry:
+            raise
+        except KeyError as missing:  # this node is damaged, and another one can deliver the messages
+            error = InternalError(f"entry {piece.index} of group {self.group} is missing")
+            error.__cause__ = missing
+            session.leave(session.refusal_for(error))
+            raise RepairPending from missing
+
+    def _write_with_ids(
+        self,
+        header: "Header",
+        payloads: list[bytes],
+        options: "Subscription | Options",
+        first: int,
+        *,
+        is_dup: bool,
+    ) -> None:
+        packet_ids = self._packet_ids(first, len(payloads))
+        held = self._outbound.held
+        for delivery_id, packet_id in enumerate(packet_ids, first):
+            held[packet_id] = (self, delivery_id)
+        self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup and self._repeats_ids)
+
+    def write_packed(self, _consumer: ClientConsumer, _count: int, _packed: bytes) -> None:
+        raise AssertionError  # only exclusive queues are bypassed
+
+    def cancelled(self, _consumer: ClientConsumer) -> None:
+        self.end()
+        self._on_cancel(self)
+
+    def join(self, group: int) -> None:
+        raise AssertionError(group)  # the queue of a session does not move
+
+    def moved(self, consumer: ClientConsumer) -> None:
+        raise AssertionError(consumer)
+
+    # What differs between the two kinds
+
+    _repeats_ids = False
+
+    def _options(self, header: "Header", payloads: list[bytes]) -> "Subscription | Options | None":
+        """None: drop the messages."""
+        raise NotImplementedError
+
+    def _check_ids(self, piece: "Slice") -> None:
+        """Raises RepairPending, to be called again after a tick, if a packet id of the slice is in use."""
+
+    def _packet_ids(self, _first: int, count: int) -> list[int]:
+        return self._outbound.new_ids(count)
+
+    def _was_sent(self, header: "Header", piece: "Slice") -> bool:
+        """Whether messages that go at QoS 0, and so at most once, may have gone to a client before."""
+        return piece.redelivered and not header.qos
+
+
+class ShareConsumer(QueueConsumer):
+    """One member of a shared subscription. What it has not acknowledged when it leaves goes to another."""
+
+    __slots__ = ("_groups", "subscription")
+
+    def __init__(
+        self,
+        outbound: "Outbound",
+        queue: "QueueRecord",
+        on_cancel: "Callable[[QueueConsumer], None]",
+        subscription: "Subscription",
+        groups: dict[int, None],
+    ) -> None:
+        """Args: groups: gets the shards in which the consumer is, or was."""
+        super().__init__(outbound, queue, min(outbound.window, SHARE_WINDOW_MAX), on_cancel)
+        self.subscription = subscription
+        self._groups = groups
+        self.join(queue.group)
+
+    def join(self, group: int) -> None:
+        self._groups[group] = None
+
+    def moved(self, consumer: ClientConsumer) -> None:
+        self.join(consumer.group)
+
+    def _options(self, _header: "Header", _payloads: list[bytes]) -> "Subscription":
+        return self.subscription
+
+
+class SessionConsumer(QueueConsumer):
+    """The consumer of a kept session. It has inherited the deliveries that earlier connections have not completed.
+
+    Retained messages come through the queue as copies, so that they survive a failover. A live message may get in
+    before such a copy, which is then dropped if it has another value.
+
+    Attributes:
+        first_new_id: the deliveries below this id are inherited; 0: not known yet.
+    """
+
+    __slots__ = ("_copies", "_live", "filters", "first_new_id")
+    _repeats_ids = True
+
+    def __init__(
+        self, outbound: "Outbound", queue: "QueueRecord", on_cancel: "Callable[[QueueConsumer], None]"
+    ) -> None:
+        super().__init__(outbound, queue, WINDOW_MAX, on_cancel)
+        self.first_new_id = 0
+        self.filters: FilterTrie[int, Subscription] = FilterTrie()  # each under the key 0
+        self._copies = 0  # in the queue
+        self._live: dict[
+            str, int
+        ] = {}  # while there are any: by topic, a checksum of the last retained value
+
+    @property
+    def first_unsent(self) -> int:
+        """The deliveries from this id on were never sent to the client; 0: not known."""
+        return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
+
+    def expect_copies(self, count: int) -> None:
+        self._copies += count
+
+    def _options(self, header: "Header", payloads: list[bytes]) -> "Subscription | Options | None":
+        if header.replay_id >= 0:
+            return self._options_of_copy(header, payloads)
+        if self._copies and header.retain:
+            self._live[header.topic] = zlib.crc32(payloads[-1])
+        options: Subscription | Options | None = None
+        for matched in self.filters.matching(header.topic):
+            options = matched[0] if options is None else merged(options, matched[0])
+        return UNMATCHED if options is None else options
+
+    def _options_of_copy(self, header: "Header", payloads: list[bytes]) -> Options | None:
+        live = self._live.get(header.topic)
+        self._copies = max(self._copies - len(payloads), 0)
+        if not self._copies:
+            self._live = {}
+        if live is not None and live != zlib.crc32(payloads[-1]):
+            return None
+        return Options(header.qos, retain_as_published=True, identifier=header.replay_id)
+
+    def _check_ids(self, piece: "Slice") -> None:
+        stages = self._outbound.stages
+        if stages and not stages.keys().isdisjoint(derived_ids(piece.first_id, piece.count)):
+            raise RepairPending
+
+    def _packet_ids(self, first: int, count: int) -> list[int]:
+        return derived_ids(first, count)
+
+    def _was_sent(self, _header: "Header", piece: "Slice") -> bool:
+        return piece.redelivered

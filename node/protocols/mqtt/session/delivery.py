@@ -1,0 +1,41 @@
+"""How a message goes to one client: the options of its subscriptions, and what it counts for."""
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.message import Header
+
+MESSAGE_BYTES: Final = 64
+"""Each message counts for so many bytes more than its topic, properties and payload."""
+
+
+class Options(NamedTuple):
+    """Like a `Subscription`, but it may stand for several that match the same message."""
+
+    qos: int
+    no_local: bool = False
+    retain_as_published: bool = False
+    identifier: int | tuple[int, ...] = 0
+
+
+def merged(one: "Subscription | Options", other: "Subscription") -> Options:
+    """Overlapping filters get one copy, with their highest QoS and all their identifiers (MQTT 5, 3.3.4)."""
+    return Options(
+        max(one.qos, other.qos),
+        retain_as_published=one.retain_as_published or other.retain_as_published,
+        identifier=identifiers(one.identifier) + identifiers(other.identifier),
+    )
+
+
+def identifiers(identifier: int | tuple[int, ...]) -> tuple[int, ...]:
+    if isinstance(identifier, tuple):
+        return identifier
+    return (identifier,) if identifier else ()
+
+
+def size_of(header: "Header", payloads: list[bytes]) -> int:
+    """The topic counts for each message: an alias makes it short only on its way in."""
+    return sum(map(len, payloads)) + len(payloads) * (
+        MESSAGE_BYTES + len(header.topic) + len(header.properties)
+    )

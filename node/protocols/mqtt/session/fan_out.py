@@ -1,0 +1,133 @@
+"""Hands messages to the clean sessions of this node that have subscribed to their topic.
+
+Each subscriber costs a write to its socket, and a turn must stay far below Raft's timeouts. So a large fan-out is
+spread over several turns, and later messages wait behind it.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from node.protocols.mqtt.records import unpack_records
+from node.protocols.mqtt.session.delivery import Options, merged, size_of
+
+if TYPE_CHECKING:
+    from node.broker.effects import Inbound
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.backlog import Backlog
+    from node.protocols.mqtt.session.service import MqttCounters
+    from node.session.client import ClientSession
+    from node.session.context import SessionContext
+
+TURN_RUNS_MAX: Final = 16_000
+"""Runs that are handed to subscribers in one turn."""
+TURN_SOCKETS_MAX: Final = 2_000
+"""Sockets that get them."""
+STEP_SUBSCRIBERS: Final = 500
+"""Between two checks of those bounds."""
+PENDING_BYTES_MAX: Final = 64 << 20
+"""Beyond this, messages at QoS 0 from other nodes are dropped. Publishers of this node are slowed down instead."""
+
+Subscribers = Iterable[tuple["Backlog", "Subscription | Options"]]
+
+
+class _Pending(NamedTuple):
+    header: "Header"
+    payloads: list[bytes]
+    size_bytes: int
+    sender: "ClientSession | None"
+    steps: Iterator[Subscribers]
+
+
+class FanOut:
+    """Attributes: sent: runs in this turn. pending: what the next turns go on with."""
+
+    __slots__ = ("_context", "_counters", "_pending_bytes", "pending", "sent")
+
+    def __init__(self, context: "SessionContext", counters: "MqttCounters") -> None:
+        self._context = context
+        self._counters = counters
+        self.pending: deque[_Pending] = deque()
+        self._pending_bytes = 0
+        self.sent = 0
+
+    def receive(self, effect: "Inbound") -> None:
+        """Deliver what has come to this node's inbox."""
+        vhost = self._context.node.metadata.vhosts.name_of(effect.vhost)
+        if vhost is not None and vhost in self._context.topics.local:
+            for header, payloads in unpack_records(effect.data, effect.offset, effect.count):
+                self.deliver(vhost, header, payloads, size_of(header, payloads), None)
+
+    def deliver(
+        self,
+        vhost: str,
+        header: "Header",
+        payloads: list[bytes],
+        size_bytes: int,
+        sender: "ClientSession | None",
+    ) -> bool:
+        """Returns whether the topic has a subscriber here."""
+        filters = self._context.topics.local.get(vhost)
+        matched = filters.matching(header.topic) if filters is not None else None
+        if not matched:
+            return False
+        subscribers = matched[0] if len(matched) == 1 else _one_copy_each(matched, sender)
+        if not self.pending and len(subscribers) <= STEP_SUBSCRIBERS and self._has_time():
+            self.sent += len(subscribers)
+            _send(subscribers.items(), header, payloads, size_bytes, sender)
+        elif sender is None and not header.qos and self._pending_bytes > PENDING_BYTES_MAX:
+            self._counters.dropped += len(payloads) * len(subscribers)
+        else:
+            if sender is not None:
+                sender.charge(size_bytes)
+            self._pending_bytes += size_bytes
+            self.pending.append(
+                _Pending(header, payloads, size_bytes, sender, _steps(list(subscribers.items())))
+            )
+        return True
+
+    def step(self) -> None:
+        """Go on as far as this turn allows, and begin the next turn."""
+        while self.pending and self._has_time():
+            header, payloads, size_bytes, sender, steps = self.pending[0]
+            if (subscribers := next(steps, None)) is not None:
+                self.sent += STEP_SUBSCRIBERS
+                _send(subscribers, header, payloads, size_bytes, sender)
+                continue
+            self.pending.popleft()
+            self._pending_bytes -= size_bytes
+            if sender is not None:
+                sender.release(size_bytes)
+        self.sent = 0
+
+    def _has_time(self) -> bool:
+        return not self.sent or (self.sent < TURN_RUNS_MAX and len(self._context.dirty) < TURN_SOCKETS_MAX)
+
+
+def _steps(subscribers: "list[tuple[Backlog, Subscription | Options]]") -> Iterator[Subscribers]:
+    return (subscribers[at : at + STEP_SUBSCRIBERS] for at in range(0, len(subscribers), STEP_SUBSCRIBERS))
+
+
+def _one_copy_each(
+    matched: "Sequence[Mapping[Backlog, Subscription]]", sender: "ClientSession | None"
+) -> "Mapping[Backlog, Subscription | Options]":
+    subscribers: dict[Backlog, Subscription | Options] = {}
+    for each in matched:
+        for backlog, subscription in each.items():
+            if not (subscription.no_local and backlog.session is sender):
+                other = subscribers.get(backlog)
+                subscribers[backlog] = subscription if other is None else merged(other, subscription)
+    return subscribers
+
+
+def _send(
+    subscribers: Subscribers,
+    header: "Header",
+    payloads: list[bytes],
+    size_bytes: int,
+    sender: "ClientSession | None",
+) -> None:
+    for backlog, options in subscribers:
+        if not (options.no_local and backlog.session is sender):
+            backlog.send(header, payloads, size_bytes, options)

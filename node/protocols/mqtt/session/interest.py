@@ -1,0 +1,194 @@
+"""Nodes tell each other which filters their clean sessions have, so that a message goes only where it is wanted.
+
+A node sends its whole table to each peer that comes into reach, and from then on the changes. A SUBACK waits until all
+peers in reach have the change. The table is only an optimization: a node that the metadata lists as having clients gets
+every message from a peer that lacks its table. So a peer that has just started loses nothing.
+"""
+
+import json
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from cluster.types import transient_group_of
+from node.broker.queues.commands.mqtt import announce
+from node.broker.topics.filter_trie import FilterTrie
+from node.session.pending_requests import Callback
+
+if TYPE_CHECKING:
+    from node.broker.effects import Announced
+    from node.protocols.mqtt.session.ports import MqttPort
+    from node.session.context import SessionContext
+
+PAGE_FILTERS_MAX: Final = 2_000
+"""A peer gets one such page of the table in a tick."""
+
+Change = tuple[str, str, bool]
+"""A vhost, a filter, and whether the node wants it now."""
+
+
+class Announcement(NamedTuple):
+    """It travels as a JSON array.
+
+    Args:
+        join_uid: the sender's; see `MqttService.has_joined`.
+        is_first, is_last: of the pages of a whole table.
+        revision: the metadata has the sender's new kept subscriptions from here on; 0: there are none.
+    """
+
+    join_uid: int
+    changes: list[Change]
+    is_first: bool = False
+    is_last: bool = False
+    revision: int = 0
+
+
+class _Round:
+    """The changes of one turn, and the SUBACKs that wait for them."""
+
+    __slots__ = ("awaited", "changes", "request_ids", "revision")
+
+    def __init__(self) -> None:
+        self.changes: dict[tuple[str, str], bool] = {}
+        self.revision = 0
+        self.request_ids: list[int] = []
+        self.awaited: dict[int, None] = {}
+
+
+class Interest:
+    """Both ends of the exchange.
+
+    Attributes:
+        join_uid: of this node in the metadata; 0: it has not joined.
+        has_news: `send` is due.
+    """
+
+    def __init__(self, node: "MqttPort", context: "SessionContext") -> None:
+        self._node = node
+        self._requests = context.requests
+        self._topics = context.topics
+        self.join_uid = 0
+        self.has_news = False
+        self._round = _Round()
+        self._in_flight: dict[_Round, None] = {}
+        self._followers: dict[int, int] = {}  # the boot epochs of the peers that get the changes
+        self._pages: dict[int, Iterator[tuple[str, str]]] = {}  # what each of them still lacks of the table
+        self._tables: dict[int, int] = {}  # by peer, the join to which its table here belongs
+        self._incomplete: dict[int, None] = {}
+
+    # Sending
+
+    def begin(self, join_uid: int) -> None:
+        self.join_uid = join_uid
+        for peer in list(self._followers):
+            self.forget(peer)
+        self._follow_peers()
+
+    def change(self, vhost: str, topic_filter: str, *, is_wanted: bool) -> None:
+        """The first clean session of this node has subscribed to a filter, or the last has left it."""
+        self._topics.changed(vhost, topic_filter)
+        self._round.changes[vhost, topic_filter] = is_wanted
+        self.has_news = True
+
+    def await_peers(self, request_id: int, revision: int = 0) -> None:
+        """Answer a request once the peers route by all changes so far, and by this revision of the metadata."""
+        self._round.request_ids.append(request_id)
+        self._round.revision = max(self._round.revision, revision)
+        self.has_news = True
+
+    def send(self) -> None:
+        sent, self._round, self.has_news = self._round, _Round(), False
+        self._follow_peers()
+        changes = [(*key, is_wanted) for key, is_wanted in sent.changes.items()]
+        if changes or sent.revision or self._in_flight:  # a filter of an earlier round may be what is awaited
+            sent.awaited = dict.fromkeys(self._followers)
+        for peer in list(sent.awaited):
+            news = Announcement(self.join_uid, changes, revision=sent.revision)
+            self._announce(peer, news, lambda _, peer=peer: self._arrived(sent, peer))  # type: ignore[misc]  # a default
+        self._in_flight[sent] = None
+        self._arrived(sent, 0)
+
+    def forget(self, peer: int) -> None:
+        """Wait no longer for a peer. It gets the whole table when it is in reach again."""
+        self._followers.pop(peer, None)
+        self._pages.pop(peer, None)
+        for sent in list(self._in_flight):
+            self._arrived(sent, peer)
+
+    def _arrived(self, sent: _Round, peer: int) -> None:
+        sent.awaited.pop(peer, None)
+        if not sent.awaited and sent in self._in_flight:
+            del self._in_flight[sent]
+            for request_id in sent.request_ids:
+                self._requests.answer(request_id, None)
+
+    def _follow_peers(self) -> None:
+        reachable = self._node.reachable_peers() if self.join_uid else {}
+        if reachable == self._followers:
+            return
+        for peer in [peer for peer, boot in self._followers.items() if reachable.get(peer) != boot]:
+            self.forget(peer)
+        for peer, boot in reachable.items():
+            if peer not in self._followers:
+                self._followers[peer] = boot
+                table = [
+                    (vhost, each) for vhost, trie in self._topics.local.items() for each in trie.filters()
+                ]
+                self._pages[peer] = iter(table)
+                self._send_page(peer, is_first=True)
+
+    def _send_page(self, peer: int, *, is_first: bool = False) -> None:
+        page, local = list(islice(self._pages[peer], PAGE_FILTERS_MAX)), self._topics.local
+        is_last = len(page) < PAGE_FILTERS_MAX
+        if is_last:
+            del self._pages[peer]
+        changes = [(vhost, each, True) for vhost, each in page if vhost in local and local[vhost].get(each)]
+        self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last), None)
+
+    def _announce(self, peer: int, news: Announcement, done: Callable[[object], None] | None) -> None:
+        group = transient_group_of(peer)
+        request_id = self._requests.issue(Callback(done), group, has_deadline=False) if done else 0
+        self._node.submit(group, announce(request_id, json.dumps(news).encode()))
+
+    # Receiving
+
+    def receive(self, effect: "Announced") -> None:
+        peer, news, topics = effect.origin, Announcement(*json.loads(effect.payload)), self._topics
+        topics.expect(news.revision)
+        if news.is_first:
+            self._tables[peer], self._incomplete[peer], topics.remote[peer] = news.join_uid, None, {}
+            topics.evict_all()
+        if self._tables.get(peer) != news.join_uid:
+            return  # it was meant for an earlier process of this node
+        filters = topics.remote[peer]
+        for vhost, topic_filter, is_wanted in news.changes:
+            if vhost not in filters:
+                filters[vhost] = FilterTrie()
+            if is_wanted:
+                filters[vhost].add(topic_filter, 0, None)
+            elif filters[vhost].remove(topic_filter, 0) and not filters[vhost]:
+                del filters[vhost]
+            topics.changed(vhost, topic_filter)
+        if news.is_last:
+            self._incomplete.pop(peer, None)
+        self._follow_metadata()
+
+    def _follow_metadata(self) -> None:
+        """Drop the tables of joins that have ended, and flood the nodes whose tables are missing."""
+        metadata, topics = self._node.metadata, self._topics
+        joined = metadata.mqtt.nodes
+        for peer, uid in list(self._tables.items()):
+            if uid <= metadata.revision and joined.get(peer) != uid:
+                del self._tables[peer], topics.remote[peer]
+                self._incomplete.pop(peer, None)
+                topics.evict_all()
+        missing = {peer for peer in joined if peer not in self._tables and peer != self._node.node_id}
+        topics.flood(tuple(sorted(missing.union(self._incomplete))))
+
+    def tick(self) -> None:
+        for peer in list(self._pages):
+            self._send_page(peer)
+        if self.join_uid:
+            self._follow_peers()
+        if self._tables or self._node.metadata.mqtt.shard_count:
+            self._follow_metadata()

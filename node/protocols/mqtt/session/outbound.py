@@ -1,0 +1,195 @@
+"""The deliveries that a client has not acknowledged: their packet ids, and its Receive Maximum.
+
+The packet id of a delivery from the session's queue follows from its delivery id, so every node repeats it. For such a
+delivery at QoS 2, the home shard commits each step before the next packet leaves. Otherwise a failover would send a
+message again whose id the client has forgotten.
+"""
+
+from collections.abc import Iterable, Sequence
+from enum import IntEnum
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from node.broker.queues import commands
+from node.broker.queues.commands import mqtt as mqtt_commands
+from node.protocols.mqtt.session.delivery import Options, identifiers
+from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.wire.packets import PacketType
+from node.protocols.mqtt.wire.reasons import Reason
+
+if TYPE_CHECKING:
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.connection.events import Acks
+    from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.session.delivery.consumer import ClientConsumer
+
+WINDOW_MAX: Final = 2_048
+"""Deliveries in flight, whatever the client offers. Telegraf holds 1,000 before it acknowledges any."""
+DERIVED_IDS: Final = 32_767
+"""In a kept session, the packet ids up to here are for its queue, and the others for shared subscriptions."""
+PACKET_ID_MAX: Final = 65_535
+FAILURE: Final = 0x80
+"""Reason codes from here on."""
+
+
+class Stage(IntEnum):
+    """What a packet id waits for. The first two have the number of their QoS."""
+
+    PUBACK = 1
+    PUBREC = 2
+    RELEASE_COMMITTED = 3
+    PUBCOMP = 4
+    END_COMMITTED = 5
+
+
+def derived_ids(first_delivery_id: int, count: int) -> list[int]:
+    return [(each - 1) % DERIVED_IDS + 1 for each in range(first_delivery_id, first_delivery_id + count)]
+
+
+class Outbound:
+    """Writes messages to one client, and takes its acknowledgements.
+
+    Attributes:
+        stages: by packet id.
+        held: the consumer and the delivery id of each packet id that stands for a message in a queue.
+    """
+
+    __slots__ = ("_last_id", "held", "session", "stages", "window")
+
+    def __init__(self, session: "MqttSession") -> None:
+        self.session = session
+        self.window = min(session.mqtt.receive_maximum, WINDOW_MAX)
+        self.stages: dict[int, int] = {}
+        self.held: dict[int, tuple[ClientConsumer, int]] = {}
+        self._last_id = PACKET_ID_MAX
+
+    @property
+    def credit(self) -> int:
+        return self.window - len(self.stages)
+
+    def new_ids(self, count: int) -> list[int]:
+        """Free packet ids. There must be as much credit."""
+        last, stages, ids = self._last_id, self.stages, list[int]()
+        while len(ids) < count:
+            last = last + 1 if last < PACKET_ID_MAX else DERIVED_IDS + 1 if self.session.is_kept else 1
+            if last not in stages:
+                ids.append(last)
+        self._last_id = last
+        return ids
+
+    def write(
+        self,
+        header: "Header",
+        payloads: list[bytes],
+        packet_ids: Sequence[int],
+        options: "Subscription | Options",
+        *,
+        is_dup: bool = False,
+    ) -> None:
+        """Send messages. They have packet ids unless they go at QoS 0."""
+        session, identifier = self.session, options.identifier
+        context = session.context
+        qos = min(header.qos, options.qos)
+        size_bytes, skipped = session.mqtt.send_publishes(
+            header,
+            payloads,
+            packet_ids,
+            qos=qos,
+            retain=header.retain and options.retain_as_published,
+            is_dup=is_dup,
+            subscription_ids=identifiers(identifier) if identifier else (),
+            now_ms=session.service.node.cluster_ms() if header.expiry_s >= 0 else 0,
+        )
+        session.budget_bytes -= size_bytes
+        context.output_budget.built_bytes += size_bytes
+        context.dirty[session.conn] = session
+        if qos:
+            session.traffic.deliver += len(payloads)
+            for packet_id in packet_ids:
+                self.stages[packet_id] = qos
+        else:
+            session.traffic.deliver_no_ack += len(payloads)
+        if skipped:  # too large for the client, and so as good as delivered (MQTT 5, 3.1.2.11.4)
+            session.service.counters.dropped += len(skipped)
+            self._complete(skipped if qos else ())
+
+    def resume(self, released: Sequence[int]) -> None:
+        """Repeat PUBREL for the deliveries that an earlier connection has not completed."""
+        self.stages.update(dict.fromkeys(released, Stage.PUBCOMP))
+        self.session.mqtt.send_acks(PacketType.PUBREL, released)
+
+    def acknowledged(self, acks: "Acks") -> None:
+        """Take PUBACK, PUBREC or PUBCOMP. Raises a `Refusal` if the delivery has the other QoS."""
+        kind, stages = acks.kind, self.stages
+        expected = Stage.PUBACK if kind is PacketType.PUBACK else Stage[kind.name]
+        due = [packet_id for packet_id in acks.packet_ids if stages.get(packet_id) == expected]
+        if len(due) < len(acks.packet_ids):
+            self._check_unexpected(kind, acks.packet_ids, expected)
+        if kind is PacketType.PUBCOMP:
+            self._on_pubcomp(due)
+            return
+        self.session.traffic.ack += len(due)
+        if kind is PacketType.PUBACK or acks.reason >= FAILURE:
+            self._complete(due)
+        else:
+            self._on_pubrec(due)
+
+    def _check_unexpected(self, kind: PacketType, packet_ids: Iterable[int], expected: Stage) -> None:
+        mqtt = self.session.mqtt
+        for packet_id in packet_ids:
+            stage = self.stages.get(packet_id)
+            if stage is not None and (stage == Stage.PUBACK) != (expected is Stage.PUBACK):
+                raise Refusal(
+                    Reason.PROTOCOL_ERROR, f"{kind.name} for packet {packet_id}, which has another QoS"
+                )
+            if kind is PacketType.PUBREC and stage == Stage.PUBCOMP:
+                mqtt.send_acks(PacketType.PUBREL, [packet_id])
+            elif kind is PacketType.PUBREC and stage is None and not self.session.is_kept:
+                # A kept session may be about to get this delivery again.
+                mqtt.send_acks(PacketType.PUBREL, [packet_id], Reason.PACKET_IDENTIFIER_NOT_FOUND)
+
+    def _complete(self, packet_ids: Iterable[int]) -> None:
+        stages, held = self.stages, self.held
+        consumer, first, last = None, 0, 0
+        for packet_id in packet_ids:
+            stages.pop(packet_id, None)
+            if held and (delivery := held.pop(packet_id, None)) is not None:
+                if delivery == (consumer, last + 1):
+                    last += 1
+                    continue
+                if consumer is not None:
+                    consumer.ack(first, last)
+                consumer, first = delivery
+                last = first
+        if consumer is not None:
+            consumer.ack(first, last)
+
+    def _on_pubrec(self, packet_ids: list[int]) -> None:
+        session = self.session
+        packet_ids = list(dict.fromkeys(packet_ids))
+        if not (session.is_kept and packet_ids):
+            self._release(packet_ids)
+            return
+        self.stages.update(dict.fromkeys(packet_ids, Stage.RELEASE_COMMITTED))
+        consumer = self.held[packet_ids[0]][0]  # only the session's own queue delivers at QoS 2
+        deliveries = [(self.held.pop(packet_id)[1], packet_id) for packet_id in packet_ids]
+        consumer.settled(len(deliveries), is_returned=False)
+        request_id = session.request_home(partial(self._release, packet_ids))
+        command = mqtt_commands.release_qos2(request_id, session.id, session.uid, consumer.id, deliveries)
+        session.node.submit(session.home, command)
+
+    def _release(self, packet_ids: list[int]) -> None:
+        self.stages.update(dict.fromkeys(packet_ids, Stage.PUBCOMP))
+        self.session.mqtt.send_acks(PacketType.PUBREL, packet_ids)
+
+    def _on_pubcomp(self, packet_ids: list[int]) -> None:
+        """A kept session uses an id again only when its home shard no longer takes it for released."""
+        session = self.session
+        if not (session.is_kept and packet_ids):
+            self._complete(packet_ids)
+            return
+        self.stages.update(dict.fromkeys(packet_ids, Stage.END_COMMITTED))
+        request_id = session.request_home(partial(self._complete, packet_ids))
+        forget = mqtt_commands.forget_released(session.id, session.uid, packet_ids)
+        session.node.submit(session.home, forget + commands.fence(request_id))

@@ -1,0 +1,16 @@
+"""What MQTT needs of its node, beyond what all sessions do."""
+
+from typing import Protocol
+
+from node.session.ports import NodePort
+
+
+class MqttPort(NodePort, Protocol):
+    @property
+    def shard_count(self) -> int: ...
+
+    def cluster_ms(self) -> int:
+        """The time on which the nodes agree. Messages expire by it."""
+
+    def reachable_peers(self) -> dict[int, int]:
+        """The boot epoch of each node whose transient group this node reaches now, directly or through a third."""

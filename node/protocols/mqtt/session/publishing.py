@@ -1,0 +1,381 @@
+"""From the PUBLISH packets of one client to their queues and subscribers, and back to PUBACK or PUBREC.
+
+A batch passes these steps together: permissions, the retained store, the numbers of QoS 2, and routing.
+
+There is no transaction across groups. So a kept session gives each message at QoS 2 a number, and commits it with the
+packet id in its home shard before the message goes anywhere. If the client repeats the packet, on whichever node, it
+has the same number again, and each queue and inbox takes a number once.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Overflowed, Rejection
+from node.broker.queues import commands
+from node.broker.queues.commands import mqtt as mqtt_commands
+from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
+from node.protocols.mqtt.records import pack_records
+from node.protocols.mqtt.session.ack_order import AckOrder
+from node.protocols.mqtt.session.delivery import size_of
+from node.protocols.mqtt.session.permissions import publish_error
+from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.session.retained import store_command
+from node.protocols.mqtt.session.routing import Router
+from node.protocols.mqtt.wire.packets import PacketType
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.moving_queues import QueueMoving
+from node.session.publishing.bundler import Bundler
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.connection.events import Publish
+    from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.rate_limit import TokenBucket
+    from node.session.publishing.route_cache import RoutePlan
+    from node.session.sequencer import Script
+
+EXACTLY_ONCE: Final = 2
+VERSION_5: Final = 5
+UNNUMBERED: Final = -1
+NUMBERS_REMEMBERED_MAX: Final = 65_536
+"""A packet id that is never released keeps the targets remembering at most so many later numbers."""
+SUBMITTED_BYTES_MAX: Final = 8 << 20
+"""After so many bytes, a batch waits for the groups. With topic aliases, one read can be gigabytes of records."""
+QUEUE_FULL: Final = "a queue is full and refuses messages, or the node of a subscriber is out of reach"
+RETAINED_FULL: Final = "the vhost has as many retained messages as it may: delete some, or raise the limit"
+
+
+@dataclass(slots=True)
+class Run:
+    """Messages with one header.
+
+    Args:
+        number: of the first, in a kept session at QoS 2.
+        is_repeated: the client has sent these packet ids before, and not released them.
+        reason: set once it is clear that the messages go nowhere.
+    """
+
+    header: "Header"
+    payloads: list[bytes]
+    packet_ids: list[int]
+    size_bytes: int
+    number: int = UNNUMBERED
+    is_repeated: bool = False
+    reason: Reason | None = None
+
+    def part(self, start: int, end: int) -> "Run":
+        payloads = self.payloads[start:end]
+        size_bytes = size_of(self.header, payloads)
+        return replace(self, payloads=payloads, packet_ids=self.packet_ids[start:end], size_bytes=size_bytes)
+
+
+class Batch:
+    """Publishes that came together. The client is charged `size_bytes` for those that are not submitted yet."""
+
+    __slots__ = ("has_qos2", "has_retained", "runs", "size_bytes")
+
+    def __init__(self) -> None:
+        self.runs: list[Run] = []
+        self.size_bytes = 0
+        self.has_qos2 = self.has_retained = False
+
+    def add(self, publish: "Publish") -> None:
+        header, payloads, packet_ids = publish
+        run = Run(header, payloads, packet_ids, size_of(header, payloads))
+        self.size_bytes += run.size_bytes
+        self.has_qos2 = self.has_qos2 or header.qos == EXACTLY_ONCE
+        self.has_retained = self.has_retained or header.retain
+        if run.size_bytes <= RUN_BYTES_MAX_DEFAULT:
+            self.runs.append(run)
+            return
+        step = max(len(payloads) * RUN_BYTES_MAX_DEFAULT // run.size_bytes, 1)
+        self.runs += [run.part(start, start + step) for start in range(0, len(payloads), step)]
+
+    def extend(self, other: "Batch") -> None:
+        self.runs += other.runs
+        self.size_bytes += other.size_bytes
+        self.has_qos2 = self.has_qos2 or other.has_qos2
+        self.has_retained = self.has_retained or other.has_retained
+
+
+class Publishing:
+    """The `Publisher` of an MQTT client."""
+
+    __slots__ = (
+        "_acks", "_allowed", "_bundler", "_next_number", "_received", "_router", "_wake_id", "free_rate", "in_flight",
+        "session", "traffic",
+    )  # fmt: skip
+
+    reply_to = ""
+    transaction = None
+
+    def __init__(self, session: "MqttSession") -> None:
+        self.session = session
+        self.traffic = session.traffic
+        self.in_flight = 0
+        self.free_rate: TokenBucket | None = None
+        # Only an inbox deduplicates numbers, so a kept session reaches this node's subscribers through it too.
+        self._router = Router(session.context, session.vhost, is_local=session.is_kept)
+        self._acks: AckOrder | None = None
+        self._bundler: Bundler | None = None
+        self._allowed = ("", 0)  # the last topic that was permitted, and the version of the routes then
+        self._received: dict[int, int] = {}  # the numbers of the packet ids that wait for PUBREL
+        self._next_number = 1
+        self._wake_id = 0  # of the request by which the script waits for the groups
+
+    def resume(self, next_number: int, received: dict[int, int]) -> None:
+        self._next_number, self._received = next_number, received
+
+    def publish(self, batch: Batch) -> "Script":
+        try:
+            refusal = self._check_permissions(batch)
+            if batch.has_qos2:
+                batch.runs = [part for run in batch.runs for part in self._by_repetition(run)]
+                if self.session.mqtt.version == VERSION_5 and len(self._received) > MQTT_RECEIVE_MAX:
+                    text = f"more than {MQTT_RECEIVE_MAX} messages at QoS 2 wait for PUBREL"
+                    raise Refusal(Reason.RECEIVE_MAXIMUM_EXCEEDED, text)
+            if batch.has_retained:
+                yield from self._store_retained(batch.runs)
+            if batch.has_qos2 and self.session.is_kept:
+                yield from self._commit_numbers(batch.runs)
+            yield from self._route(batch)
+        finally:
+            self.session.release(batch.size_bytes)
+        if refusal is not None:
+            raise refusal
+
+    # The steps
+
+    def _check_permissions(self, batch: Batch) -> Refusal | None:
+        """Where no reason code can say no, the batch ends before the message, and then so does the connection."""
+        session = self.session
+        version = session.node.metadata.routes_version
+        for position, run in enumerate(batch.runs):
+            topic = run.header.topic
+            if self._allowed == (topic, version):
+                continue
+            if not (error := publish_error(session, session.vhost, topic)):
+                self._allowed = (topic, version)
+            elif run.header.qos and session.mqtt.version == VERSION_5:
+                run.reason = Reason.NOT_AUTHORIZED
+                session.log(error)
+            else:
+                del batch.runs[position:]
+                return Refusal(Reason.NOT_AUTHORIZED, error)
+        return None
+
+    def _by_repetition(self, run: Run) -> Iterator[Run]:
+        """Note the packet ids of a run at QoS 2. A repeated one becomes a run of its own."""
+        received, start = self._received, 0
+        is_kept = self.session.is_kept
+        for position, packet_id in enumerate(run.packet_ids if run.header.qos == EXACTLY_ONCE else ()):
+            if packet_id not in received:
+                if run.reason is None:
+                    received[packet_id] = UNNUMBERED if is_kept else 0
+                continue
+            if start < position:
+                yield run.part(start, position)
+            start = position + 1
+            yield replace(
+                run.part(position, start), is_repeated=True, reason=run.reason if is_kept else Reason.SUCCESS
+            )
+        if start < len(run.payloads):
+            yield run.part(start, len(run.payloads)) if start else run
+
+    def _store_retained(self, runs: list[Run]) -> "Script":
+        session = self.session
+        service = session.service
+        wanted = [run for run in runs if run.header.retain and run.reason is None and not run.is_repeated]
+        latest = list({run.header.topic: (run.header, run.payloads[-1]) for run in wanted}.values())
+        if not latest:
+            return
+        shard = service.shard_of(session.vhost)
+        session.node.submit(shard, store_command(service, session.request(shard), session.vhost, latest))
+        if not isinstance(reply := (yield), Overflowed):
+            return
+        refused = {header.topic for first, last in reply.ranges for header, _ in latest[first : last + 1]}
+        service.counters.retained_refused += len(refused)
+        session.log(RETAINED_FULL)
+        for run in wanted:
+            if run.header.qos and run.header.topic in refused:
+                run.reason = Reason.QUOTA_EXCEEDED
+                self._forget(run.header.qos, run.packet_ids)
+
+    def _commit_numbers(self, runs: list[Run]) -> "Script":
+        session, received = self.session, self._received
+        runs = [run for run in runs if run.header.qos == EXACTLY_ONCE and run.reason is None]
+        if not runs:
+            return
+        yield from session.kept_subscriptions.declare_queue()  # the numbers are remembered as long as it exists
+        first, packet_ids = self._next_number, list[int]()
+        for run in runs:
+            if run.is_repeated:
+                run.number = received.get(run.packet_ids[0], UNNUMBERED)
+                run.reason = Reason.QUOTA_EXCEEDED if run.number == UNNUMBERED else None  # like its original
+            else:
+                run.number = first + len(packet_ids)
+                received.update(
+                    zip(run.packet_ids, range(run.number, run.number + len(run.payloads)), strict=True)
+                )
+                packet_ids += run.packet_ids
+        if packet_ids:
+            self._next_number += len(packet_ids)
+            request_id = session.request(session.home)
+            command = mqtt_commands.receive_qos2(request_id, session.id, session.uid, first, packet_ids)
+            session.node.submit(session.home, command)
+            if (yield) is Rejection.TAKEN_OVER:
+                raise taken_over()
+
+    def _route(self, batch: Batch) -> "Script":
+        session = self.session
+        context = session.context
+        low = max(min(self._received.values()), 0) if batch.has_qos2 and self._received else 0
+        is_current, size_bytes = False, batch.size_bytes
+        for run in batch.runs:
+            while wait := self._try_route(batch, run, low, is_current=is_current):
+                self._submit()
+                (context.moves.wait if wait is QueueMoving else session.node.barrier)(
+                    session.request(METADATA_GROUP)
+                )
+                yield
+                is_current = is_current or wait is not QueueMoving
+            if size_bytes - batch.size_bytes > SUBMITTED_BYTES_MAX:
+                self._submit()
+                size_bytes, self._wake_id = batch.size_bytes, session.request(METADATA_GROUP)
+                yield
+        self._submit()
+
+    def _try_route(self, batch: Batch, run: Run, low: int, *, is_current: bool) -> object:
+        """Returns what the run must wait for: QueueMoving, or else a read barrier if it is true."""
+        session, header = self.session, run.header
+        if run.reason is not None:
+            self._answer(run, run.reason)
+            return False
+        if not is_current and session.context.topics.is_behind:
+            return True
+        try:
+            plan = self._router.plan(header, session.subscriptions.no_local_queue if session.is_kept else 0)
+        except QueueMoving:
+            return QueueMoving
+        is_delivered = not session.is_kept and session.service.fan_out.deliver(
+            session.vhost, header, run.payloads, run.size_bytes, session
+        )
+        if plan.groups:
+            batch.size_bytes -= run.size_bytes  # its receipt releases them
+            self._bundle(run, plan, low)
+        elif is_delivered:
+            self._answer(run, Reason.SUCCESS)
+        elif header.qos and not is_current:  # a binding that was made on another node may not be here yet
+            return True
+        else:
+            self.traffic.drop_unroutable += len(run.payloads)
+            self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
+        self._count(run, plan)
+        return False
+
+    def _bundle(self, run: Run, plan: "RoutePlan", low: int) -> None:
+        header, acks = run.header, self._ack_order
+        if self._bundler is not None and bool(self._bundler.next_seq) != bool(header.qos):
+            self._submit()
+        bundler = self._bundler = self._bundler or Bundler(self, 0)
+        if header.qos:
+            bundler.next_seq = acks.next_seq
+            acks.expect(header.qos, run.packet_ids)
+        options = commands.MessageOptions(ttl_ms=max(header.expiry_s * 1000, -1))
+        if run.number != UNNUMBERED:
+            low = min(max(low, self._next_number - NUMBERS_REMEMBERED_MAX), run.number)
+            source = commands.NUMBERED | self.session.subscriptions.queue_uid
+            options = options._replace(source_uid=source, source_low=low, source_seq=run.number)
+        if header.expiry_s >= 0 or options.source_uid:
+            plan = plan.with_options(options, has_dedup_ids=False)
+        bundler.add(plan, len(run.payloads), pack_records(header, run.payloads), run.size_bytes)
+
+    def _submit(self) -> None:
+        bundler, self._bundler = self._bundler, None
+        if bundler is not None:
+            bundler.submit()
+
+    def _count(self, run: Run, plan: "RoutePlan") -> None:
+        session, count = self.session, len(run.payloads)
+        self._router.count(run.header, plan, count)
+        session.context.counters.sizes.add(run.size_bytes / count, count)
+        if run.header.qos:
+            self.traffic.publish_confirm += count
+        if session.throttle is not None:
+            session.throttle.spend(count, session.node.now_ms())
+
+    # Acknowledgements
+
+    @property
+    def _ack_order(self) -> AckOrder:
+        if self._acks is None:
+            self._acks = AckOrder(self._send_acks)
+        return self._acks
+
+    def _answer(self, run: Run, reason: Reason) -> None:
+        if run.header.qos:
+            self._ack_order.answer(run.header.qos, run.packet_ids, reason)
+
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        for first, last in ranges:
+            self._ack_order.finish(
+                first, last, Reason.SUCCESS if ok else Reason.IMPLEMENTATION_SPECIFIC_ERROR
+            )
+
+    def _send_acks(self, qos: int, packet_ids: list[int], reason: Reason) -> None:
+        """3.1.1 cannot refuse a message. Nor can a kept session's number be given up, which other queues may have."""
+        session = self.session
+        is_refused = reason is Reason.IMPLEMENTATION_SPECIFIC_ERROR
+        is_numbered = qos == EXACTLY_ONCE and session.is_kept
+        if (reason >= Reason.UNSPECIFIED_ERROR and session.mqtt.version != VERSION_5) or (
+            is_refused and is_numbered
+        ):
+            session.leave(Refusal(Reason.QUOTA_EXCEEDED, QUEUE_FULL if is_refused else RETAINED_FULL))
+            return
+        if is_refused:
+            self._forget(qos, packet_ids)
+        elif reason < Reason.UNSPECIFIED_ERROR:
+            self.traffic.confirm += len(packet_ids)
+        session.mqtt.send_acks(
+            PacketType.PUBREC if qos == EXACTLY_ONCE else PacketType.PUBACK, packet_ids, reason
+        )
+        session.touch()
+
+    def _forget(self, qos: int, packet_ids: list[int]) -> None:
+        for packet_id in packet_ids if qos == EXACTLY_ONCE else ():
+            self._received.pop(packet_id, None)
+
+    def return_unroutable(self, _count: int, _packed: bytes) -> None:
+        raise AssertionError  # no message is mandatory
+
+    def answer_received(self) -> None:
+        self.in_flight -= 1
+        if self._wake_id and not self.in_flight:
+            request_id, self._wake_id = self._wake_id, 0
+            self.session.requests.answer(request_id, None)
+
+    def release_at_once(self, packet_ids: list[int]) -> bool:
+        """Take PUBREL ahead of the requests that wait, if none of those can concern these ids."""
+        is_ready = all(self._received.get(packet_id, UNNUMBERED) != UNNUMBERED for packet_id in packet_ids)
+        if is_ready:
+            self.release(packet_ids)
+        return is_ready
+
+    def release(self, packet_ids: list[int]) -> None:
+        """Take PUBREL. After PUBCOMP the id may name a new message, so the home shard forgets it first."""
+        session = self.session
+        self._forget(EXACTLY_ONCE, packet_ids)
+
+        def complete() -> None:
+            session.mqtt.send_acks(PacketType.PUBCOMP, packet_ids)
+            session.touch()
+
+        if session.is_kept:
+            command = mqtt_commands.forget_received(
+                session.request_home(complete), session.id, session.uid, packet_ids
+            )
+            session.node.submit(session.home, command)
+        else:
+            complete()

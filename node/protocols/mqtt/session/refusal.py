@@ -1,0 +1,43 @@
+"""The error by which the node ends the connection of an MQTT client."""
+
+from typing import Final
+
+from node.errors import AmqpError
+from node.protocols.mqtt.wire.reasons import Reason
+
+_TEMPORARY: Final = frozenset(
+    (
+        Reason.SERVER_UNAVAILABLE,
+        Reason.SERVER_SHUTTING_DOWN,
+        Reason.ADMINISTRATIVE_ACTION,
+        Reason.SESSION_TAKEN_OVER,
+        Reason.UNSPECIFIED_ERROR,
+    )
+)
+_ROUTINE: Final = _TEMPORARY - {Reason.SERVER_UNAVAILABLE}
+
+
+class Refusal(AmqpError):
+    """It is an `AmqpError`, because that is how a script refuses its request."""
+
+    def __init__(self, reason: Reason, text: str) -> None:
+        super().__init__(text)
+        self.reason = reason
+
+    @property
+    def is_temporary(self) -> bool:
+        """It is no answer to CONNECT: some clients give up after a refusing CONNACK, but retry after a close."""
+        return self.reason in _TEMPORARY
+
+    @property
+    def is_logged(self) -> bool:
+        return self.reason not in _ROUTINE
+
+    @property
+    def public_text(self) -> str:
+        """For CONNACK. Only the log says what was wrong with a login."""
+        return "" if self.reason is Reason.BAD_USER_NAME_OR_PASSWORD else self.text
+
+
+def taken_over() -> Refusal:
+    return Refusal(Reason.SESSION_TAKEN_OVER, "another connection has the same client id")

@@ -1,0 +1,93 @@
+"""Writes and reads the retained messages of a vhost, which are rows of one shard.
+
+A retained message is stored before it is routed, and a subscription is known everywhere before its retained messages
+are read. So a new subscriber gets the newest value of each topic in one of these two ways.
+"""
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from node.broker.queues.commands import Parts
+from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.commands.pages import decode_retained_page
+from node.protocols.mqtt.records import pack_records, unpack_records
+from node.protocols.mqtt.session.delivery import MESSAGE_BYTES, Options
+
+if TYPE_CHECKING:
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.service import MqttService
+
+
+def store_command(
+    service: "MqttService",
+    request_id: int,
+    vhost: str,
+    messages: "Sequence[tuple[Header, bytes]]",
+    will: tuple[int, int] = (0, 0),
+) -> Parts:
+    """An empty payload deletes. `will` is the shard and the number of a will, which is stored once."""
+    items = [
+        mqtt_commands.Retained(
+            header.topic,
+            pack_records(header, [payload]) if payload else b"",
+            header.published_ms + header.expiry_s * 1000 if header.expiry_s >= 0 else 0,
+        )
+        for header, payload in messages
+    ]
+    options = service.options
+    return mqtt_commands.store_retained(
+        request_id,
+        service.node.metadata.vhosts.uid_of(vhost),
+        items,
+        count_max=options.retained_count_max,
+        bytes_max=options.retained_bytes_max,
+        source=will[0],
+        number=will[1],
+    )
+
+
+class Replay:
+    """A cursor over the retained messages for the filters of one SUBSCRIBE.
+
+    Attributes:
+        is_waiting: for its SUBACK, or for a page.
+        size_bytes: what it counts for in a backlog.
+    """
+
+    __slots__ = (
+        "_filters", "_options", "_position", "_service", "_vhost", "is_waiting", "shard", "size_bytes",
+    )  # fmt: skip
+
+    def __init__(
+        self, service: "MqttService", vhost: str, wanted: "Sequence[tuple[str, Subscription]]"
+    ) -> None:
+        self._service = service
+        self._vhost = service.node.metadata.vhosts.uid_of(vhost)
+        self._filters = [topic_filter for topic_filter, _ in wanted]
+        self._options = [
+            Options(each.qos, retain_as_published=True, identifier=each.identifier) for _, each in wanted
+        ]
+        self._position: tuple[int, str] | None = (0, "")
+        self.shard = service.shard_of(vhost)
+        self.is_waiting = True
+        self.size_bytes = sum([len(topic_filter) + MESSAGE_BYTES for topic_filter in self._filters])
+
+    @property
+    def is_done(self) -> bool:
+        return self._position is None
+
+    def request(self, request_id: int) -> None:
+        """Ask for the next page. Pass the reply to `take`."""
+        assert self._position is not None, "it is not done"
+        command = mqtt_commands.read_retained(request_id, self._vhost, self._filters, self._position)
+        self._service.node.submit(self.shard, command)
+
+    def take(self, page: object) -> "Iterator[tuple[Header, list[bytes], Options]]":
+        assert isinstance(page, bytes), page
+        runs, self._position = decode_retained_page(page)
+        return (
+            (header, payloads, self._options[index])
+            for index, count, records in runs
+            for header, payloads in unpack_records(records, 0, count)
+        )

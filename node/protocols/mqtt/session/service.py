@@ -1,0 +1,139 @@
+"""What the MQTT sessions of a node share: its place in the cluster, the fan-out, and the counters."""
+
+import zlib
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from cluster.types import METADATA_GROUP, owner_of
+from node.broker.effects import Announced, Inbound, TakenOver
+from node.broker.metadata import changes
+from node.broker.version import Behaviour
+from node.protocols.mqtt.session.fan_out import FanOut
+from node.protocols.mqtt.session.interest import Interest
+from node.protocols.mqtt.session.queue_expiry import QueueExpiry
+from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.pending_requests import Callback
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.options import MqttOptions
+    from node.protocols.mqtt.session.ports import MqttPort
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.session.frontend import Frontend
+
+SESSION_DELETED: Final = "an operator has deleted the session"
+
+
+@dataclass(slots=True)
+class MqttCounters:
+    """Since the start of the process, but for `backlog_bytes`.
+
+    Attributes:
+        dropped: messages at QoS 0 that found a backlog full, and those that exceeded a client's packet size.
+        retained_refused: retained messages that were not stored, because their vhost was at a limit.
+        backlog_bytes: that wait for clean sessions now. A message counts once for each.
+    """
+
+    dropped: int = 0
+    retained_refused: int = 0
+    wills: int = 0
+    backlog_bytes: int = 0
+
+
+class MqttService:
+    """One for each node. It does nothing until the cluster has had an MQTT client.
+
+    Attributes:
+        sessions: those that have asked their home shard for a session, by `ClientSession.id`.
+        subscription_count: of the clean sessions of this node.
+    """
+
+    def __init__(self, options: "MqttOptions", node: "MqttPort", frontend: "Frontend") -> None:
+        self.options = options
+        self.node = node
+        self.context = context = frontend.context
+        self.counters = MqttCounters()
+        self.sessions: dict[int, MqttSession] = {}
+        self.subscription_count = 0
+        self.interest = Interest(node, context)
+        self.fan_out = FanOut(context, self.counters)
+        self.queue_expiry = QueueExpiry(context)
+        self.queue_arguments = {"x-max-length": options.session_messages_max}
+        self._is_joining = False
+        self._waiting: list[int] = []  # requests that the next tick answers
+        frontend.effect_handlers |= {
+            Announced: self.interest.receive,
+            Inbound: self.fan_out.receive,
+            TakenOver: self._on_taken_over,
+        }
+
+    # Where things are
+
+    def shard_of(self, vhost: str, name: str = "") -> int:
+        """The shard of a client id or a shared subscription. Without a name, that of the vhost's retained messages.
+
+        The metadata has fixed the number of shards, so shards that were added later have none of these.
+        """
+        key = f"{vhost}\0{name}".encode("utf-8", "surrogateescape")
+        return 1 + zlib.crc32(key) % self.node.metadata.mqtt.shard_count
+
+    def is_ready(self, group: int) -> bool:
+        """Whether a group takes MQTT's commands."""
+        return self.node.has_group(group) and self.node.has_version(group, Behaviour.MQTT)
+
+    def has_joined(self) -> bool:
+        """Whether the metadata lists this node as one with MQTT clients. If not, it soon will."""
+        if not (self.interest.join_uid or self._is_joining) and self.is_ready(METADATA_GROUP):
+            self._is_joining = True
+            request_id = self.context.requests.issue(
+                Callback(self._joined), METADATA_GROUP, has_deadline=False
+            )
+            self.node.submit(METADATA_GROUP, changes.join_mqtt(request_id, self.node.shard_count))
+        return self.interest.join_uid > 0
+
+    def _joined(self, uid: object) -> None:
+        assert isinstance(uid, int), uid
+        self._is_joining = False
+        self.interest.begin(uid)
+        self._wake()
+
+    def await_tick(self, request_id: int) -> None:
+        self._waiting.append(request_id)
+
+    def _wake(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        for request_id in waiting:
+            self.context.requests.answer(request_id, None)
+
+    # For the node
+
+    def tick(self) -> None:
+        self.interest.tick()
+        self.queue_expiry.tick()
+        if self._waiting:
+            self._wake()
+
+    def has_pending_work(self) -> bool:
+        return bool(self.fan_out.pending or self.interest.has_news)
+
+    def step(self) -> None:
+        """Call this once a turn, before the output is taken."""
+        if self.fan_out.sent or self.fan_out.pending:
+            self.fan_out.step()
+        if self.interest.has_news:
+            self.interest.send()
+
+    def on_group_reset(self, group: int) -> None:
+        """The end of this node's epoch in the metadata has ended its join. The frontend closes the clients."""
+        if group == METADATA_GROUP:
+            self._is_joining = False
+            self.interest.begin(0)
+
+    def on_link_restarted(self, group: int) -> None:
+        """Commands for the transient group of another node were given up."""
+        self.interest.forget(owner_of(group))
+
+    def _on_taken_over(self, effect: TakenOver) -> None:
+        if (session := self.sessions.get(effect.connection)) is not None:
+            deleted = Refusal(Reason.ADMINISTRATIVE_ACTION, SESSION_DELETED)
+            session.leave(deleted if effect.is_deleted else taken_over())

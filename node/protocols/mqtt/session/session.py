@@ -1,0 +1,336 @@
+"""The session of one MQTT connection: it takes the events of the protocol core, and sees to their order.
+
+CONNECT, PUBLISH, SUBSCRIBE and UNSUBSCRIBE run as scripts, one after the other. Acknowledgements overtake them.
+"""
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Rejection
+from node.broker.metadata import changes
+from node.errors import AmqpError, InternalError
+from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
+from node.protocols.mqtt.connection.connection import Connection
+from node.protocols.mqtt.connection.events import (
+    Acks,
+    Closed,
+    Connect,
+    Disconnect,
+    Publish,
+    Subscribe,
+    Unsubscribe,
+)
+from node.protocols.mqtt.session import connecting, stats
+from node.protocols.mqtt.session.outbound import Outbound
+from node.protocols.mqtt.session.publishing import Batch, Publishing
+from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.session.subscriptions import CleanSubscriptions, KeptSubscriptions, Subscriptions
+from node.protocols.mqtt.wire.packets import PacketType
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.client import ClientSession
+from node.session.pending_requests import Callback
+from node.session.ports import Fault, LoginRefused, RequestRefused
+from node.session.sequencer import Script, Sequencer
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.session.service import MqttService
+    from node.session.client import Kind, Row
+    from node.session.connection import Flushable
+    from node.session.context import SessionContext
+    from node.session.token_scopes import Identity
+
+Request = Batch | Callable[[], Script | None]
+"""Publishes, or a function that does some other work or returns its script."""
+
+
+class Requests(Sequencer[Request]):
+    """Publishes that wait behind a script become one batch, so that they share their rounds."""
+
+    __slots__ = ()
+    session: "MqttSession"
+
+    def _dispatch(self, event: Request) -> None:
+        script = self.session.publishing.publish(event) if isinstance(event, Batch) else event()
+        if script is not None:
+            self.run(script)
+
+    def _overtakes(self, event: Request) -> bool:
+        last = self._waiting[-1] if self._waiting else None
+        if not (isinstance(event, Batch) and isinstance(last, Batch)):
+            return False
+        last.extend(event)
+        return True
+
+    def fail(self, error: AmqpError) -> None:
+        self.session.fail(error)
+
+    def expired(self) -> None:
+        raise AssertionError  # there are no deadlines: a node without a majority closes its clients
+
+
+class MqttSession(ClientSession):
+    """The `ClientSession` of MQTT.
+
+    Attributes:
+        home: the shard that has the session, and the queue of a kept one.
+        uid: of the session there; 0: not opened yet, or closed.
+        is_kept: its messages go through a queue, and its QoS 2 state is in the home shard.
+        has_will: the end of the connection makes the will due.
+    """
+
+    __slots__ = (
+        "_outbound", "_publishing", "_subscriptions", "certified_user", "expiry_s", "has_will", "home", "is_kept",
+        "is_websocket", "mqtt", "script", "service", "uid",
+    )  # fmt: skip
+
+    client_id: str
+
+    def __init__(
+        self,
+        context: "SessionContext",
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        service: "MqttService",
+        certified_user: str | None = None,
+        is_websocket: bool = False,
+    ) -> None:
+        self.mqtt = Connection(service.options, context.node.now_ms())
+        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.mqtt)
+        self.service = service
+        self.certified_user = certified_user
+        self.is_websocket = is_websocket
+        self.script = Requests(self)
+        self.client_id = ""
+        self.home = self.uid = self.expiry_s = 0
+        self.is_kept = self.has_will = False
+        self._outbound: Outbound | None = None
+        self._publishing: Publishing | None = None
+        self._subscriptions: Subscriptions | None = None
+
+    # Its parts are made on demand: most devices only publish, or only subscribe
+
+    @property
+    def outbound(self) -> Outbound:
+        if self._outbound is None:
+            self._outbound = Outbound(self)
+        return self._outbound
+
+    @property
+    def publishing(self) -> Publishing:
+        if self._publishing is None:
+            self._publishing = Publishing(self)
+        return self._publishing
+
+    @property
+    def subscriptions(self) -> Subscriptions:
+        if self._subscriptions is None:
+            self._subscriptions = KeptSubscriptions(self) if self.is_kept else CleanSubscriptions(self)
+        return self._subscriptions
+
+    @property
+    def kept_subscriptions(self) -> KeptSubscriptions:
+        subscriptions = self.subscriptions
+        assert isinstance(subscriptions, KeptSubscriptions), "the caller has checked `is_kept`"
+        return subscriptions
+
+    # Events
+
+    def receive(self, data: bytes) -> None:
+        self.received_bytes += len(data)
+        mqtt = self.mqtt
+        events = mqtt.receive_data(data, self.node.now_ms(), self.service.node.cluster_ms())
+        if mqtt.partial_bytes != self.partial_bytes and not self.ended:
+            self.context.input_budget.reserve(self, mqtt.partial_bytes)
+        if events:
+            self._handle(events)
+        if mqtt.has_output:
+            self.context.dirty[self.conn] = self
+
+    def _handle(self, events: Iterable[object]) -> None:
+        batch: Batch | None = None
+        for event in events:
+            if self.ended:
+                return
+            if type(event) is Publish:
+                batch = batch or Batch()
+                batch.add(event)
+            elif type(event) is Acks and event.kind is not PacketType.PUBREL:
+                self._acknowledged(event)
+            elif not (type(event) is Acks and self.publishing.release_at_once(event.packet_ids)):
+                self._submit(batch)
+                batch = None
+                self._control(event)
+        self._submit(batch)
+
+    def _submit(self, batch: Batch | None) -> None:
+        if batch is not None and not self.ended:
+            self.charge(batch.size_bytes)
+            self.script.handle(batch)
+
+    def _acknowledged(self, acks: Acks) -> None:
+        try:
+            self.outbound.acknowledged(acks)
+        except Refusal as refusal:
+            self.leave(refusal)
+        else:
+            self._flush()
+
+    def _flush(self) -> None:
+        if self._subscriptions is not None:
+            self._subscriptions.flush()
+
+    def _control(self, event: object) -> None:
+        if self.ended:
+            return
+        match event:
+            case Connect():
+                self.script.run(connecting.connect(self, event))
+            case Subscribe():
+                self.script.handle(lambda: self.subscriptions.subscribe(event))
+            case Unsubscribe():
+                self.script.handle(lambda: self.subscriptions.unsubscribe(event))
+            case Acks():
+                self.script.handle(lambda: self.publishing.release(event.packet_ids))
+            case Disconnect(has_will, expiry_s):
+                self.has_will = has_will
+                if expiry_s is not None:
+                    self.expiry_s = min(expiry_s, self.service.options.session_expiry_s_max)
+            case Closed(reason, text):
+                if reason is not Reason.KEEP_ALIVE_TIMEOUT:  # for a device, that is the usual end
+                    self.log(text)
+            case _:
+                raise AssertionError(event)
+        self.touch()
+
+    def on_timer(self, now_ms: int) -> None:
+        self._handle(self.mqtt.tick(now_ms))
+        if self.grant is not None and self.grant.ends_s * 1000 <= now_ms:
+            self.leave(Refusal(Reason.MAXIMUM_CONNECT_TIME, "the token has expired"))
+        elif not self.mqtt.closing:
+            self.set_timer()
+
+    def set_timer(self) -> None:
+        self.context.timers.at(self.mqtt.due_ms, self)
+        if self.grant is not None:
+            self.context.timers.at(self.grant.ends_s * 1000, self)
+
+    def login_result(self, answer: "Identity | str") -> None:
+        if not self.ended:
+            self.script.answered(answer)
+
+    def enter(self, vhost: str) -> None:
+        raise AssertionError(vhost)  # CONNECT has named the vhost, and its script goes on by itself
+
+    def counted(self, _vhost: str, refusal: object) -> None:
+        if not self.ended:
+            self.script.answered(refusal)
+
+    # For its parts
+
+    def request(self, group: int) -> int:
+        """Open a request of the running script."""
+        return self.script.request(group, has_deadline=False)
+
+    def request_home(self, then: Callable[[], None]) -> int:
+        """Open a request to the home shard beside the scripts. `then` runs if this is still the session's owner."""
+
+        def answered(value: object) -> None:
+            if value is Rejection.TAKEN_OVER:
+                self.leave(taken_over())
+            elif not self.ended:
+                then()
+                self._flush()
+                self.touch()
+
+        return self.requests.issue(Callback(answered, self), self.home, has_deadline=False)
+
+    def stall(self, waiting: "Flushable") -> None:
+        """Flush again when the client has read its output, or in the next turn if only this one's budget is spent."""
+        self.stalled[self.id] = waiting
+        if self.writable and self.budget_bytes <= 0:
+            self.context.stalled[self.conn] = self
+
+    def log(self, reason: str) -> None:
+        if self.vhost:
+            self.context.outputs.append(
+                RequestRefused(self.conn, f"MQTT client {self.client_id[:100]!r}: {reason}")
+            )
+        else:
+            self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
+
+    # The end
+
+    def leave(self, refusal: Refusal) -> None:
+        """Close the connection. What the client has sent so far still takes effect."""
+        if self.mqtt.closing or self.ended:
+            return
+        if refusal.is_logged:
+            self.log(refusal.text)
+        if self.mqtt.is_open or refusal.is_temporary:
+            self.mqtt.disconnect(refusal.reason, refusal.text)
+        else:
+            self.mqtt.refuse(refusal.reason, refusal.public_text)
+        self.touch()
+
+    def close(self, error: AmqpError, timeout_ms: int) -> None:
+        is_stopping = timeout_ms == SHUTDOWN_RELEASE_TIMEOUT_MS
+        self.leave(
+            Refusal(Reason.SERVER_SHUTTING_DOWN if is_stopping else Reason.ADMINISTRATIVE_ACTION, error.text)
+        )
+
+    def fail(self, error: AmqpError) -> None:
+        self.leave(self.refusal_for(error))
+        self.end()
+        self._abandon()
+
+    def refusal_for(self, error: AmqpError) -> Refusal:
+        if isinstance(error, InternalError):
+            error.add_note(f"MQTT client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
+            self.context.outputs.append(Fault(self.conn, error))
+            return Refusal(Reason.UNSPECIFIED_ERROR, error.text)
+        return error if isinstance(error, Refusal) else Refusal(Reason.ADMINISTRATIVE_ACTION, error.text)
+
+    def lose(self) -> None:
+        self.context.timers.drop(self)
+        self.mqtt.lose()
+        if self.ended:
+            return
+        self.end()
+        if self.vhost:
+            self.script.handle(self._free)
+        else:
+            self._abandon()
+
+    def _abandon(self) -> None:
+        dropped = self.script.drop_all()
+        self.release(sum([event.size_bytes for event in dropped if isinstance(event, Batch)]))
+        self._free()
+
+    def _free(self) -> None:
+        """Give up all that the groups and this node hold for the connection."""
+        subscriptions, self._subscriptions = self._subscriptions, None
+        connecting.end_connection(self, subscriptions.first_unsent if subscriptions else 0)
+        if subscriptions is not None:
+            subscriptions.close()
+        if self.may_own:
+            self.may_own = False
+            self.node.submit(METADATA_GROUP, changes.close_session(0, self.id))
+
+    # For the node
+
+    def notify_blocked(self, _reason: str | None) -> bool:
+        return False
+
+    @property
+    def consumes(self) -> bool:
+        return self._subscriptions is not None and self._subscriptions.has_consumers
+
+    def is_known_to(self, group: int) -> bool:
+        is_known = group in (METADATA_GROUP, self.home)
+        return is_known or (self._subscriptions is not None and self._subscriptions.is_known_to(group))
+
+    def rows(self, kind: "Kind") -> "Iterable[Row]":
+        return stats.rows(self, self._subscriptions, kind)

@@ -1,0 +1,103 @@
+"""The shared subscriptions of one connection. Each is a consumer of the queue that all members have in common."""
+
+from typing import TYPE_CHECKING
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Rejection
+from node.broker.metadata import changes
+from node.broker.metadata.records import QueueRecord
+from node.broker.metadata.subscriptions import share_queue_name
+from node.broker.queues import commands
+from node.errors import AmqpError
+from node.protocols.mqtt.session.consumer import QueueConsumer, ShareConsumer
+from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.wire.reasons import Reason
+
+if TYPE_CHECKING:
+    from collections.abc import Generator
+    from typing import Any
+
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.session.sequencer import Script
+
+
+class Shares:
+    """Attributes: groups: the shards that may hold something for the connection."""
+
+    __slots__ = ("_session", "by_filter", "groups")
+
+    def __init__(self, session: "MqttSession") -> None:
+        self._session = session
+        self.by_filter: dict[str, ShareConsumer] = {}
+        self.groups: dict[int, None] = {}
+
+    def join(self, share: str, subscription: "Subscription") -> "Script":
+        """Attach a consumer, which is held. The queue may end just then, with its last member: then declare it anew."""
+        session = self._session
+        if share in self.by_filter:
+            self.by_filter[share].subscription = subscription
+            return
+        while share not in self.by_filter:
+            record = yield from self._declare(share)
+            consumer = ShareConsumer(session.outbound, record, self._on_cancel, subscription, self.groups)
+            self.by_filter[share] = consumer
+            session.context.queue_creator.ensure(record)
+            request_id = session.request(record.group)
+            command = commands.attach(
+                request_id, session.id, consumer.id, record.uid,
+                prefetch=consumer.window, no_ack=False, exclusive=False, priority=0,
+            )  # fmt: skip
+            session.node.submit(record.group, command)
+            if (rejection := (yield)) is not None:
+                self.by_filter.pop(share).end()
+                if rejection is not Rejection.NO_QUEUE:
+                    raise Refusal(Reason.QUOTA_EXCEEDED, f"queue '{record.name}' has an exclusive consumer")
+                session.service.await_tick(session.request(METADATA_GROUP))  # its leader deletes it meanwhile
+                yield
+        session.service.interest.await_peers(session.request(METADATA_GROUP), session.node.metadata.revision)
+        yield
+
+    def _declare(self, share: str) -> "Generator[None, Any, QueueRecord]":
+        session, service = self._session, self._session.service
+        node, shard = session.node, service.shard_of(session.vhost, share)
+        while True:
+            record = node.metadata.topology.queue(session.vhost, share_queue_name(share))
+            if not service.is_ready(shard):
+                service.await_tick(session.request(METADATA_GROUP))
+            elif record is None or node.metadata.mqtt.queue(record.uid) is None:
+                request_id, arguments = session.request(METADATA_GROUP), service.queue_arguments
+                command = changes.declare_share(
+                    request_id, session.vhost, share, group=shard, arguments=arguments
+                )
+                node.submit(METADATA_GROUP, command)
+            elif session.context.moves.holds(record.uid):
+                session.context.moves.wait(session.request(METADATA_GROUP))
+            else:
+                return record
+            if isinstance(error := (yield), AmqpError):
+                raise Refusal(Reason.QUOTA_EXCEEDED, error.text)
+
+    def leave(self, share: str) -> "Script":
+        """What the client holds, it may still acknowledge."""
+        session, consumer = self._session, self.by_filter.pop(share, None)
+        if consumer is not None:
+            consumer.end()
+            session.node.submit(consumer.group, consumer.detaching(session.request(consumer.group)))
+            yield
+            session.service.queue_expiry.suspect(consumer.uid)
+
+    def _on_cancel(self, consumer: QueueConsumer) -> None:
+        text = f"queue '{consumer.queue}' of a shared subscription is deleted, or a delivery has timed out"
+        self._session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, text))
+
+    def close(self) -> None:
+        session = self._session
+        for group in self.groups:
+            session.context.consumers.submit_settlements(group)
+        for consumer in self.by_filter.values():
+            consumer.end()
+            session.node.submit(consumer.group, consumer.leaving())
+            session.service.queue_expiry.suspect(consumer.uid)
+        for group in self.groups:
+            session.node.submit(group, commands.close_session(0, session.id))
