@@ -29,6 +29,7 @@ class Broker:
     host: str
     port: int
     http_port: int
+    mqtt_port: int = 0
     vhost: str = "/"
     user: str = "guest"
     password: str = "guest"  # noqa: S105 - the node listens on the loopback address only
@@ -37,6 +38,11 @@ class Broker:
     def url(self) -> str:
         """The AMQP URL, with login and virtual host."""
         return f"amqp://{self.user}:{self.password}@{self.host}:{self.port}/{quote(self.vhost, safe='')}"
+
+    @property
+    def mqtt_user(self) -> str:
+        """The user name that leads an MQTT client into the virtual host."""
+        return f"{self.vhost}:{self.user}"
 
     @property
     def http_url(self) -> str:

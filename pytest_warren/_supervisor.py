@@ -29,7 +29,7 @@ def main() -> None:
     with ExitStack() as stack:
         ports = {
             name: stack.enter_context(_reserve_port()).getsockname()[1]
-            for name in ("amqp", "http", "cluster")
+            for name in ("amqp", "http", "mqtt", "cluster")
         }
         data = stack.enter_context(tempfile.TemporaryDirectory(prefix="pytest-warren-"))
         flags = [f"--{name}={HOST}:{port}" for name, port in ports.items()]
@@ -43,7 +43,13 @@ def main() -> None:
         stack.enter_context(node)
         stack.callback(node.kill)
         _wait_until_ready(node, ports["http"])
-        print(json.dumps({"host": HOST, "port": ports["amqp"], "http_port": ports["http"]}), flush=True)  # noqa: T201
+        address = {
+            "host": HOST,
+            "port": ports["amqp"],
+            "http_port": ports["http"],
+            "mqtt_port": ports["mqtt"],
+        }
+        print(json.dumps(address), flush=True)  # noqa: T201
         sys.stdin.readline()
 
 

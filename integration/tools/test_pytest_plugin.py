@@ -21,6 +21,17 @@ def test_starts_empty(warren, round):
         channel = connection.channel()
         assert channel.queue_declare("orders", durable=True).method.message_count == 0
         channel.basic_publish("", "orders", b"left over")
+
+def test_mqtt_reaches_the_virtual_host(warren):
+    from paho.mqtt.publish import single
+
+    with pika.Connection(pika.URLParameters(warren.url)) as connection:
+        channel = connection.channel()
+        channel.queue_declare("readings", durable=True)
+        channel.queue_bind("readings", "amq.topic", "room.*")
+        login = {"username": warren.mqtt_user, "password": warren.password}
+        single("room/1", b"21", qos=1, hostname=warren.host, port=warren.mqtt_port, auth=login)
+        assert channel.basic_get("readings", auto_ack=True)[2] == b"21"
 """
 
 
@@ -62,7 +73,7 @@ def test_parallel_workers_get_a_broker_each_and_leave_nothing(tmp_path: Path) ->
     page = (ROOT / "docs/testing-with-pytest.md").read_text()
     (example,) = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     done = run_pytest(tmp_path, f"import pytest\n{example}{ISOLATED}", "-p", "xdist.plugin", "-n", "2")
-    assert "5 passed" in done.stdout, done.stdout + done.stderr
+    assert "6 passed" in done.stdout, done.stdout + done.stderr
     assert len(list(tmp_path.glob("*.port"))) == 2
     assert leftovers(tmp_path) == []
 
