@@ -16,15 +16,17 @@ from node.broker.version import NEWEST
 from node.core import NodeCore
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
+from node.protocols.mqtt.session.session import MqttSession
 from node.session.context import SessionOptions
-from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.ports import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
+from tests.protocols.mqtt.client import Decoder, Packet
 from tests.rosters import roster_of
 from tests.sim.checks.history import Violation
 from tests.sim.disk import Disk
 from tests.sim.limits import Limits
+from tests.sim.sockets import SimSocket
 from tests.sim.world import SimNode, World
 
 ROSTER_LAG_MS = (0, 0, 10, 200)
@@ -32,11 +34,8 @@ ROSTER_LAG_MS = (0, 0, 10, 200)
 ADMISSION_RETRY_MS = 300
 
 
-class SimClient:
-    """A client connected to one node. `events` collects what the server said, unless `on_event` handles it at once.
-
-    `on_gone` is called when the connection has ended, for whatever reason.
-    """
+class SimClient(SimSocket):
+    """An AMQP client of one node. `events` collects what the server said, unless `on_event` handles it at once."""
 
     def __init__(
         self,
@@ -45,43 +44,23 @@ class SimClient:
         on_event: Callable[[ClientEvent], None] | None = None,
         on_gone: Callable[[], None] | None = None,
     ) -> None:
-        self.cluster = cluster
-        self.node = node
-        self.boot = cluster.world.machines[node].boot
+        super().__init__(cluster, node, on_gone)
         self.amqp = AmqpClient(frame_max=cluster.limits.frame_max)
         self.events: list[ClientEvent] = []
         self.on_event = on_event
-        self.on_gone = on_gone
-        self.is_open = self.is_writable = True
-        self.conn = cluster.connect(self)
-        self._paused: list[bytes] | None = None
         self.amqp.open()
         self.flush()
 
-    def flush(self) -> None:
-        """Send what the client wants sent, in order, after a moment."""
-        data = self.amqp.data_to_send()
-        if data and self.is_open:
-            self.cluster.world.after(1, lambda: self._deliver(data))
+    def session_type(self, core: NodeCore) -> Callable[..., AmqpSession]:
+        limits = self.cluster.limits
+        options = AmqpOptions(frame_max=limits.frame_max, run_bytes_max=limits.run_bytes_max)
+        return partial(AmqpSession, options=options)
 
-    def _deliver(self, data: bytes) -> None:
-        if not self.is_open:
-            return
-        if self._paused is not None:
-            self._paused.append(data)
-            return
-        world = self.cluster.world
-        sim = world.machines[self.node]
-        if sim.paused:
-            sim.inbox.append(lambda: self._deliver(data))
-            return
-        world.note(f"n{self.node}", "client says", self.conn, len(data), "bytes")
-        world.touched[self.node] = sim
-        self.cluster.cores[self.node].frontend.receive(self.conn, data)
-        world.wake(sim)
+    def flush(self) -> None:
+        """Send what the client wants sent."""
+        self.send(self.amqp.data_to_send())
 
     def received(self, data: bytes) -> None:
-        """The server's bytes arrived."""
         if not self.is_open:
             return
         for event in self.amqp.receive_data(data):
@@ -91,44 +70,40 @@ class SimClient:
                 self.on_event(event)
         self.flush()
 
-    @property
-    def is_paused(self) -> bool:
-        """Whether its node stands still."""
-        return self.cluster.world.machines[self.node].paused
 
-    def pause(self) -> None:
-        """The server stopped reading."""
-        if self._paused is None:
-            self._paused = []
+class SimMqttClient(SimSocket):
+    """An MQTT client of one node. It says nothing by itself: `send` it packets of `tests.protocols.mqtt.client`.
 
-    def resume(self) -> None:
-        """It reads again."""
-        held, self._paused = self._paused, None
-        for data in held or []:
-            self._deliver(data)
+    `packets` collects what the server said, unless `on_packet` handles it at once.
+    """
 
-    def set_writable(self, *, is_writable: bool) -> None:
-        """The client's socket takes no more for now, or does again."""
-        self.is_writable = is_writable
-        sim = self.cluster.world.machines[self.node]
-        if self.is_open and sim.process is not None and sim.boot == self.boot:
-            self.cluster.cores[self.node].frontend.unread(
-                self.conn, 0 if is_writable else UNREAD_BYTES_MAX + 1
-            )
-            self.cluster.world.wake(sim)
+    def __init__(
+        self,
+        cluster: "SimCluster",
+        node: int,
+        on_packet: Callable[[Packet], None] | None = None,
+        on_gone: Callable[[], None] | None = None,
+        *,
+        version: int = 5,
+    ) -> None:
+        super().__init__(cluster, node, on_gone)
+        self.packets: list[Packet] = []
+        self.on_packet = on_packet or self.packets.append
+        self._decoder = Decoder(version)
 
-    def drop(self) -> None:
-        """The connection breaks; the server notices."""
-        if self.is_open:
-            self.ended()
-            self.cluster.disconnect(self)
+    def session_type(self, core: NodeCore) -> Callable[..., MqttSession]:
+        return partial(MqttSession, service=core.mqtt)
 
-    def ended(self) -> None:
-        """The connection is no more."""
-        if self.is_open:
-            self.is_open = False
-            if self.on_gone is not None:
-                self.on_gone()
+    def received(self, data: bytes) -> None:
+        for packet in self._decoder.feed(data):
+            if self.is_open:
+                self.on_packet(packet)
+
+    def take(self) -> list[Packet]:
+        """The packets since the last call."""
+        taken = self.packets.copy()
+        self.packets.clear()
+        return taken
 
 
 class WatchedFrontend:
@@ -179,7 +154,7 @@ class SimCluster:
         self.shards = shards
         self.limits = limits or Limits()
         self.cores: dict[int, NodeCore] = {}
-        self.clients: dict[tuple[int, int], SimClient] = {}
+        self.clients: dict[tuple[int, int], SimSocket] = {}
         self._conns = 0
         self._started: set[int] = set()
         self._first_version = FIRST if is_upgraded else NEWEST
@@ -264,6 +239,7 @@ class SimCluster:
             draw=rng.randint,
             draw_bytes=rng.randbytes,
             now_ms=world.now_ms + sim.clock_ms,
+            mqtt=limits.mqtt,
         )
         core.frontend = WatchedFrontend(core)  # type: ignore[assignment]  # it stands in for a Frontend
         self.cores[sim.id] = core
@@ -412,21 +388,18 @@ class SimCluster:
 
     # -- clients ---------------------------------------------------------------------------------------
 
-    def connect(self, client: SimClient) -> int:
+    def connect(self, client: SimSocket) -> int:
         """A new socket to the client's node."""
         self._conns += 1
         sim = self.world.nodes[client.node]
         assert sim.process is not None
         self.clients[(client.node, self._conns)] = client
-        limits = self.limits
-        options = AmqpOptions(frame_max=limits.frame_max, run_bytes_max=limits.run_bytes_max)
-        self.cores[client.node].frontend.connect(
-            partial(AmqpSession, options=options), self._conns, "sim", loopback=True
-        )
+        core = self.cores[client.node]
+        core.frontend.connect(client.session_type(core), self._conns, "sim", loopback=True)
         self.world.wake(sim)
         return self._conns
 
-    def disconnect(self, client: SimClient) -> None:
+    def disconnect(self, client: SimSocket) -> None:
         """The socket is gone."""
         if self.clients.pop((client.node, client.conn), None) is not None:
             sim = self.world.machines[client.node]

@@ -39,6 +39,7 @@ import node.session.delivery.read_ahead
 import node.session.flow_control.consumer_lag
 import node.session.publishing.route_cache
 from cluster.raft.core import RaftOptions
+from node.protocols.mqtt.options import MqttOptions
 
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.compactor, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
@@ -164,6 +165,7 @@ class Limits:
     output_bytes_max: int = 1 << 20
     connection_bytes_max: int = 8 << 20
     request_timeout_ms: int = 10_000
+    mqtt: MqttOptions = field(default_factory=MqttOptions)
 
     @classmethod
     def drawn(cls, rng: random.Random) -> "Limits":

@@ -382,7 +382,7 @@ def test_ack_that_is_read_first_after_a_pause_lets_no_message_ahead_go_out():
     slow.amqp.ack(1, count)
     slow.flush()
     wait(cluster, 7_000)
-    world.nodes[3].inbox[:] = [each for each in world.nodes[3].inbox if "SimClient" in each.__qualname__]
+    world.nodes[3].inbox[:] = [each for each in world.nodes[3].inbox if "SimSocket" in each.__qualname__]
     world.resume(3)
     wait(cluster, 3_000)
     assert len(flags(slow)) == count
