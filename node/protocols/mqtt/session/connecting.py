@@ -83,7 +83,7 @@ def _open_session(session: "MqttSession", vhost: str, packet: "Connect") -> None
         else:
             session.script.answered(value)
 
-    will = packet.will
+    will, session.has_will = packet.will, True
     command = mqtt_commands.open_session(
         session.requests.issue(Callback(answered, session), session.home, has_deadline=False),
         session.id,
@@ -116,7 +116,6 @@ def _resume(session: "MqttSession", opened: SessionOpened) -> "Script":
 
 
 def _accept(session: "MqttSession", packet: "Connect", opened: SessionOpened) -> "Script":
-    session.has_will = True
     session.mqtt.accept(
         is_present=opened.is_present,
         assigned_id="" if packet.client_id else session.client_id,

@@ -4,8 +4,9 @@ A retained message is stored before it is routed, and a subscription is known ev
 are read. So a new subscriber gets the newest value of each topic in one of these two ways.
 """
 
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Final
 
 from node.broker.queues.commands import Parts
 from node.broker.queues.commands import mqtt as mqtt_commands
@@ -17,6 +18,10 @@ if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.service import MqttService
+    from node.session.context import SessionContext
+
+READS_MAX: Final = 256
+"""Of one node, in flight. A log entry answers only so much, and the reads beyond that have to be repeated."""
 
 
 def store_command(
@@ -45,6 +50,58 @@ def store_command(
         source=will[0],
         number=will[1],
     )
+
+
+class _Read:
+    """Waits for a page, and passes it on."""
+
+    __slots__ = ("_reads", "command", "request_id", "session", "shard")
+
+    def __init__(
+        self, reads: "RetainedReads", request_id: int, shard: int, command: Callable[[int], Parts]
+    ) -> None:
+        self._reads = reads
+        self.request_id = request_id
+        self.shard = shard
+        self.command = command
+        self.session = None
+
+    def answered(self, value: object) -> None:
+        self._reads.finish(self, value)
+
+    def expired(self) -> None:
+        raise AssertionError  # there is no deadline
+
+    def abandoned(self) -> None:
+        """The request that it stands for is to the same shard, and is abandoned with it."""
+        self._reads.finish(self, None)
+
+
+class RetainedReads:
+    """Lets the reads of a node take turns, when very many clients subscribe at once."""
+
+    def __init__(self, context: "SessionContext") -> None:
+        self._context = context
+        self._waiting: deque[_Read] = deque()
+        self._in_flight = 0
+
+    def submit(self, request_id: int, shard: int, command: Callable[[int], Parts]) -> None:
+        self._waiting.append(_Read(self, request_id, shard, command))
+        self._submit_next()
+
+    def finish(self, read: _Read, page: object) -> None:
+        self._in_flight -= 1
+        self._context.requests.answer(read.request_id, page)
+        self._submit_next()
+
+    def _submit_next(self) -> None:
+        requests = self._context.requests
+        while self._waiting and self._in_flight < READS_MAX:
+            read = self._waiting.popleft()
+            if requests.waiter(read.request_id) is not None:
+                self._in_flight += 1
+                request_id = requests.issue(read, read.shard, has_deadline=False)
+                self._context.node.submit(read.shard, read.command(request_id))
 
 
 class Replay:
@@ -79,9 +136,13 @@ class Replay:
 
     def request(self, request_id: int) -> None:
         """Ask for the next page. Pass the reply to `take`."""
-        assert self._position is not None, "it is not done"
-        command = mqtt_commands.read_retained(request_id, self._vhost, self._filters, self._position)
-        self._service.node.submit(self.shard, command)
+        position = self._position
+        assert position is not None, "it is not done"
+        self._service.retained_reads.submit(
+            request_id,
+            self.shard,
+            lambda own: mqtt_commands.read_retained(own, self._vhost, self._filters, position),
+        )
 
     def take(self, page: object) -> "Iterator[tuple[Header, list[bytes], Options]]":
         assert isinstance(page, bytes), page

@@ -12,6 +12,7 @@ from node.protocols.mqtt.session.fan_out import FanOut
 from node.protocols.mqtt.session.interest import Interest
 from node.protocols.mqtt.session.queue_expiry import QueueExpiry
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.session.retained import RetainedReads
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Callback
 
@@ -57,6 +58,7 @@ class MqttService:
         self.subscription_count = 0
         self.interest = Interest(node, context)
         self.fan_out = FanOut(context, self.counters)
+        self.retained_reads = RetainedReads(context)
         self.queue_expiry = QueueExpiry(context)
         self.queue_arguments = {"x-max-length": options.session_messages_max}
         self._is_joining = False

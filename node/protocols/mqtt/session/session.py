@@ -272,6 +272,7 @@ class MqttSession(ClientSession):
         if self.mqtt.is_open or refusal.is_temporary:
             self.mqtt.disconnect(refusal.reason, refusal.text)
         else:
+            self.has_will = False
             self.mqtt.refuse(refusal.reason, refusal.public_text)
         self.touch()
 
