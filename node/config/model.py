@@ -343,7 +343,7 @@ class Config(BaseSettings):
         description="largest size of the messages that wait for one MQTT client with a clean session",
     )
     mqtt_retained_messages_max: int = Field(
-        1_000_000,
+        250_000,
         ge=0,
         le=(1 << 31) - 1,
         description="largest number of retained MQTT messages in a virtual host",

@@ -27,5 +27,5 @@ class MqttOptions:
     session_expiry_s_max: int = 7 * 86_400
     session_messages_max: int = 200_000
     backlog_bytes_max: int = 32 << 20
-    retained_count_max: int = 1_000_000
+    retained_count_max: int = 250_000
     retained_bytes_max: int = 256 << 20
