@@ -1,0 +1,8 @@
+import pytest
+
+from tests.protocols.mqtt.session.fleet import Fleet
+
+
+@pytest.fixture
+def fleet() -> Fleet:
+    return Fleet()

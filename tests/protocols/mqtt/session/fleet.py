@@ -1,0 +1,117 @@
+"""MQTT clients of a simulated cluster. Each call lets the cluster come to rest."""
+
+from typing import Any
+
+from cluster.types import METADATA_GROUP
+from node.protocols.mqtt.options import MqttOptions
+from tests.amqp_client import ClientEvent
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.client import Packet
+from tests.sim.cluster import SimClient, SimCluster, SimMqttClient
+from tests.sim.limits import Limits
+
+REST_MS = 120
+GRACE_MS = 1_000
+KEPT = {"session_expiry": 600}
+
+
+class Device:
+    def __init__(self, fleet: "Fleet", node: int, version: int) -> None:
+        self._fleet = fleet
+        self.version = version
+        self.socket = SimMqttClient(fleet.cluster, node, version=version)
+        self.connack: Packet | None = None
+
+    def send(self, *packets: bytes) -> list[Packet]:
+        """Returns all that has come since the last call."""
+        self.socket.send(*packets)
+        self._fleet.wait()
+        return self.socket.take()
+
+    def take(self) -> list[Packet]:
+        return self.socket.take()
+
+    def messages(self) -> list[tuple[str, bytes]]:
+        return [(each.topic, each.payload) for each in self.take() if each.kind == "PUBLISH"]
+
+    def subscribe(self, *filters: tuple[str, int], **properties: Any) -> list[int]:
+        """Returns the reason codes. What comes behind the SUBACK stays for `take`."""
+        suback, *rest = self.send(wire.subscribe(1, *filters, version=self.version, properties=properties))
+        assert suback.kind == "SUBACK", suback
+        self.socket.packets += rest
+        return suback.reasons
+
+    def publish(self, topic: str, payload: bytes = b"x", **options: Any) -> list[Packet]:
+        return self.send(wire.publish(topic, payload, version=self.version, **options))
+
+    def drop(self) -> None:
+        self.socket.drop()
+        self._fleet.wait()
+
+
+class Fleet:
+    def __init__(self, nodes: int = 3, **options: Any) -> None:
+        limits = Limits(silent_ms_max=GRACE_MS, mqtt=MqttOptions(**options))
+        self.cluster = SimCluster(1, nodes, limits=limits)
+        self.cores, self.world = self.cluster.cores, self.cluster.world
+        self._count = 0
+        self.wait(1_500)
+
+    def wait(self, ms: int = REST_MS) -> None:
+        self.world.run(until_ms=self.world.now_ms + ms)
+
+    def connect(
+        self, client_id: str | None = None, node: int = 1, version: int = 5, **options: Any
+    ) -> Device:
+        """What comes behind the CONNACK stays for `take`."""
+        self._count += 1
+        device = Device(self, node, version)
+        name = f"c{self._count}" if client_id is None else client_id
+        packets = device.send(wire.connect(name, version=version, **options))
+        device.connack = packets[0] if packets else None
+        device.socket.packets += packets[1:]
+        return device
+
+    def kept(self, client_id: str, node: int = 1, **options: Any) -> Device:
+        properties = KEPT | options.pop("properties", {})
+        return self.connect(client_id, node, clean=False, properties=properties, **options)
+
+    def subscriber(self, topic_filter: str, qos: int = 0, node: int = 1) -> Device:
+        device = self.connect(node=node)
+        assert device.subscribe((topic_filter, qos)) == [qos]
+        return device
+
+    def amqp(self, node: int = 1) -> SimClient:
+        """With confirms on its channel 1."""
+        client = SimClient(self.cluster, node)
+        self.wait()
+        client.amqp.open_channel(1)
+        self.finish(client)
+        client.amqp.confirm_select(1)
+        self.finish(client)
+        return client
+
+    def finish(self, client: SimClient) -> list[ClientEvent]:
+        """Send what an AMQP client has to say. Returns all that has come since the last call."""
+        client.flush()
+        self.wait()
+        events, client.events = client.events, []
+        return events
+
+    def change(self, *commands: tuple[bytes, ...]) -> None:
+        for command in commands:
+            self.cores[1].submit(METADATA_GROUP, command)
+        self.world.wake(self.world.nodes[1])
+        self.wait(400)
+
+    def kill(self, node: int) -> None:
+        self.cluster.crash(node)
+        self.wait(3 * GRACE_MS)
+
+    def queue_names(self) -> list[str]:
+        return [record.name for record in self.cores[1].metadata.topology.queues()]
+
+
+def kinds(packets: list[Packet]) -> list[tuple[str, int]]:
+    """With the reason code of each."""
+    return [(each.kind, each.reason) for each in packets]

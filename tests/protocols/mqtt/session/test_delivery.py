@@ -1,0 +1,180 @@
+"""Subscription options, flow control, packet ids, and what goes between the nodes."""
+
+import pytest
+
+from node.protocols.mqtt.session import fan_out, interest, outbound, subscriptions
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+
+
+@pytest.fixture(params=["clean", "kept"])
+def device(request: pytest.FixtureRequest, fleet: Fleet) -> Device:
+    properties = {"receive_maximum": 2}
+    return (fleet.kept if request.param == "kept" else fleet.connect)("a", properties=properties)
+
+
+def burst(topic: str, count: int, qos: int) -> bytes:
+    return b"".join(
+        wire.publish(topic, b"%d" % number, qos=qos, packet_id=number + 1) for number in range(count)
+    )
+
+
+def test_overlapping_filters_get_one_copy(fleet: Fleet, device: Device) -> None:
+    device.subscribe(("a/+", 0), subscription_id=7)
+    device.subscribe(("a/#", 1), subscription_id=9)
+    fleet.connect(node=2).publish("a/b", qos=2, retain=True)
+    (message,) = device.take()
+    assert (message.qos, message.retain, sorted(message.get_all("subscription_id"))) == (1, False, [7, 9])
+
+
+def test_no_local_and_retain_as_published(fleet: Fleet, device: Device) -> None:
+    device.subscribe(("t", wire.NO_LOCAL + wire.RETAIN_AS_PUBLISHED))
+    other = fleet.connect()
+    for payload in (b"1", b"2"):
+        other.publish("t", payload, retain=True)
+        assert [(each.payload, each.retain) for each in device.publish("t", b"own")] == [(payload, True)]
+
+
+def test_receive_maximum_holds_until_pubcomp(fleet: Fleet, device: Device) -> None:
+    device.subscribe(("t", 2))
+    fleet.connect(node=2).send(burst("t", 4, 2))
+    first, second = device.take()
+    assert kinds(device.send(wire.ack("PUBREC", first.packet_id))) == [("PUBREL", 0)]
+    assert [each.payload for each in device.send(wire.ack("PUBCOMP", first.packet_id))] == [b"2"]
+    assert [each.payload for each in device.send(wire.ack("PUBREC", second.packet_id, 0x80))] == [b"3"]
+
+
+def test_qos_0_needs_no_credit(fleet: Fleet, device: Device) -> None:
+    device.subscribe(("t", 1))
+    fleet.connect().send(burst("t", 9, 0))
+    assert len(device.take()) == 9
+
+
+def test_waiting_messages_expire(fleet: Fleet, device: Device) -> None:
+    device.subscribe(("t", 1))
+    publisher = fleet.connect()
+    publisher.send(burst("t", 2, 1))
+    for seconds in (1, 9):
+        publisher.publish("t", qos=1, properties={"message_expiry": seconds})
+    fleet.wait(2_100)
+    sent = device.send(*[wire.ack("PUBACK", each.packet_id) for each in device.take()])
+    assert [each.get("message_expiry") for each in sent] == [7]
+
+
+def test_unread_socket_gets_the_rest_later(fleet: Fleet, device: Device) -> None:
+    device.subscribe(("t", 0))
+    device.socket.set_writable(is_writable=False)
+    fleet.connect().send(burst("t", 3, 0))
+    assert device.take() == []
+    device.socket.set_writable(is_writable=True)
+    assert len(device.send()) == 3
+
+
+def test_filters_are_checked_and_limited(device: Device, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(subscriptions, "MQTT_SUBSCRIPTIONS_MAX", 2)
+    assert device.subscribe(("a/#/b", 0), ("a", 0), ("b", 2), ("c", 0), ("a", 1)) == [0x8F, 0, 2, 0x97, 1]
+    assert device.send(wire.unsubscribe(2, "a", "c"))[0].reasons == [0, 0x11]
+
+
+def test_full_backlog_drops_qos_0_and_ends_qos_1() -> None:
+    fleet = Fleet(1, backlog_bytes_max=1)
+    device, publisher = fleet.subscriber("t", 1), fleet.connect()
+    device.socket.set_writable(is_writable=False)
+    for _ in range(3):
+        publisher.publish("t")
+    counters = fleet.cores[1].mqtt.counters
+    assert (counters.dropped, device.socket.is_open) == (2, True)
+    publisher.publish("t", qos=1)
+    assert (kinds(device.take()), counters.backlog_bytes) == ([("DISCONNECT", 0x97)], 0)
+
+
+@pytest.mark.parametrize("nodes", [3, 5])
+def test_failover_repeats_each_delivery_where_it_stood(nodes: int) -> None:
+    fleet = Fleet(nodes)
+    device = fleet.kept("a", node=2)
+    device.subscribe(("t", 2))
+    fleet.connect().send(burst("t", 3, 2))
+    done, released, unanswered = [each.packet_id for each in device.take()]
+    device.send(wire.ack("PUBREC", done), wire.ack("PUBREC", released))
+    device.send(wire.ack("PUBCOMP", done))
+    fleet.kill(2)
+    for node in (1, nodes):
+        repeated = [(each.kind, each.packet_id, each.dup) for each in fleet.kept("a", node=node).take()]
+        assert repeated == [("PUBREL", released, False), ("PUBLISH", unanswered, True)]
+
+
+def test_unsent_messages_are_no_duplicates(fleet: Fleet) -> None:
+    device = fleet.kept("a", properties={"receive_maximum": 1})
+    device.subscribe(("t", 1))
+    fleet.connect().send(burst("t", 2, 1))
+    device.drop()
+    assert [(each.payload, each.dup) for each in fleet.kept("a", node=2).take()] == [
+        (b"0", True),
+        (b"1", False),
+    ]
+
+
+def test_packet_id_in_use_holds_back_its_next_message(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(outbound, "DERIVED_IDS", 2)
+    device, publisher = fleet.kept("a"), fleet.connect()
+    device.subscribe(("t", 1))
+    for _ in range(3):
+        publisher.publish("t", qos=1)
+    assert [each.packet_id for each in device.send(wire.ack("PUBACK", 2))] == [1, 2]
+    assert [each.packet_id for each in device.send(wire.ack("PUBACK", 1))] == [1]
+
+
+def test_absent_device_keeps_the_newest_messages() -> None:
+    fleet = Fleet(1, session_messages_max=2)
+    device = fleet.kept("a")
+    device.subscribe(("t", 1))
+    device.drop()
+    fleet.connect().send(burst("t", 5, 1))
+    assert fleet.kept("a").messages() == [("t", b"3"), ("t", b"4")]
+
+
+def test_message_goes_only_to_nodes_that_want_it(fleet: Fleet) -> None:
+    wanted, _ = fleet.subscriber("a", node=2), fleet.subscriber("b", node=3)
+    publisher, links = fleet.connect(), fleet.cores[1].host.links.values()
+    before = [link.stream.submitted for link in links]
+    publisher.publish("a")
+    assert [link.stream.submitted - count for link, count in zip(links, before, strict=True)] == [1, 0]
+    assert len(wanted.messages()) == 1
+
+
+def test_restarted_node_loses_nothing_while_it_learns_the_filters(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(interest, "PAGE_FILTERS_MAX", 1)
+    device = fleet.connect(node=2)
+    device.subscribe(*[(f"t/{number}", 0) for number in range(80)])
+    fleet.kill(1)
+    fleet.world.start(1)
+    fleet.wait(1_000)
+    publisher, routes = fleet.connect(), fleet.cores[1].frontend.context.topics
+    for is_complete in (False, True):
+        assert (len(routes.remote[2]["/"]) == 80) == is_complete
+        publisher.send(*[wire.publish(f"t/{number}") for number in range(80)])
+        assert len(device.messages()) == 80
+        fleet.wait(4_000)
+    assert kinds(publisher.publish("other", qos=1)) == [("PUBACK", 0x10)]
+
+
+def test_dead_node_holds_up_neither_subscribers_nor_publishers(fleet: Fleet) -> None:
+    fleet.subscriber("t", node=3)
+    fleet.kill(3)
+    fleet.subscriber("t", node=2)
+    assert kinds(fleet.connect().publish("t", qos=1)) == [("PUBACK", 0)]
+
+
+def test_large_fan_out_is_spread_over_turns_in_order(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fan_out, "STEP_SUBSCRIBERS", 2)
+    monkeypatch.setattr(fan_out, "TURN_SOCKETS_MAX", 2)
+    fleet = Fleet(1)
+    devices, publisher = [fleet.subscriber("t/#") for _ in range(9)], fleet.connect()
+    writes: list[int] = []
+    fleet.world.on_turn.append(lambda _, turn: writes.append(len(turn.outputs)))
+    publisher.send(wire.publish("t/1") + wire.publish("t/2"))
+    assert [[topic for topic, _ in each.messages()] for each in devices] == [["t/1", "t/2"]] * 9
+    assert 0 < max(writes) <= 4
+    assert fleet.cores[1].frontend.pending_bytes == 0

@@ -1,0 +1,170 @@
+"""Acknowledgements, QoS 2, permissions, and messages to and from AMQP."""
+
+import pytest
+
+from node.broker.metadata import changes
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
+from node.protocols.mqtt.session import publishing
+from tests.amqp_client import Received
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.session.fleet import Fleet, kinds
+from tests.sim.cluster import SimClient
+
+
+def bound_queue(fleet: Fleet, key: str, arguments: dict | None = None) -> SimClient:
+    worker = fleet.amqp(3)
+    worker.amqp.declare(1, "q", arguments, durable=True)
+    worker.amqp.bind(1, "q", "amq.topic", key)
+    fleet.finish(worker)
+    return worker
+
+
+def consumed(fleet: Fleet, worker: SimClient) -> list[tuple[str, bytes]]:
+    worker.amqp.consume(1, "q", no_ack=True)
+    return [
+        (each.method.routing_key, each.body) for each in fleet.finish(worker) if isinstance(each, Received)
+    ]
+
+
+def test_acks_keep_the_order_of_the_publishes(fleet: Fleet) -> None:
+    bound_queue(fleet, "stored")
+    fleet.subscriber("local")
+    topics = ["stored", "local", "nowhere", "stored", "local"]
+    packets = [
+        wire.publish(each, qos=1 + number % 2, packet_id=number) for number, each in enumerate(topics, 1)
+    ]
+    acks = fleet.connect().send(b"".join(packets))
+    assert [each.packet_id for each in acks] == [1, 2, 3, 4, 5]
+    assert kinds(acks) == [("PUBREC", 0), ("PUBACK", 0), ("PUBREC", 0x10), ("PUBACK", 0), ("PUBREC", 0)]
+
+
+def test_no_puback_without_a_majority(fleet: Fleet) -> None:
+    fleet.kept("a").subscribe(("t", 1))
+    publisher = fleet.connect()
+    fleet.world.isolate(1)
+    assert publisher.publish("t", qos=1) == []
+
+
+def test_publishes_before_a_disconnect_take_effect(fleet: Fleet) -> None:
+    watcher = fleet.subscriber("#", node=2)
+    fleet.connect().send(wire.publish("a", b"1", retain=True), wire.publish("b", b"2"), wire.disconnect())
+    assert watcher.messages() == [("a", b"1"), ("b", b"2")]
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_repeated_qos_2_is_delivered_once_until_its_release(fleet: Fleet, is_kept: bool) -> None:
+    watcher, device = fleet.subscriber("t"), fleet.kept("a") if is_kept else fleet.connect()
+    first, again = wire.publish("t", b"1", qos=2), wire.publish("t", b"1", qos=2, dup=True)
+    assert kinds(device.send(first + again) + device.send(again)) == [("PUBREC", 0)] * 3
+    assert kinds(device.send(wire.ack("PUBREL", 1))) == [("PUBCOMP", 0)]
+    device.publish("t", b"2", qos=2)
+    assert watcher.messages() == [("t", b"1"), ("t", b"2")]
+
+
+def test_qos_2_is_repeated_at_another_node_after_a_crash(fleet: Fleet) -> None:
+    watcher, worker = fleet.subscriber("t"), bound_queue(fleet, "t")
+    fleet.kept("a", node=2).publish("t", qos=2)
+    fleet.kill(2)
+    assert kinds(fleet.kept("a", node=3).publish("t", qos=2, dup=True)) == [("PUBREC", 0)]
+    assert watcher.messages() == consumed(fleet, worker) == [("t", b"x")]
+
+
+def test_full_queue_refuses_by_a_code_or_by_closing(fleet: Fleet) -> None:
+    bound_queue(fleet, "t", {"x-max-length": 1, "x-overflow": "reject-publish"})
+    device, old = fleet.connect(), fleet.connect(version=4)
+    acks = device.send(wire.publish("t", qos=1) + wire.publish("t", qos=1, packet_id=2))
+    assert kinds(acks) == [("PUBACK", 0), ("PUBACK", 0x83)]
+    assert old.publish("t", qos=1) == []
+    assert not old.socket.is_open
+
+
+def test_topic_permission_is_checked_for_each_client_id(fleet: Fleet) -> None:
+    own = r"^d\.{client_id}\."
+    fleet.change(changes.set_topic_permission(0, "guest", "/", "amq.topic", own, own))
+    a, b = fleet.connect("a"), fleet.connect("b")
+    assert a.subscribe(("d/a/#", 0), ("d/+/x", 0), ("$share/g/d/b/x", 0)) == [0, 0x87, 0x87]
+    assert kinds(a.publish("d/a/x", qos=1)) == [("PUBLISH", 0), ("PUBACK", 0)]
+    assert kinds(b.publish("d/a/x", qos=1, retain=True)) == [("PUBACK", 0x87)]
+    assert kinds(b.publish("d/a/x")) == [("DISCONNECT", 0x87)]
+    assert fleet.connect("b", will=wire.Will("d/a/x")).connack.reason == 0x87
+    assert a.take() == []
+
+
+def test_aliased_long_topics_wait_for_the_groups(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(publishing, "SUBMITTED_BYTES_MAX", 300_000)
+    worker, device, alias = bound_queue(fleet, "#"), fleet.connect(), {"topic_alias": 1}
+    sizes, submit = [], fleet.cores[1].host.submit
+
+    def recorded(group: int, parts: tuple[bytes, ...], **options: bool) -> None:
+        sizes.append((fleet.world.now_ms, sum(map(len, parts))))
+        submit(group, parts, **options)
+
+    monkeypatch.setattr(fleet.cores[1].host, "submit", recorded)
+    device.send(wire.publish("t" * 20_000, properties=alias) + wire.publish("", properties=alias) * 99)
+    assert sum(size for ms, size in sizes if ms == sizes[0][0]) < 600_000
+    assert len(consumed(fleet, worker)) == 100
+
+
+def test_amqp_gets_dotted_keys_and_mqtt_the_true_topics(fleet: Fleet) -> None:
+    worker, watcher = bound_queue(fleet, "s.#"), fleet.subscriber("s/+", node=2)
+    fleet.connect().publish("s/1.2")
+    assert (consumed(fleet, worker), watcher.messages()) == ([("s.1.2", b"x")], [("s/1.2", b"x")])
+
+
+def test_amqp_publisher_follows_the_subscribers_as_they_come_and_go(fleet: Fleet) -> None:
+    publisher = fleet.amqp(2)
+    bound_queue(fleet, "other")
+
+    def is_routed() -> bool:
+        publisher.amqp.publish(1, "amq.topic", "a.b", b"x", mandatory=True)
+        return not any(
+            isinstance(getattr(each, "method", None), BasicReturn) for each in fleet.finish(publisher)
+        )
+
+    assert not is_routed()
+    for device in (fleet.connect(node=1), fleet.connect(node=2), fleet.kept("k", node=3)):
+        device.subscribe(("a/+", 1))
+        assert is_routed()
+        assert [(each.topic, each.qos) for each in device.take()] == [("a/b", 1)]
+        device.send(wire.unsubscribe(2, "a/+"))
+        assert not is_routed()
+
+
+def test_cached_plan_of_an_amqp_publisher_gains_a_new_subscriber(fleet: Fleet) -> None:
+    publisher, watchers = bound_queue(fleet, "a.b"), []
+    for node in (1, 2, 3):
+        publisher.amqp.publish(1, "amq.topic", "a.b", b"x")
+        fleet.finish(publisher)
+        watchers.append(fleet.subscriber("a/#", node=node))
+    publisher.amqp.publish(1, "amq.topic", "a.b", b"x")
+    fleet.finish(publisher)
+    assert [len(each.messages()) for each in watchers] == [3, 2, 1]
+
+
+def test_subscribing_devices_leave_other_plans_in_the_cache(fleet: Fleet) -> None:
+    fleet.connect()
+    publisher = bound_queue(fleet, "a.b")
+    fleet.subscriber("first", node=3)
+    for exchange, key in (("", "q"), ("amq.topic", "a.b")):
+        publisher.amqp.publish(1, exchange, key, b"x")
+    fleet.finish(publisher)
+    fleet.subscriber("b/#", node=1).drop()
+    fleet.subscriber("+/c", node=3)
+    fleet.kept("k").subscribe(("c", 1))
+    core = fleet.cores[3]
+    assert len(core.frontend.context.shared_plans("/", "guest").known(core.metadata.routes_version)) == 2
+
+
+def test_other_exchanges_and_dead_letters_reach_devices(fleet: Fleet) -> None:
+    watcher, client = fleet.subscriber("#", node=2), fleet.amqp()
+    client.amqp.send(1, ExchangeBind(destination="amq.topic", source="amq.fanout", routing_key=""))
+    client.amqp.declare_exchange(1, "spare", "direct")
+    client.amqp.declare(1, "late", {"x-dead-letter-exchange": "amq.topic"})
+    fleet.finish(client)
+    client.amqp.publish(1, "amq.fanout", "a.b", b"bound")
+    client.amqp.publish(1, "spare", "a.b", b"not bound")
+    client.amqp.publish(1, "", "late", b"dead", BasicProperties(expiration="1"))
+    fleet.finish(client)
+    fleet.wait(500)
+    assert watcher.messages() == [("a/b", b"bound"), ("late", b"dead")]

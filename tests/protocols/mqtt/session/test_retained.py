@@ -1,0 +1,77 @@
+"""Retained messages."""
+
+import pytest
+
+from node.protocols.mqtt.session import retained
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+
+
+@pytest.fixture(params=["clean", "kept"])
+def device(request: pytest.FixtureRequest, fleet: Fleet) -> Device:
+    return (fleet.kept if request.param == "kept" else fleet.connect)("a", node=2)
+
+
+def test_wildcard_gets_the_last_values_but_not_those_of_the_system(fleet: Fleet, device: Device) -> None:
+    values = [("a/1", b"old"), ("a/1", b"new"), ("a/2", b"deleted"), ("a/2", b""), ("$SYS/1", b"x")]
+    fleet.connect().send(*[wire.publish(*each, qos=1, retain=True) for each in values])
+    device.subscribe(("#", 2), subscription_id=5)
+    (message,) = device.take()
+    assert (message.payload, message.retain, message.qos, message.get("subscription_id")) == (
+        b"new",
+        True,
+        1,
+        5,
+    )
+
+
+def test_retain_handling(fleet: Fleet, device: Device) -> None:
+    fleet.connect().publish("t", retain=True)
+    counts = []
+    for option in (wire.RETAINED_IF_NEW, wire.RETAINED_IF_NEW, wire.NO_RETAINED, 0):
+        device.subscribe(("t", option))
+        counts.append(len(device.take()))
+    assert counts == [1, 0, 0, 1]
+
+
+def test_many_pages_arrive_whole(fleet: Fleet, device: Device) -> None:
+    fleet.connect().send(b"".join(wire.publish(f"t/{number}", b"x", retain=True) for number in range(2_100)))
+    device.subscribe(("t/+", 0))
+    assert len(set(device.messages())) == 2_100
+
+
+@pytest.mark.parametrize("delay_ms", range(0, 40, 4))
+def test_subscriber_ends_with_the_newest_value(fleet: Fleet, device: Device, delay_ms: int) -> None:
+    publisher = fleet.connect(node=3)
+    publisher.publish("t", b"old", retain=True)
+    fleet.world.after(16, lambda: device.socket.send(wire.subscribe(1, ("t", 0))))
+    fleet.world.after(delay_ms, lambda: publisher.socket.send(wire.publish("t", b"new", retain=True)))
+    fleet.wait(300)
+    assert device.messages()[-1] == ("t", b"new")
+
+
+def test_kept_session_gets_them_after_a_failover(fleet: Fleet) -> None:
+    fleet.connect().send(*[wire.publish(topic, b"x", qos=1, retain=True) for topic in "abc"])
+    fleet.kept("a", node=2, properties={"receive_maximum": 1}).subscribe(("+", 1))
+    fleet.kill(2)
+    assert [(each.topic, each.retain) for each in fleet.kept("a").take()] == [
+        (topic, True) for topic in "abc"
+    ]
+
+
+def test_reads_take_turns(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(retained, "READS_MAX", 1)
+    fleet.connect().publish("t", retain=True)
+    devices = [fleet.connect() for _ in range(4)]
+    for each in devices:
+        each.socket.send(wire.subscribe(1, ("t", 0)))
+    fleet.wait(300)
+    assert [each.messages() for each in devices] == [[("t", b"x")]] * 4
+
+
+def test_limit_refuses_new_topics_only() -> None:
+    fleet = Fleet(1, retained_count_max=1)
+    watcher, publisher = fleet.subscriber("#"), fleet.connect()
+    acks = [publisher.publish(topic, qos=1, retain=True)[0] for topic in "aba"]
+    assert kinds(acks) == [("PUBACK", 0), ("PUBACK", 0x97), ("PUBACK", 0)]
+    assert [topic for topic, _ in watcher.messages()] == ["a", "a"]

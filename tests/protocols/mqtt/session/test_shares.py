@@ -1,0 +1,47 @@
+"""Shared subscriptions."""
+
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.session.fleet import Fleet
+
+SHARE = "$share/g/t/+"
+
+
+def test_each_group_gets_each_message_once_and_no_retained_one(fleet: Fleet) -> None:
+    publisher = fleet.connect()
+    publisher.publish("t/old", retain=True)
+    members, other = [fleet.subscriber(SHARE, node=node) for node in (2, 3)], fleet.subscriber("$share/h/t/+")
+    for number in range(4):
+        publisher.publish(f"t/{number}")
+    got = [each.messages() for each in members]
+    assert list(map(len, got)) == [2, 2]
+    assert sorted(got[0] + got[1]) == other.messages()
+
+
+def test_unacknowledged_message_goes_to_another_member(fleet: Fleet) -> None:
+    first = fleet.connect(node=2)
+    assert first.subscribe((SHARE, 2)) == [1]
+    fleet.connect().publish("t/1", qos=2)
+    second = fleet.subscriber(SHARE, 1)
+    assert (len(first.take()), second.take()) == (1, [])
+    fleet.kill(2)
+    assert second.messages() == [("t/1", b"x")]
+
+
+def test_it_ends_with_its_last_member(fleet: Fleet) -> None:
+    fleet.subscriber(SHARE).send(wire.unsubscribe(2, SHARE))
+    fleet.subscriber("$share/h/t").drop()
+    fleet.wait()
+    assert fleet.queue_names() == []
+    fleet.subscriber(SHARE, node=2)
+    fleet.kill(2)
+    fleet.wait(3_000)
+    assert fleet.queue_names() == []
+
+
+def test_absent_kept_member_keeps_its_messages(fleet: Fleet) -> None:
+    device = fleet.kept("a")
+    device.subscribe((SHARE, 1))
+    device.drop()
+    fleet.wait(4_000)
+    fleet.connect().publish("t/1", qos=1)
+    assert fleet.kept("a", node=2).messages() == [("t/1", b"x")]
