@@ -17,9 +17,9 @@ LANGUAGES = ("py", "js")
 
 
 def install_modules() -> None:
-    """Install amqplib once, as examples/README.md says."""
+    """Install amqplib and MQTT.js once, as examples/README.md says."""
     with exclusively(EXAMPLES):
-        if not (EXAMPLES / "node_modules/amqplib").is_dir():
+        if not all((EXAMPLES / "node_modules" / name).is_dir() for name in ("amqplib", "mqtt")):
             assert shutil.which("npm"), "npm is not installed"
             subprocess.run(["npm", "ci", "--no-audit", "--no-fund"], cwd=EXAMPLES, check=True, timeout=300)
 
@@ -58,6 +58,7 @@ class Watched:
             stderr=subprocess.STDOUT,
             text=True,
         )
+        self.pid = self._process.pid
         self._lines: queue.Queue[str] = queue.Queue()
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
