@@ -144,7 +144,7 @@ pictures: install ## renew the pictures of the management page in docs/ (two min
 	GALLERY=$(CURDIR)/docs/operations/pictures $(PYTEST) integration/page/test_page_gallery.py
 
 examples: install ## run the examples against a cluster
-	$(PYTEST) integration/examples
+	$(PYTEST) integration/examples integration/mqtt/test_mqtt_js.py
 
 wheel: install ## build dist/warren_broker-*.whl, which pip installs on a server
 	@rm -rf build/lib* build/bdist* dist # a wheel would take over files that are gone

@@ -1,0 +1,36 @@
+"""A cluster whose nodes serve MQTT over TCP, TLS and WebSocket."""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+from integration.harness import HOST, IS_RELAYED, Cluster, Node
+from node.net.tls.ca import CertificateAuthority
+
+LISTENERS = {"mqtt": 5, "mqtts": 10, "web_mqtt": 15, "web_mqtts": 20}
+"""A listener's setting, and how far its port lies above the node's port for AMQP."""
+
+
+def port(node: Node, listener: str = "mqtt") -> int:
+    return node.amqp + LISTENERS[listener]
+
+
+class MqttCluster(Cluster):
+    """Three nodes, with a CA of their own."""
+
+    def __init__(
+        self, directory: Path, settings: Mapping[str, object] | None = None, *, is_relayed: bool = IS_RELAYED
+    ) -> None:
+        self.ca = CertificateAuthority(directory / "certs")
+        super().__init__(directory, 3, settings, is_relayed=is_relayed)
+
+    def _write(self, node: Node, settings: Mapping[str, object]) -> None:
+        if node in self.nodes:
+            certificate, key = self.ca.make(node.name, (HOST, "localhost"))
+            settings = {
+                **{listener: f"{HOST}:{port(node, listener)}" for listener in LISTENERS},
+                "tls_certificate_file": str(certificate),
+                "tls_key_file": str(key),
+                "tls_ca_file": str(self.ca.file),
+                **settings,
+            }
+        super()._write(node, settings)

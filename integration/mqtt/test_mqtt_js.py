@@ -1,0 +1,59 @@
+"""MQTT.js under Node, and in Chromium as a part of the example greenhouse."""
+
+import contextlib
+import shutil
+import subprocess
+import threading
+from collections.abc import Iterator
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+from integration.examples.programs import EXAMPLES, Watched, install_modules
+from integration.harness import HOST, READY_S_MAX
+from integration.mqtt.cluster import MqttCluster, port
+from integration.page.browser import CHROMIUM, needs_browser
+
+pytestmark = pytest.mark.skipif(not shutil.which("npm"), reason="there is no npm")
+
+
+def run(script: str, *arguments: str) -> None:
+    install_modules()
+    command = ["node", str(Path(__file__).parent / script), *arguments]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=READY_S_MAX)
+    assert done.stdout == "done\n", done.stderr
+
+
+@contextlib.contextmanager
+def served(directory: Path) -> Iterator[str]:
+    with ThreadingHTTPServer((HOST, 0), partial(SimpleHTTPRequestHandler, directory=directory)) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield f"http://{HOST}:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+@pytest.mark.parametrize("version", ["4", "5"], ids=["3.1.1", "5"])
+def test_bursts_keep_their_order_from_websocket_to_tcp(cluster: MqttCluster, version: str) -> None:
+    first, second, _ = cluster.nodes
+    run(
+        "mqtt_js.mjs", version, f"mqtt://{HOST}:{port(first)}", f"ws://{HOST}:{port(second, 'web_mqtt')}/mqtt"
+    )
+
+
+@needs_browser
+def test_greenhouse(cluster: MqttCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second, third = cluster.nodes
+    monkeypatch.setenv("MQTT_URL", f"mqtt://{HOST}:{port(first)}")
+    with (
+        Watched(second.url, "greenhouse/worker.py") as worker,
+        Watched(first.url, "greenhouse/sensor.py", "tomatoes", "31") as sensor,
+        served(EXAMPLES) as site,
+    ):
+        assert (worker.first, sensor.first) == ("waiting for readings", "tomatoes connects: Success")
+        assert worker.line() == "tomatoes has 31 °C: window open"
+        page = f"{site}/greenhouse/?broker=ws://{HOST}:{port(third, 'web_mqtt')}/ws"
+        run("greenhouse.mjs", str(CHROMIUM), page, str(sensor.pid))
