@@ -18,8 +18,10 @@ from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
 from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.topics.names import SHARE_HEADER
 from node.limits import NAME_BYTES_MAX
 from node.message import codec
+from node.message.field_types import Long
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.publishing.route_cache import PlanCache, RoutePlan, options_for
 from node.session.publishing.topic_routes import Targets
@@ -351,6 +353,8 @@ class DeadLetterForwarder:
             route=(message.exchange, message.routing_key),
             is_redriven=dead_letter.reason == DeathReason.REDRIVEN,
         )
+        if dead_letter.reason == DeathReason.HANDED_OVER:
+            properties.headers = {**(properties.headers or {}), SHARE_HEADER: Long(record.uid)}
         target = self._context.node.metadata.topology.queue_by_uid(dead_letter.target)
         if target is not None:
             self._context.queue_creator.ensure(target)

@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+SHARE_HEADER: Final = "x-mqtt-share"
+"""Of a message that a shared subscription has handed over to a member: the uid of its queue."""
 SHARE_PREFIX: Final = "$share/"
 
 _EMPTY_KEY: Final = "%"

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Final
 
-from node.broker.topics.names import routing_key_of, topic_of
+from node.broker.topics.names import SHARE_HEADER, routing_key_of, topic_of
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
 from node.message.content_header import DIRECTIVE_HEADERS
@@ -188,7 +188,8 @@ def _header(key_bytes: bytes, properties: bytes) -> Header:
     qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS), 2) == 2 else 1
     retain = headers.get(_RETAIN) is True
     replay_id = _number(headers.get(_REPLAY_ID), VARINT_MAX)
-    return Header(topic, qos, retain, _forwarded(amqp), *_expiry(amqp), replay_id)
+    share_uid = max(_number(headers.get(SHARE_HEADER), 1 << 62), 0)
+    return Header(topic, qos, retain, _forwarded(amqp), *_expiry(amqp), replay_id, share_uid)
 
 
 _header_cached = lru_cache(CACHED_MAX)(_header)

@@ -77,6 +77,7 @@ class CommandKind(IntEnum):
     DROP_VHOST = 49
     ANNOUNCE = 50
     EXPIRE_QUEUE = 51
+    HAND_OVER = 52
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -99,6 +100,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.WILLS_DONE,
         CommandKind.DROP_VHOST,
         CommandKind.EXPIRE_QUEUE,
+        CommandKind.HAND_OVER,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )

@@ -265,6 +265,18 @@ def decode_release_qos2(data: bytes, body: int, end: int) -> tuple[Owner, tuple[
     return owner, packet_ids, reader.offset
 
 
+def hand_over(consumer: int, ranges: Sequence[Range], target: int) -> Parts:
+    """Move deliveries of a shared subscription to the queue of a member, exactly once, like dead letters. No reply."""
+    return frame(CommandKind.HAND_OVER, U64.pack(target) + b"".join(settle(consumer, ranges))[HEAD.size :])
+
+
+def decode_hand_over(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
+    """Return the target, and what `decode_settle` does."""
+    reader = FieldReader(data, body, end)
+    (target,) = reader.fixed(U64)
+    return target, *decode_settle(data, reader.offset, end)
+
+
 # --- retained messages ---
 
 

@@ -5,6 +5,7 @@ from itertools import chain
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import ALL_IDS
 from node.broker.queues.commands.consuming import UNSENT, decode_requeue, decode_settle, pairs
+from node.broker.queues.commands.mqtt import decode_hand_over
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.read_ahead import needs_more
@@ -38,6 +39,17 @@ def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         return
     consumer, queue = indexed
     queue.dead_letter(_release(engine, consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
+    serve_or_remove(engine, consumer, queue)
+    engine.follow_up(queue)
+
+
+def hand_over(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    target, number, ranges = decode_hand_over(data, body, end)
+    indexed = engine.consumers.by_key.get((meta.origin, number))
+    if indexed is None or not target:
+        return
+    consumer, queue = indexed
+    queue.send(_release(engine, consumer, queue, ranges), DeathReason.HANDED_OVER, target, meta.ts)
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
 

@@ -248,5 +248,6 @@ HANDLERS: dict[int, Handler] = {
         (CommandKind.DROP_VHOST, drop_vhost),
         (CommandKind.ANNOUNCE, announce),
         (CommandKind.EXPIRE_QUEUE, expire_queue),
+        (CommandKind.HAND_OVER, acks.hand_over),
     )
 }

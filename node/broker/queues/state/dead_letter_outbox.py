@@ -27,13 +27,14 @@ class DeathReason(IntEnum):
     DELIVERY_LIMIT = 4
     MOVED = 5  # these two did not die: an operator moves them to another queue
     REDRIVEN = 6
+    HANDED_OVER = 7  # from a shared subscription to the queue of one member
 
 
 class DeadLetter(NamedTuple):
     """A run of dead letters that wait to be forwarded.
 
     Args:
-        target: uid of the queue that an operator moves them to. 0: they go by the dead letter exchange.
+        target: uid of the queue that they are moved to. 0: they go by the dead letter exchange.
     """
 
     reason: DeathReason

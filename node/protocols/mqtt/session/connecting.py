@@ -65,7 +65,7 @@ def _await_shards(session: "MqttSession", vhost: str) -> "Script":
         and service.is_ready(service.shard_of(vhost))
     ):
         if node.now_ms() > deadline_ms:
-            raise Refusal(Reason.SERVER_UNAVAILABLE, NOT_UPGRADED)
+            raise Refusal(Reason.SERVER_BUSY, NOT_UPGRADED)
         service.await_tick(session.request(METADATA_GROUP))
         yield
     session.home = service.shard_of(vhost, session.client_id)

@@ -8,12 +8,15 @@ import zlib
 from typing import TYPE_CHECKING, Final
 
 from cluster.ports import LostEntry, RepairPending
+from node.broker.queues import commands
+from node.broker.queues.commands.mqtt import hand_over
 from node.broker.topics.filter_trie import FilterTrie
 from node.errors import InternalError
 from node.protocols.mqtt.records import unpack_records
-from node.protocols.mqtt.session.delivery import Options, merged
+from node.protocols.mqtt.session.delivery import Options, merged, size_of
 from node.protocols.mqtt.session.outbound import WINDOW_MAX, derived_ids
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
+from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -99,16 +102,19 @@ class QueueConsumer(ClientConsumer):
         if piece.redelivered:
             session.traffic.redeliver += piece.count
         for header, payloads in unpack_records(data, offset, piece.count):
-            options, count = self._options(header, payloads), len(payloads)
-            if options is not None and header.qos and options.qos:
-                if piece.redelivered or not header.is_expired(now_ms):  # a delivery that has begun must end
-                    self._write_with_ids(header, payloads, options, first, is_dup=piece.redelivered)
-                    first += count
-                    continue
-            elif options is not None and not header.is_expired(now_ms) and not self._was_sent(header, piece):
-                self._outbound.write(header, payloads, (), options)
-            self.ack(first, first + count - 1)
-            first += count
+            options, last = self._options(header, payloads), first + len(payloads) - 1
+            has_begun = (
+                piece.redelivered and self._repeats_ids
+            )  # then it must end, even if the message has expired
+            if options is None or (header.is_expired(now_ms) and not has_begun):
+                self.ack(first, last)
+            elif header.qos and options.qos:
+                self._write_with_ids(header, payloads, options, first, is_dup=has_begun)
+            else:
+                if not (has_begun or (piece.redelivered and not header.qos)):  # at most once
+                    self._outbound.write(header, payloads, (), options)
+                self.ack(first, last)
+            first = last + 1
 
     def _locate(self, piece: "Slice") -> tuple[bytes, int]:
         session = self.session
@@ -135,7 +141,7 @@ class QueueConsumer(ClientConsumer):
         held = self._outbound.held
         for delivery_id, packet_id in enumerate(packet_ids, first):
             held[packet_id] = (self, delivery_id)
-        self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup and self._repeats_ids)
+        self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup)
 
     def write_packed(self, _consumer: ClientConsumer, _count: int, _packed: bytes) -> None:
         raise AssertionError  # only exclusive queues are bypassed
@@ -164,15 +170,15 @@ class QueueConsumer(ClientConsumer):
     def _packet_ids(self, _first: int, count: int) -> list[int]:
         return self._outbound.new_ids(count)
 
-    def _was_sent(self, header: "Header", piece: "Slice") -> bool:
-        """Whether messages that go at QoS 0, and so at most once, may have gone to a client before."""
-        return piece.redelivered and not header.qos
-
 
 class ShareConsumer(QueueConsumer):
-    """One member of a shared subscription. What it has not acknowledged when it leaves goes to another."""
+    """One member of a shared subscription. What it has not acknowledged at QoS 1 when it leaves goes to another.
 
-    __slots__ = ("_groups", "subscription")
+    A delivery at QoS 2 may not pass to another member. So the message first leaves the common queue for good: it moves
+    to the queue of a kept session, or is settled and then waits in the backlog of a clean one.
+    """
+
+    __slots__ = ("_groups", "_settling", "subscription")
 
     def __init__(
         self,
@@ -186,6 +192,7 @@ class ShareConsumer(QueueConsumer):
         super().__init__(outbound, queue, min(outbound.window, SHARE_WINDOW_MAX), on_cancel)
         self.subscription = subscription
         self._groups = groups
+        self._settling = 0  # messages on their way to the backlog
         self.join(queue.group)
 
     def join(self, group: int) -> None:
@@ -196,6 +203,38 @@ class ShareConsumer(QueueConsumer):
 
     def _options(self, _header: "Header", _payloads: list[bytes]) -> "Subscription":
         return self.subscription
+
+    @property
+    def credit(self) -> int:
+        return super().credit - self._settling
+
+    def _write_with_ids(
+        self,
+        header: "Header",
+        payloads: list[bytes],
+        options: "Subscription | Options",
+        first: int,
+        *,
+        is_dup: bool,
+    ) -> None:
+        session, ranges = self.session, [(first, first + len(payloads) - 1)]
+        if min(header.qos, options.qos) == 1:
+            super()._write_with_ids(header, payloads, options, first, is_dup=is_dup)
+            return
+        self.settled(len(payloads), is_returned=False)
+        if session.is_kept:
+            session.node.submit(self.group, hand_over(self.id, ranges, session.subscriptions.queue_uid))
+            return
+
+        def settled(_value: object) -> None:
+            self._settling -= len(payloads)
+            if not session.ended:
+                session.clean_subscriptions.backlog.send(header, payloads, size_of(header, payloads), options)
+                self.flush()
+
+        self._settling += len(payloads)
+        request_id = session.requests.issue(Callback(settled, session), self.group, has_deadline=False)
+        session.node.submit(self.group, commands.settle(self.id, ranges) + commands.fence(request_id))
 
 
 class SessionConsumer(QueueConsumer):
@@ -233,12 +272,20 @@ class SessionConsumer(QueueConsumer):
     def _options(self, header: "Header", payloads: list[bytes]) -> "Subscription | Options | None":
         if header.replay_id >= 0:
             return self._options_of_copy(header, payloads)
+        if header.share_uid:
+            return self._options_of_share(header.share_uid)
         if self._copies and header.retain:
             self._live[header.topic] = zlib.crc32(payloads[-1])
         options: Subscription | Options | None = None
         for matched in self.filters.matching(header.topic):
             options = matched[0] if options is None else merged(options, matched[0])
         return UNMATCHED if options is None else options
+
+    def _options_of_share(self, uid: int) -> "Subscription | Options":
+        queue, filters = self.session.node.metadata.mqtt.queue(uid), self.session.subscriptions.filters
+        return next(
+            (filters[share] for share in (queue.filters if queue else ()) if share in filters), UNMATCHED
+        )
 
     def _options_of_copy(self, header: "Header", payloads: list[bytes]) -> Options | None:
         live = self._live.get(header.topic)
@@ -256,6 +303,3 @@ class SessionConsumer(QueueConsumer):
 
     def _packet_ids(self, first: int, count: int) -> list[int]:
         return derived_ids(first, count)
-
-    def _was_sent(self, _header: "Header", piece: "Slice") -> bool:
-        return piece.redelivered

@@ -40,7 +40,7 @@ def log_in(session: "MqttSession", connect: "Connect") -> Generator[None, Any, s
     answer = yield
     if isinstance(answer, str):
         is_unchecked = isinstance(answer, TryLater)
-        raise Refusal(Reason.SERVER_UNAVAILABLE if is_unchecked else Reason.BAD_USER_NAME_OR_PASSWORD, answer)
+        raise Refusal(Reason.SERVER_BUSY if is_unchecked else Reason.BAD_USER_NAME_OR_PASSWORD, answer)
     session.user, session.grant = answer
     _check_loopback(session)  # a token names its user only now
     vhost = _default_vhost(session, credentials) if credentials.vhost is None else credentials.vhost

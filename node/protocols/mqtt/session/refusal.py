@@ -7,14 +7,14 @@ from node.protocols.mqtt.wire.reasons import Reason
 
 _TEMPORARY: Final = frozenset(
     (
-        Reason.SERVER_UNAVAILABLE,
+        Reason.SERVER_BUSY,
         Reason.SERVER_SHUTTING_DOWN,
         Reason.ADMINISTRATIVE_ACTION,
         Reason.SESSION_TAKEN_OVER,
         Reason.UNSPECIFIED_ERROR,
     )
 )
-_ROUTINE: Final = _TEMPORARY - {Reason.SERVER_UNAVAILABLE}
+_ROUTINE: Final = _TEMPORARY - {Reason.SERVER_BUSY}
 
 
 class Refusal(AmqpError):

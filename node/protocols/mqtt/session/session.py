@@ -136,6 +136,12 @@ class MqttSession(ClientSession):
         assert isinstance(subscriptions, KeptSubscriptions), "the caller has checked `is_kept`"
         return subscriptions
 
+    @property
+    def clean_subscriptions(self) -> CleanSubscriptions:
+        subscriptions = self.subscriptions
+        assert isinstance(subscriptions, CleanSubscriptions), "the caller has checked `is_kept`"
+        return subscriptions
+
     # Events
 
     def receive(self, data: bytes) -> None:

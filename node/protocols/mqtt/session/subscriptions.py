@@ -91,13 +91,12 @@ class Subscriptions(ABC):
         if is_new and (error := self._limit_error(topic_filter)):
             session.log(error)
             return Reason.QUOTA_EXCEEDED
-        qos = min(request.qos, 1) if is_shared(topic_filter) else request.qos
-        subscription = Subscription(qos, request.no_local, request.retain_as_published, identifier)
+        subscription = Subscription(request.qos, request.no_local, request.retain_as_published, identifier)
         self._filters_size += is_new * len(topic_filter)
         self.filters[topic_filter] = added[topic_filter] = subscription
         if not is_shared(topic_filter) and request.retain_handling in (ALWAYS, IF_NEW if is_new else ALWAYS):
             retained.append((topic_filter, subscription))
-        return Reason(qos)
+        return Reason(request.qos)
 
     def _is_valid(self, topic_filter: str) -> bool:
         """Before version 5, an invalid filter ends the connection."""
@@ -317,6 +316,10 @@ class KeptSubscriptions(Subscriptions):
 
     def _commit(self, added: Mapping[str, Subscription], removed: Sequence[str]) -> "Script":
         session, metadata = self.session, self.session.node.metadata
+        if added and session.context.pressure.is_low_on_memory:
+            raise Refusal(
+                Reason.SERVER_BUSY, "low on memory: no new filters of kept sessions until the alarm ends"
+            )
         other = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
         is_foreign = other is not None and metadata.mqtt.queue(other.uid) is None
         if other is not None and is_foreign and (error := queue_error(session, other.name, "configure")):

@@ -1,3 +1,5 @@
+"""A simulated cluster for each test."""
+
 import pytest
 
 from tests.protocols.mqtt.session.fleet import Fleet

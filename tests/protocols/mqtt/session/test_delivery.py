@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.replication.envelope import Health
 from node.protocols.mqtt.session import fan_out, interest, outbound, subscriptions
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
@@ -74,6 +75,15 @@ def test_filters_are_checked_and_limited(device: Device, monkeypatch: pytest.Mon
     monkeypatch.setattr(subscriptions, "MQTT_SUBSCRIPTIONS_MAX", 2)
     assert device.subscribe(("a/#/b", 0), ("a", 0), ("b", 2), ("c", 0), ("a", 1)) == [0x8F, 0, 2, 0x97, 1]
     assert device.send(wire.unsubscribe(2, "a", "c"))[0].reasons == [0, 0x11]
+
+
+def test_kept_session_gets_no_new_filter_while_memory_is_short(fleet: Fleet) -> None:
+    device = fleet.kept("a")
+    device.subscribe(("old", 1))
+    fleet.cores[1].host.shortage = Health.LOW_ON_MEMORY
+    fleet.wait()
+    assert device.subscribe(("old", 1)) == [1]
+    assert kinds(device.send(wire.subscribe(2, ("new", 1)))) == [("DISCONNECT", 0x89)]
 
 
 def test_full_backlog_drops_qos_0_and_ends_qos_1() -> None:

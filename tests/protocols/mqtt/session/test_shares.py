@@ -1,5 +1,7 @@
 """Shared subscriptions."""
 
+import pytest
+
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
@@ -19,12 +21,35 @@ def test_each_group_gets_each_message_once_and_no_retained_one(fleet: Fleet) -> 
 
 def test_unacknowledged_message_goes_to_another_member(fleet: Fleet) -> None:
     first = fleet.connect(node=2)
-    assert first.subscribe((SHARE, 2)) == [1]
+    first.subscribe((SHARE, 1))
     fleet.connect().publish("t/1", qos=2)
     second = fleet.subscriber(SHARE, 1)
     assert (len(first.take()), second.take()) == (1, [])
     fleet.kill(2)
     assert second.messages() == [("t/1", b"x")]
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_delivery_at_qos_2_stays_with_its_member(fleet: Fleet, is_kept: bool) -> None:
+    first = fleet.kept("a", node=2) if is_kept else fleet.connect(node=2)
+    assert first.subscribe((SHARE, 2), subscription_id=3) == [2]
+    fleet.connect().publish("t/1.2", qos=2)
+    second, (begun,) = fleet.subscriber(SHARE, 2), first.take()
+    assert (begun.topic, begun.qos, begun.properties) == ("t/1.2", 2, [("subscription_id", 3)])
+    fleet.kill(2)
+    assert [each.packet_id for each in fleet.kept("a", node=3).take()] == [begun.packet_id] * is_kept
+    assert second.take() == []
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_busy_member_leaves_qos_2_to_the_others(fleet: Fleet, is_kept: bool) -> None:
+    busy = (fleet.kept if is_kept else fleet.connect)("a", properties={"receive_maximum": 1})
+    busy.subscribe((SHARE, 2))
+    other, publisher = fleet.subscriber(SHARE, 2, node=2), fleet.connect()
+    for number in range(1, 11):
+        publisher.publish("t/1", qos=2, packet_id=number)
+    busy.drop()
+    assert (len(busy.take()), len(other.take())) == (1, 9)
 
 
 def test_it_ends_with_its_last_member(fleet: Fleet) -> None:
