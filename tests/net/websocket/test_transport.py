@@ -87,6 +87,7 @@ def test_session_sees_the_start_of_a_huge_frame_at_once() -> None:
         ),
         (b"\x82\x01x", 1002, "incorrect masking"),
     ],
+    ids=["close", "text", "text-and-close", "unmasked"],  # the masks are random
 )
 def test_session_gets_what_came_before_the_end_and_ends_at_once(
     last: bytes, code: int, logged: str, caplog: pytest.LogCaptureFixture
