@@ -80,7 +80,9 @@ def save(machine: QueueMachine, store: dict[bytes, bytes]) -> None:
 def check_deliveries(machine: QueueMachine) -> None:
     """Each live message is in a queue, and each holder is of a session that lives."""
     engine = machine._engine
-    stored = sum([queue.ready_count + queue.unacked_count for queue in engine.queues.values()])
+    stored = sum(
+        [each.ready_count + each.unacked_count + each.outbox.message_count for each in engine.queues.values()]
+    )
     assert stored == sum(machine.live().values())
     for (node, uid), (holder, queue) in engine.consumers.by_key.items():
         assert node or (holder.unacked and machine.mqtt.sessions.by_uid[uid].queue_uid == queue.uid)
