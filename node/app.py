@@ -22,6 +22,7 @@ from cluster.transport.network import Network
 from cluster.transport.seeds import Seeds
 from node import __version__
 from node.auth.authenticator import Authenticator
+from node.config.ports import configured_ports
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
 from node.management.administration import Administration
@@ -39,7 +40,7 @@ from node.net.listener import Listener
 from node.protocols.amqp091.wire import codec
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
-from node.runtime.client_ports import ClientPorts, configured_ports
+from node.runtime.client_ports import ClientPorts
 from node.runtime.core_factory import amqp_sessions, make_core, sessions_of
 from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import pause, stale_store_error

@@ -1,10 +1,9 @@
-"""The ports for clients: which of them a node has, and the layers between the socket and the session on each."""
+"""Opens the ports for clients, with the layers between the socket and the session on each."""
 
 import socket
-from collections.abc import Callable, Iterator, Mapping
-from typing import Final, NamedTuple
+from collections.abc import Callable, Mapping
 
-from node.config.addresses import Address
+from node.config.ports import ClientPort, configured_ports
 from node.config.settings import Config
 from node.net.client_socket import SessionFactory
 from node.net.listener import Listener
@@ -13,32 +12,7 @@ from node.net.tls.contexts import TlsContexts
 from node.net.tls.transport import ProtocolFactory
 from node.net.websocket.transport import WebSockets
 
-
-class ClientPort(NamedTuple):
-    """A kind of port. `setting` has its address, and `protocol` is its name in the HTTP API."""
-
-    setting: str
-    protocol: str
-    is_mqtt: bool = False
-    is_websocket: bool = False
-    has_tls: bool = False
-
-
-CLIENT_PORTS: Final = (
-    ClientPort("amqp", "amqp"),
-    ClientPort("amqps", "amqp/ssl", has_tls=True),
-    ClientPort("mqtt", "mqtt", is_mqtt=True),
-    ClientPort("mqtts", "mqtt/ssl", is_mqtt=True, has_tls=True),
-    ClientPort("web_mqtt", "http/web-mqtt", is_mqtt=True, is_websocket=True),
-    ClientPort("web_mqtts", "https/web-mqtt", is_mqtt=True, is_websocket=True, has_tls=True),
-)
 BoundPorts = Mapping[ClientPort, list[socket.socket]]
-
-
-def configured_ports(config: Config) -> Iterator[tuple[ClientPort, Address]]:
-    for port in CLIENT_PORTS:
-        if (address := getattr(config, port.setting)) is not None:
-            yield port, address
 
 
 def bind_ports(config: Config, *, is_shared: bool = False) -> BoundPorts:

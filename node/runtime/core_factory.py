@@ -11,6 +11,7 @@ from cluster.host import HostOptions
 from cluster.ports import LogStore
 from node import __version__
 from node.broker.version import NEWEST
+from node.config.ports import ClientPort
 from node.config.settings import Config
 from node.core import NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
@@ -19,7 +20,6 @@ from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.session import MqttSession
-from node.runtime.client_ports import ClientPort
 from node.runtime.local_roster import LocalRoster
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes

@@ -18,6 +18,7 @@ LINUX_ONLY = [
     "lmdb",
     "prometheus_client",
     "uvloop",
+    "websockets",
     "xxhash",
 ]
 

@@ -4,9 +4,9 @@ import errno
 import socket
 
 from node.config.addresses import Address
+from node.config.ports import configured_ports
 from node.config.settings import Config
 from node.net.sockets import listen
-from node.runtime.client_ports import configured_ports
 from node.runtime.processes.shares import address_of
 from node.storage.data_directory import StartupError, describe
 
