@@ -29,7 +29,7 @@ from node.protocols.amqp091.connection.events import (
     Settle,
 )
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.session import events as client_events
+from node.protocols.amqp091.session import events as amqp_events
 from node.protocols.amqp091.session import stats
 from node.protocols.amqp091.session.channel import ChannelHooks, ChannelSession
 from node.protocols.amqp091.session.dispatch import start
@@ -43,7 +43,7 @@ from node.protocols.amqp091.wire.methods import (
     ConnectionUpdateSecret,
     ConnectionUpdateSecretOk,
 )
-from node.session import connection_limits
+from node.session import client_events, connection_limits
 from node.session.access_control import vhost_error
 from node.session.client import ClientSession
 from node.session.flow_control.accounting import charged_bytes
@@ -135,7 +135,7 @@ class AmqpSession(ClientSession):
             if self._violates_loopback():  # a token names its user only now
                 self._refuse(NOT_LOOPBACK)
                 return
-            client_events.login_checked(self, self.amqp)
+            client_events.login_checked(self, amqp_events.handshake_of(self.amqp))
             self.amqp.login_accepted(self.user)
             self.receive(b"")
         self.touch()
@@ -211,7 +211,7 @@ class AmqpSession(ClientSession):
 
     def end(self) -> None:
         if not self.ended and self.vhost:
-            client_events.connection_closed(self, self.amqp)
+            client_events.connection_closed(self, amqp_events.handshake_of(self.amqp))
         super().end()
 
     def channel_closed(self, channel: ChannelSession) -> None:
@@ -222,7 +222,7 @@ class AmqpSession(ClientSession):
         self.context.counters.churn.channel_closed += 1
         self.context.counters.publishers -= channel.traffic.publish > 0
         channel.free(is_awaited=False)
-        client_events.channel_closed(self, channel.id, channel.amqp.number)
+        amqp_events.channel_closed(self, channel.id, channel.amqp.number)
         self._finish_when_done()
 
     def begin(self, channel: ChannelSession) -> None:
@@ -300,7 +300,7 @@ class AmqpSession(ClientSession):
         self.channels[opened.id] = opened
         self.context.count_channel(self.user, 1)
         self.context.counters.churn.channel_created += 1
-        client_events.channel_created(self, opened.id, opened.amqp.number)
+        amqp_events.channel_created(self, opened.id, opened.amqp.number)
         opened.open(event.before.session if event.before is not None else None)
 
     def _set_timer(self) -> None:
@@ -349,7 +349,7 @@ class AmqpSession(ClientSession):
 
     def _refuse(self, reason: str) -> None:
         self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
-        client_events.login_checked(self, self.amqp, reason)
+        client_events.login_checked(self, amqp_events.handshake_of(self.amqp), reason)
         self.amqp.login_refused()
         self.touch()
         self._set_timer()
@@ -380,7 +380,7 @@ class AmqpSession(ClientSession):
         self.reset_plans()
         self.traffic = self.context.counters.vhost(vhost)
         self.context.counters.churn.connection_created += 1
-        client_events.connection_created(self, self.amqp)
+        client_events.connection_created(self, amqp_events.handshake_of(self.amqp))
         self.context.throttles.apply_limits(self)
         self.amqp.open_accepted()
         self.receive(b"")

@@ -12,9 +12,12 @@ from node.broker.queues.commands import mqtt as mqtt_commands
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session import login
+from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.permissions import publish_error
 from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.session.stats import protocol_of
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session import client_events
 from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
@@ -103,6 +106,8 @@ def _enter(session: "MqttSession", vhost: str) -> None:
     session.vhost = vhost
     session.traffic = context.counters.vhost(vhost)
     context.counters.churn.connection_created += 1
+    session.service.counters.connections[protocol_of(session)] += 1
+    client_events.connection_created(session, handshake_of(session))
     context.throttles.apply_limits(session)
     login.check_vhost(session, vhost)  # the user or the vhost may have been deleted meanwhile
 

@@ -2,11 +2,13 @@
 
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from urllib.parse import unquote
 
 from node.errors import AmqpError
+from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import connection_limits
+from node.session import client_events, connection_limits
 from node.session.access_control import vhost_error
 from node.session.ports import NOT_LOOPBACK, CheckLogin
 from node.session.token_scopes import TryLater, is_token
@@ -31,7 +33,24 @@ class Credentials(NamedTuple):
 
 def log_in(session: "MqttSession", connect: "Connect") -> Generator[None, Any, str]:
     """Check the credentials, the access to the vhost and the connection limits. Returns the vhost."""
-    credentials, context = _credentials(session, connect), session.context
+    try:
+        credentials = _credentials(session, connect)
+        yield from _authenticate(session, credentials)
+    except Refusal as refusal:
+        client_events.login_checked(session, handshake_of(session), refusal.text)
+        raise
+    client_events.login_checked(session, handshake_of(session))
+    vhost = _default_vhost(session, credentials) if credentials.vhost is None else credentials.vhost
+    check_vhost(session, vhost)
+    if not session.is_internal and session.node.metadata.limits.counts_connections(session.user, vhost):
+        connection_limits.count(session, vhost)
+        if isinstance(error := (yield), AmqpError):
+            raise Refusal(Reason.QUOTA_EXCEEDED, error.text)
+    return vhost
+
+
+def _authenticate(session: "MqttSession", credentials: Credentials) -> Generator[None, Any, None]:
+    context = session.context
     session.user = credentials.user
     if not (context.options.takes_tokens and is_token(credentials.password)):
         _check_loopback(session)
@@ -43,13 +62,6 @@ def log_in(session: "MqttSession", connect: "Connect") -> Generator[None, Any, s
         raise Refusal(Reason.SERVER_BUSY if is_unchecked else Reason.BAD_USER_NAME_OR_PASSWORD, answer)
     session.user, session.grant = answer
     _check_loopback(session)  # a token names its user only now
-    vhost = _default_vhost(session, credentials) if credentials.vhost is None else credentials.vhost
-    check_vhost(session, vhost)
-    if session.node.metadata.limits.counts_connections(session.user, vhost):
-        connection_limits.count(session, vhost)
-        if isinstance(error := (yield), AmqpError):
-            raise Refusal(Reason.QUOTA_EXCEEDED, error.text)
-    return vhost
 
 
 def check_vhost(session: "MqttSession", vhost: str) -> None:
@@ -69,6 +81,8 @@ def _credentials(session: "MqttSession", connect: "Connect") -> Credentials:
             )
         return Credentials("PLAIN", *options.anonymous_login)
     vhost, colon, user = (connect.user or "").rpartition(":")
+    if session.is_internal:  # the HTTP API has users and vhosts whose names no CONNECT could carry
+        vhost, user = unquote(vhost, errors="surrogateescape"), unquote(user, errors="surrogateescape")
     password = (connect.password or b"").decode("utf-8", "surrogateescape")
     return Credentials("PLAIN", user, password, vhost if colon else None)
 

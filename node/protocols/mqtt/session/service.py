@@ -1,7 +1,8 @@
 """What the MQTT sessions of a node share: its place in the cluster, the fan-out, and the counters."""
 
 import zlib
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from cluster.types import METADATA_GROUP, owner_of
@@ -27,18 +28,20 @@ SESSION_DELETED: Final = "an operator has deleted the session"
 
 @dataclass(slots=True)
 class MqttCounters:
-    """Since the start of the process, but for `backlog_bytes`.
+    """Since the start of the process, but for `backlog_bytes` and `connections`.
 
     Attributes:
         dropped: messages at QoS 0 that found a backlog full, and those that exceeded a client's packet size.
         retained_refused: retained messages that were not stored, because their vhost was at a limit.
         backlog_bytes: that wait for clean sessions now. A message counts once for each.
+        connections: that are open now, by the API's name of their protocol.
     """
 
     dropped: int = 0
     retained_refused: int = 0
     wills: int = 0
     backlog_bytes: int = 0
+    connections: Counter[str] = field(default_factory=Counter)
 
 
 class MqttService:

@@ -22,18 +22,23 @@ from node.protocols.mqtt.connection.events import (
     Unsubscribe,
 )
 from node.protocols.mqtt.session import connecting, stats
+from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.outbound import Outbound
 from node.protocols.mqtt.session.publishing import Batch, Publishing
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.subscriptions import CleanSubscriptions, KeptSubscriptions, Subscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session import client_events
 from node.session.client import ClientSession
 from node.session.pending_requests import Callback
 from node.session.ports import Fault, LoginRefused, RequestRefused
 from node.session.sequencer import Script, Sequencer
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from node.broker.metadata.subscriptions import Subscription
     from node.protocols.mqtt.session.service import MqttService
     from node.session.client import Kind, Row
     from node.session.connection import Flushable
@@ -129,6 +134,10 @@ class MqttSession(ClientSession):
         if self._subscriptions is None:
             self._subscriptions = KeptSubscriptions(self) if self.is_kept else CleanSubscriptions(self)
         return self._subscriptions
+
+    @property
+    def filters(self) -> "Mapping[str, Subscription]":
+        return self._subscriptions.filters if self._subscriptions is not None else {}
 
     @property
     def kept_subscriptions(self) -> KeptSubscriptions:
@@ -299,6 +308,12 @@ class MqttSession(ClientSession):
             self.context.outputs.append(Fault(self.conn, error))
             return Refusal(Reason.UNSPECIFIED_ERROR, error.text)
         return error if isinstance(error, Refusal) else Refusal(Reason.ADMINISTRATIVE_ACTION, error.text)
+
+    def end(self) -> None:
+        if not self.ended and self.vhost:
+            client_events.connection_closed(self, handshake_of(self))
+            self.service.counters.connections[stats.protocol_of(self)] -= 1
+        super().end()
 
     def lose(self) -> None:
         self.context.timers.drop(self)

@@ -18,13 +18,21 @@ def rows(session: "MqttSession", subscriptions: "Subscriptions | None", kind: "K
         yield from _consumers(session, subscriptions)
 
 
-def _connection(session: "MqttSession", subscriptions: "Subscriptions | None") -> "Row":
+def protocol_of(session: "MqttSession") -> str:
+    return "Web " * session.is_websocket + PROTOCOLS[session.mqtt.version]
+
+
+def mechanism_of(session: "MqttSession") -> str:
     is_certified = session.service.options.logs_in_by_certificate and session.certified_user
+    return "EXTERNAL" if is_certified else "PLAIN"
+
+
+def _connection(session: "MqttSession", subscriptions: "Subscriptions | None") -> "Row":
     return {
         "user": session.user,
         "vhost": session.vhost,
-        "protocol": "Web " * session.is_websocket + PROTOCOLS[session.mqtt.version],
-        "auth_mechanism": "EXTERNAL" if is_certified else "PLAIN",
+        "protocol": protocol_of(session),
+        "auth_mechanism": mechanism_of(session),
         "state": _state(session),
         "channels": 0,
         "channel_max": 0,
