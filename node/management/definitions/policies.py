@@ -113,12 +113,6 @@ class GlobalParameterSection(Section):
     def parse(self, raw: Entity) -> Entity:
         return {"name": get_string(raw, "name"), **_value(_read_value(raw))}
 
-    def warnings(self, raw: Entity) -> Iterator[str]:
-        """Most global parameters are only stored by RabbitMQ, too. Those of its plugins get a warning."""
-        yield from super().warnings(raw)
-        if raw["name"].startswith("mqtt_"):
-            yield f"it is only stored: {unsupported_reason(raw['name'])}"
-
     def commands(self, entity: Entity) -> list[Command]:
         return [lambda request_id: changes.set_parameter(request_id, "", "", entity["name"], entity["value"])]
 

@@ -1,5 +1,10 @@
-"""Queues, exchanges and bindings in the definitions. Exclusive queues and their bindings are not exported."""
+"""Queues, exchanges and bindings in the definitions.
 
+Exclusive queues and those of MQTT's sessions and shared subscriptions belong to their clients. They are not exported,
+nor are their bindings.
+"""
+
+import re
 from collections.abc import Callable, Iterable, Iterator
 
 from node.broker.argument_tables import decode_table
@@ -8,7 +13,7 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
 from node.broker.metadata.declare_checks import NO_TYPE, check_alternate, check_queue_arguments
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import RESERVED_PREFIX
+from node.broker.metadata.records import RESERVED_PREFIX, QueueRecord
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
@@ -43,6 +48,8 @@ _IN_EVERY_VHOST = {
     **{f"amq.{kind}": kind for kind in ("direct", "fanout", "headers", "topic")},
 }
 """The standard exchanges of AMQP 0-9-1 with their types."""
+_OF_MQTT_SESSION = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+")
+"""RabbitMQ exports these queues without their sessions. As plain queues they would fill, and nobody would consume."""
 
 
 class QueueSection(Section):
@@ -58,7 +65,7 @@ class QueueSection(Section):
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         for record in metadata.topology.queues():
-            if not record.exclusive:
+            if _is_exported(metadata, record):
                 changed = decode_table(record.online)
                 yield {
                     "name": record.name,
@@ -101,6 +108,10 @@ class QueueSection(Section):
         vhost, name, arguments = entity["vhost"], entity["name"], exact_table(entity, "arguments")
         if not changes.strip_name(name):
             raise PreconditionFailed("a queue needs a name")
+        if _OF_MQTT_SESSION.fullmatch(name):
+            raise PreconditionFailed(
+                "it is part of an MQTT session: its client gets a new one when it subscribes"
+            )
         _check_name(entity, "name")
         check_queue_arguments(vhost, name, arguments, durable=entity["durable"], exclusive=False)
         commands: list[Command] = [
@@ -207,14 +218,14 @@ class BindingSection(Section):
     identity = ("vhost", "source", "destination_type", "destination", "routing_key", "arguments")
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
-        """All but those that every queue has, and those of exclusive queues.
+        """All but those that every queue has, and those of queues that are not exported.
 
         A queue may be deleted meanwhile. RabbitMQ rejects definitions with a binding to a missing queue.
         """
         for vhost in metadata.vhosts.names():
             for binding in metadata.topology.explicit_bindings(vhost):
                 target = None if binding.to_exchange else metadata.topology.queue(vhost, binding.destination)
-                if binding.to_exchange or (target is not None and not target.exclusive):
+                if binding.to_exchange or (target is not None and _is_exported(metadata, target)):
                     yield {
                         "source": binding.source,
                         "vhost": vhost,
@@ -268,6 +279,10 @@ class BindingSection(Section):
             EntityKey(target, (vhost, entity["destination"])),
         ]
         return [*super().dependencies(entity), *ends]
+
+
+def _is_exported(metadata: MetadataMachine, record: QueueRecord) -> bool:
+    return not record.exclusive and metadata.mqtt.queue(record.uid) is None
 
 
 def _check_name(entity: Entity, key: str) -> None:

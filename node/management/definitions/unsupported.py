@@ -12,7 +12,6 @@ _FEATURES = {
     "shovel": "Warren has no shovels, so no message is moved",
     "federation": "Warren has no federation, so no message comes from an upstream",
     "ha-": "every durable queue is replicated without it",
-    "mqtt_": "Warren has no MQTT",
 }
 """Why a feature has no effect, by the prefix of its names."""
 

@@ -47,7 +47,6 @@ def form(*fields: tuple[str, bytes]) -> bytes:
             {"parameters": [OPERATOR | {"value": POLICY | {"definition": {"queue-version": 2}}}]},
             "'queue-version'",
         ),
-        ({"global_parameters": [{"name": "mqtt_default_vhosts", "value": {}}]}, "Warren has no MQTT"),
         (
             {"policies": [POLICY | {"definition": {"ha-mode": "all", "expires": 9}}]},
             "the key 'ha-mode' has no",
