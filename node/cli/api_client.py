@@ -27,10 +27,13 @@ _ENTITY_NAMES = {
     "policies": "policy {1!r} in the virtual host {0!r}",
     "operator-policies": "operator policy {1!r} in the virtual host {0!r}",
     "connections": "connection {0!r}",
+    "mqtt/sessions": "MQTT session {1!r} in the virtual host {0!r}",
+    "mqtt/subscriptions": "virtual host {0!r}",
+    "mqtt/retained": "retained message of the topic {1!r} in the virtual host {0!r}",
     "user-limits": "user {0!r}",
     "vhost-limits": "virtual host {0!r}",
 }
-"""What a path names, by its first segment; the numbers count the segments behind it."""
+"""What a path names, by its collection; the numbers count the segments behind it."""
 
 _REASONS = {
     "vhost_not_found": "there is no such virtual host: see warren vhosts",
@@ -115,7 +118,7 @@ class ApiClient:
         response = send_request(
             self.target,
             method,
-            f"{where}?{urlencode(query)}" if query else where,
+            f"{where}?{urlencode(query, errors='surrogateescape')}" if query else where,
             timeout_s=self.timeout_s,
             body=None if body is None else json.dumps(body).encode(),
             headers={"Content-Type": "application/json", **(headers or {})},
@@ -149,6 +152,8 @@ class ApiClient:
             raise RequestError(
                 f"the node at {target.where} cannot do this: it has no {method} /api/{path[0]}"
             )
+        if path[0] == "mqtt":
+            path = ("/".join(path[:2]), *path[2:])
         entity = _ENTITY_NAMES.get(path[0])
         if response.status == 404 and reason == "Not Found" and entity:
             if len(path) > entity.count("{"):

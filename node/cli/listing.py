@@ -11,8 +11,7 @@ def list_entities(
     api: ApiClient, options: argparse.Namespace, collection: str, columns: Mapping[str, str]
 ) -> None:
     """Print a collection of one virtual host, or of all. `columns`: header to field, unless --columns is given."""
-    if options.columns:
-        columns = {field.strip().upper(): field.strip() for field in options.columns.split(",")}
+    columns = chosen_columns(options, columns)
     # A script gets all fields, unless it selects some.
     has_all_fields = options.json and not options.columns
     query = {} if has_all_fields else {"columns": ",".join(columns.values())}
@@ -22,3 +21,9 @@ def list_entities(
         show_json(items)
     else:
         show_list(items, columns, of=collection.replace("-", " "))
+
+
+def chosen_columns(options: argparse.Namespace, default: Mapping[str, str]) -> Mapping[str, str]:
+    if not options.columns:
+        return default
+    return {field.strip().upper(): field.strip() for field in options.columns.split(",")}

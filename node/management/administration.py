@@ -163,6 +163,9 @@ class Administration:
         logger.info("user %r requested a change: %s", caller.name, change[:LOGGED_MAX])
         return await self._request(group, command, caller.name)
 
+    async def read(self, group: int, command: Callable[[int], commands.Parts]) -> object:
+        return await self._request(group, command)
+
     def send(self, command: commands.Parts) -> None:
         """Submit a metadata command without waiting for its reply. It commits once there is a quorum."""
         self._core.submit(METADATA_GROUP, command)

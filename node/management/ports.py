@@ -262,6 +262,9 @@ class AdminPort(Protocol):
     ) -> object:
         """Commit a command in any group and return its reply. `change` describes it for the log."""
 
+    async def read(self, group: int, command: Callable[[int], tuple[bytes, ...]]) -> object:
+        """Like `submit`, for a command that changes nothing, and so is not logged."""
+
     async def await_moves(self, uids: Collection[int]) -> None:
         """Wait while one of these queues moves between shards. Look its record up afterwards."""
 

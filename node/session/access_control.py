@@ -1,10 +1,10 @@
 """Permission checks for a client: by its token if it has one, else by the metadata."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.errors import AccessRefused
-from node.session.token_scopes import Identity
+from node.session.token_scopes import Grant, Identity
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -38,8 +38,23 @@ def check_topic(session: "ClientSession", action: str, exchange: str, routing_ke
         raise error
 
 
+class TopicUser(Protocol):
+    """What topic permissions depend on. A `ClientSession` has it, and so has a caller of the HTTP API."""
+
+    @property
+    def node(self) -> "NodePort": ...
+    @property
+    def user(self) -> str: ...
+    @property
+    def grant(self) -> Grant | None: ...
+    @property
+    def vhost(self) -> str: ...
+    @property
+    def client_id(self) -> str | None: ...
+
+
 def topic_error(
-    session: "ClientSession", action: str, exchange: str, routing_keys: "Iterable[str]"
+    session: TopicUser, action: str, exchange: str, routing_keys: "Iterable[str]"
 ) -> "AccessRefused | None":
     """403 where the user may not `write` or `read` with one of these routing keys at the exchange."""
     node, grant = session.node, session.grant

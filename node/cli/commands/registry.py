@@ -15,6 +15,7 @@ from node.cli.commands.logs import add_logs
 from node.cli.commands.members import add_members
 from node.cli.commands.message_ops import add_message_ops
 from node.cli.commands.messages import add_messages
+from node.cli.commands.mqtt import add_mqtt
 from node.cli.commands.permissions import add_permissions
 from node.cli.commands.policies import add_policies
 from node.cli.commands.queues import add_queues
@@ -25,7 +26,7 @@ from node.cli.commands.vhosts import add_vhosts
 
 COMMANDS = (
     *(add_members, add_queues, add_exchanges, add_bindings, add_messages, add_browse, add_message_ops),
-    *(add_connections, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
+    *(add_connections, add_mqtt, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
     *(add_definitions, add_backup, add_recover, add_logs, add_bench, add_completion),
 )
 

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from node.errors import AmqpError, InternalError, PreconditionFailed
 from node.limits import INITIAL_FRAME_MAX_BYTES
+from node.management.api.internal_transport import InternalTransport
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.methods import (
@@ -44,21 +45,17 @@ class Received(NamedTuple):
     body: bytes = b""
 
 
-class InternalClient(asyncio.Transport):
-    """One connection with one channel, and the transport of `peer`, the node's side. `host`: the caller's address."""
+class InternalClient(InternalTransport):
+    """One connection with one channel."""
 
     def __init__(self, peer: asyncio.Protocol, host: str) -> None:
-        super().__init__({"peername": (host, 0)})
-        self._peer = peer
         self._inbox: asyncio.Queue[Received] = asyncio.Queue()
         self._frame_max = INITIAL_FRAME_MAX_BYTES
         self._buffer = b""
         self._content_method: Method | None = None  # its content has not come yet
         self._content: list[bytes] = []
         self._missing_bytes = 0
-        self._unsent: list[bytes] | None = None  # not None while the node has paused reading
-        self._is_closed = False
-        peer.connection_made(self)
+        super().__init__(peer, host)
 
     # The client's side
 
@@ -127,12 +124,6 @@ class InternalClient(asyncio.Transport):
             raise PreconditionFailed(f"invalid arguments: larger than a frame of {self._frame_max} bytes")
         return framed
 
-    def _send(self, *parts: bytes) -> None:
-        if self._unsent is not None:
-            self._unsent += parts
-        elif not self._is_closed:
-            self._peer.data_received(b"".join(parts))
-
     # The transport that the node uses
 
     def writelines(self, list_of_data: Iterable[Any]) -> None:
@@ -142,33 +133,9 @@ class InternalClient(asyncio.Transport):
         for item in items:
             self._on_frame(item)
 
-    def pause_reading(self) -> None:
-        if self._unsent is None:
-            self._unsent = []
-
-    def resume_reading(self) -> None:
-        unsent, self._unsent = self._unsent, None
-        if unsent:
-            self._send(*unsent)
-
-    def get_write_buffer_size(self) -> int:
-        return 0
-
-    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """There is no buffer."""
-
-    def is_closing(self) -> bool:
-        return self._is_closed
-
-    def write_eof(self) -> None:
-        self.abort()
-
-    def abort(self) -> None:
-        if not self._is_closed:
-            self._is_closed = True
-            end = ConnectionClose(InternalError.reply_code, "the node has ended the connection")
-            self._inbox.put_nowait(Received(end))
-            asyncio.get_running_loop().call_soon(self._peer.connection_lost, None)
+    def _on_abort(self) -> None:
+        end = ConnectionClose(InternalError.reply_code, "the node has ended the connection")
+        self._inbox.put_nowait(Received(end))
 
     def _on_frame(self, item: Item) -> None:
         if item[0] == METHOD:

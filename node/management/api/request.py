@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -16,10 +17,12 @@ from node.core import NodeCore
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient
+from node.management.api.internal_mqtt_client import InternalMqttClient
 from node.management.api.parsing.models import Model
 from node.management.backups import Backups
 from node.management.ports import AdminPort, Caller, StatusSource, UnansweredError
 from node.management.stats.cluster import ClusterStats
+from node.protocols.mqtt.session.session import MqttSession
 
 M = TypeVar("M", bound=Model)
 NO_JSON = object()
@@ -60,7 +63,7 @@ class ManagedNode:
     Args:
         changes: submits commands to the Raft groups.
         names: of all nodes, by id.
-        accept: creates the node's side of a new client connection.
+        accept: creates the node's side of a new client connection; see `Listener.accept`.
         stats: queries all nodes for their statistics.
         expiries: this node's TLS certificate files, each with its expiry.
     """
@@ -69,7 +72,7 @@ class ManagedNode:
     status: StatusSource
     changes: AdminPort
     names: Mapping[int, str]
-    accept: Callable[[], asyncio.Protocol]
+    accept: Callable[..., asyncio.Protocol]
     ports: Sequence[OpenPort]
     stats: ClusterStats
     backups: Backups
@@ -165,6 +168,21 @@ class ApiRequest:
                     await client.open(self.caller.name, self.password, vhost)
                 yield client
                 await client.close_connection()
+        except TimeoutError:
+            raise UnansweredError("no quorum responded; the change may still be applied") from None
+        finally:
+            client.abort()
+
+    @asynccontextmanager
+    async def mqtt(self, vhost: str) -> AsyncIterator[InternalMqttClient]:
+        """Like `amqp`, for MQTT. It needs no listener."""
+        client = InternalMqttClient(
+            self.node.accept(partial(MqttSession, service=self.node.core.mqtt)), self.host
+        )
+        try:
+            async with asyncio.timeout(AMQP_TIMEOUT_S):
+                await client.open(self.caller.name, self.password, vhost)
+                yield client
         except TimeoutError:
             raise UnansweredError("no quorum responded; the change may still be applied") from None
         finally:

@@ -1,4 +1,4 @@
-"""Warren's metrics that are not derived from `/status`: memory, replication and latencies."""
+"""Warren's metrics that are not derived from `/status`: memory, replication, MQTT and latencies."""
 
 import sys
 
@@ -6,6 +6,7 @@ from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.ports import Metric
+from node.protocols.mqtt.session.stats import PROTOCOLS
 
 
 class CoreMetrics:
@@ -15,7 +16,8 @@ class CoreMetrics:
         self._confirms, self._commits = _Cumulative(), _Cumulative()
 
     def collect(self) -> list[Metric]:
-        return [*_node(self._core), *_replication(self._core), *_relay(self._core), *self._latencies()]
+        core = self._core
+        return [*_node(core), *_replication(core), *_relay(core), *_mqtt(core), *self._latencies()]
 
     def _latencies(self) -> list[Metric]:
         host = self._core.host
@@ -116,6 +118,64 @@ def _relay(core: NodeCore) -> list[Metric]:
             "relay_cache_bytes",
             "Relayed messages that wait for this node's consumers.",
             relay.cache.size_bytes,
+        ),
+    ]
+
+
+def _mqtt(core: NodeCore) -> list[Metric]:
+    """What shards hold is reported by their leaders, so the sum over all nodes is that of the cluster."""
+    service, counters, handles = core.mqtt, core.mqtt.counters, core.host.handles
+    led = [machine.mqtt.counts() for gid, machine in core.shards.items() if handles[gid].leads]
+    connected = sum([each.connected for each in led])
+    protocols = [web + name for web in ("", "Web ") for name in PROTOCOLS.values()]
+    kept = core.metadata.mqtt.subscription_count if handles[METADATA_GROUP].leads else 0
+    return [
+        Metric(
+            "mqtt_connections",
+            "MQTT clients of this node, by protocol.",
+            "gauge",
+            [({"protocol": name}, counters.connections[name]) for name in protocols],
+        ),
+        Metric(
+            "mqtt_sessions",
+            "MQTT sessions in the shards that this node leads, by state: connected or disconnected.",
+            "gauge",
+            [
+                ({"state": "connected"}, connected),
+                ({"state": "disconnected"}, sum([each.sessions for each in led]) - connected),
+            ],
+        ),
+        Metric(
+            "mqtt_subscriptions",
+            "Topic filters, by session: clean (of this node's clients) or kept (all, at the leader of the metadata).",
+            "gauge",
+            [({"session": "clean"}, service.subscription_count), ({"session": "kept"}, kept)],
+        ),
+        _gauge(
+            "mqtt_retained_messages",
+            "Retained messages in the shards that this node leads.",
+            sum([each.retained for each in led]),
+        ),
+        _gauge(
+            "mqtt_retained_bytes",
+            "Size of the retained messages in the shards that this node leads.",
+            sum([each.retained_bytes for each in led]),
+        ),
+        _gauge(
+            "mqtt_backlog_bytes", "Messages that wait for this node's clean sessions.", counters.backlog_bytes
+        ),
+        _counter(
+            "mqtt_messages_dropped",
+            "Messages that found a backlog full at QoS 0, or exceeded a client's packet size.",
+            counters.dropped,
+        ),
+        _counter(
+            "mqtt_retained_refused",
+            "Retained messages that were not stored, because their vhost was at a limit.",
+            counters.retained_refused,
+        ),
+        _counter(
+            "mqtt_wills_sent", "Wills that this node has sent, as the leader of their shard.", counters.wills
         ),
     ]
 

@@ -113,7 +113,7 @@ class ClusterStats:
         host, responses = self.local.core.host, []
         if self.local.copied_bytes() is not None:
             nodes = [host.node, *host.failure_detector.contacts]
-            responses = await asyncio.gather(*[self._query_node(node, {"about": "copied"}) for node in nodes])
+            responses = await asyncio.gather(*[self.query_node(node, {"about": "copied"}) for node in nodes])
         self.copied_bytes = sum([rows[0] for rows in responses if rows])
 
     async def close(self, connection: str, reason: str, user: str) -> bool:
@@ -181,9 +181,10 @@ class ClusterStats:
 
     async def query_shards(self, gids: Iterable[int], query_for: Callable[[list[int]], Row]) -> ShardRows:
         """See shard_queries.py."""
-        return await query_shards(self.local.core, self._query_node, gids, query_for)
+        return await query_shards(self.local.core, self.query_node, gids, query_for)
 
-    async def _query_node(self, node: int, query: Row) -> list[Any] | None:
+    async def query_node(self, node: int, query: Row) -> list[Any] | None:
+        """The rows of one node; None if it does not respond."""
         if node == self.local.core.node_id:
             return await self._query_local(query)
         if node not in self._other_members():

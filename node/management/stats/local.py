@@ -9,6 +9,7 @@ from cluster.roster import node_name_of
 from cluster.types import transient_group_of
 from node.core import NodeCore
 from node.management import recovery
+from node.management.stats import mqtt
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
 from node.management.stats.replicas import Replicas
@@ -104,6 +105,10 @@ class LocalStats:
                 return self._of_clients("consumers", queue={"vhost": vhost, "name": name})
             case {"about": "connections" | "channels" | "consumers" as kind}:
                 return self._of_clients(kind, query.get("connection"))
+            case {"about": "mqtt connections", "sessions": list(named)}:
+                return mqtt.connections(self.core.mqtt, named, self.name_of)
+            case {"about": "mqtt filters", "sessions": list(named)}:
+                return mqtt.filters(self.core.mqtt, named)
             case {"about": "traffic"}:
                 return self._traffic(query.get("queues"))
             case {"about": "node"}:
@@ -145,11 +150,15 @@ class LocalStats:
             if connection is not None and self.name_of(session.conn) != connection:
                 continue
             # As in RabbitMQ, a connection is listed only once it has opened a vhost.
-            socket = self.socket_of(session.conn)
-            if session.ended or not session.vhost or socket is None:
+            if session.ended or not session.vhost:
                 continue
+            socket = None
             for row in session.rows(kind):
-                yield self._complete(kind, row, socket) if queue in (None, row.get("queue")) else None
+                is_wanted = queue in (None, row.get("queue"))
+                if is_wanted and (socket := socket or self.socket_of(session.conn)):
+                    yield self._complete(kind, row, socket)
+                else:
+                    yield None
 
     def _complete(self, kind: Kind, row: Row, socket: Row) -> Row:
         """Add what the session does not know: the node, and names that are made of the addresses of the socket."""

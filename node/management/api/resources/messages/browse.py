@@ -142,7 +142,7 @@ def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
         "routing_key": message.routing_key,
         "properties": shown(shown_properties(message.properties)),
         "payload_bytes": matches.size_bytes,
-        **_payload(message.body[:size_max], is_whole=size_max >= matches.size_bytes),
+        **show_payload(message.body[:size_max], is_whole=size_max >= matches.size_bytes),
     }
     if run.state == MessageState.READY:
         shown_message["position"] = matches.cursor.number
@@ -162,7 +162,7 @@ def shown_properties(properties: BasicProperties) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
-def _payload(payload: bytes, *, is_whole: bool) -> dict[str, str]:
+def show_payload(payload: bytes, *, is_whole: bool) -> dict[str, str]:
     """Show a body or its beginning: as text if it is UTF-8, and otherwise in base64."""
     try:
         text = payload.decode()

@@ -75,7 +75,7 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         """Publish one message. The response names the queues that it reached, unless routing was random."""
         body = request.body(PublishBody)
         routing_key, properties = body.routing_key, body.properties
-        payload = _read_payload(body.payload, body.payload_encoding)
+        payload = read_payload(body.payload, body.payload_encoding)
         publish = BasicPublish(exchange=exchange_name(request), routing_key=routing_key, mandatory=True)
         try:
             async with request.amqp(request.vhost) as client:
@@ -122,7 +122,7 @@ def _as_text(payload: bytes) -> str | None:
         return None
 
 
-def _read_payload(payload: str, encoding: str) -> bytes:
+def read_payload(payload: str, encoding: str) -> bytes:
     if encoding == "string":
         return payload.encode(errors="surrogatepass")
     try:

@@ -55,6 +55,8 @@ class Overview(Resource, path="overview"):
             ],
             "message_stats": stats,
             "churn_rates": churn_rates(traffic.churn),
+            "mqtt_enabled": request.metadata.mqtt.shard_count > 0
+            or any("mqtt" in each.protocol for each in request.node.ports),
             **await _totals(request, traffic),
         }
         if request.has_tag(Tag.MONITORING):
@@ -67,7 +69,7 @@ class Overview(Resource, path="overview"):
                         "protocol": each.protocol,
                         "ip_address": each.host,
                         "port": each.port,
-                        "tls": each.protocol in ("amqp/ssl", "https"),
+                        "tls": each.protocol.endswith("/ssl") or each.protocol.startswith("https"),
                     }
                     for each in request.node.ports
                 ],

@@ -1,0 +1,162 @@
+"""`warren mqtt`: sessions, subscriptions and retained messages, and publishing to a topic."""
+
+import argparse
+import os
+import sys
+from base64 import b64encode
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_list, count
+from node.cli.listing import chosen_columns
+from node.cli.output import print_line, print_note, show_item, show_json, show_list
+
+PAGE_SIZE = 500
+PREVIEW_BYTES = 60
+"""Of a payload in a table."""
+WHOLE_BYTES = 1 << 28
+"""No packet is larger."""
+
+_SESSIONS = {
+    "CLIENT ID": "client_id",
+    "USER": "user",
+    "NODE": "node",
+    "PROTOCOL": "protocol",
+    "KEPT FOR S": "session_expiry_s",
+    "SUBSCRIPTIONS": "subscription_count",
+    "WILL": "has_will",
+}
+_OPTIONS = {
+    "FILTER": "filter",
+    "QOS": "qos",
+    "NO LOCAL": "no_local",
+    "RETAIN AS PUBLISHED": "retain_as_published",
+    "IDENTIFIER": "identifier",
+}
+_RETAINED = {
+    "TOPIC": "topic",
+    "QOS": "qos",
+    "BYTES": "payload_bytes",
+    "AS": "payload_encoding",
+    "PAYLOAD": "payload",
+}
+
+
+def add_mqtt(commands: Commands) -> None:
+    parser = commands.add_parser("mqtt", help="sessions and retained messages of MQTT", allow_abbrev=False)
+    group = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
+    _add_lists(group)
+    publish = add_command(
+        group, "publish", _publish, "send a message to a topic", "warren mqtt publish home/hall/lamp on --retain",
+        has_vhost=True,
+    )  # fmt: skip
+    publish.add_argument("topic", help="the topic, with slashes")
+    publish.add_argument("text", nargs="?", help="the message (default: all of standard input)")
+    publish.add_argument("--qos", type=int, choices=(0, 1, 2), default=1, help="quality of service (1)")
+    publish.add_argument("--retain", action="store_true", help="keep it for later subscribers")
+    publish.add_argument("--expiry", type=count, metavar="SECONDS", help="when the message expires (never)")
+    delete = add_command(
+        group, "delete", _delete, "delete a session or a retained message", "warren mqtt delete session door-17",
+        has_vhost=True,
+    )  # fmt: skip
+    delete.add_argument("kind", choices=("session", "retained"), help="what to delete")
+    delete.add_argument("name", help="the client id of the session, or the topic of the message")
+
+
+def _add_lists(group: Commands) -> None:
+    sessions = add_list(
+        group,
+        "sessions",
+        _sessions,
+        "list sessions, or show one",
+        "warren mqtt sessions door-17",
+        has_vhost=True,
+    )
+    sessions.add_argument("client_id", nargs="?", help="show this one, with its subscriptions")
+    subscriptions = add_list(
+        group, "subscriptions", _subscriptions, "list the filters of all sessions", "warren mqtt subscriptions",
+        has_vhost=True,
+    )  # fmt: skip
+    retained = add_list(
+        group,
+        "retained",
+        _retained,
+        "list retained messages",
+        "warren mqtt retained 'home/#'",
+        has_vhost=True,
+    )
+    retained.add_argument(
+        "filter", nargs="?", default="#", help="a topic filter (#); --json has whole payloads"
+    )
+    for each in (sessions, subscriptions, retained):
+        each.add_argument("--count", type=count, help="how many at most (all)")
+
+
+def _sessions(api: ApiClient, options: argparse.Namespace) -> None:
+    if options.client_id is None:
+        _show(options, _items(api, options, "sessions"), _SESSIONS, of="sessions")
+        return
+    session = api.get("mqtt", "sessions", options.vhost or "/", options.client_id)
+    if options.json:
+        show_json(session)
+        return
+    subscriptions = session.pop("subscriptions")
+    show_item(session)
+    print()
+    if subscriptions is None:
+        print_note(f"only node {session['node']} knows its subscriptions, and it does not respond")
+    else:
+        show_list(subscriptions, _OPTIONS, of="subscriptions")
+
+
+def _subscriptions(api: ApiClient, options: argparse.Namespace) -> None:
+    columns = {"CLIENT ID": "client_id", **_OPTIONS}
+    _show(options, _items(api, options, "subscriptions"), columns, of="subscriptions")
+
+
+def _retained(api: ApiClient, options: argparse.Namespace) -> None:
+    truncate = str(WHOLE_BYTES if options.json else PREVIEW_BYTES)
+    items = _items(api, options, "retained", filter=options.filter, truncate=truncate)
+    _show(options, items, _RETAINED, of="retained messages")
+
+
+def _items(api: ApiClient, options: argparse.Namespace, collection: str, **query: str) -> Iterator[Any]:
+    cursor, size = "", str(min(options.count or PAGE_SIZE, PAGE_SIZE))
+    while cursor is not None:
+        page = api.get("mqtt", collection, options.vhost or "/", count=size, cursor=cursor, **query)
+        yield from page["items"]
+        cursor = page["next"]
+
+
+def _show(options: argparse.Namespace, items: Iterator[Any], columns: Mapping[str, str], *, of: str) -> None:
+    rows, columns = list(islice(items, options.count)), chosen_columns(options, columns)
+    if not options.json:
+        show_list(rows, columns, of=of)
+    elif options.columns:
+        show_json([{name: row[name] for name in columns.values() if name in row} for row in rows])
+    else:
+        show_json(rows)
+
+
+def _publish(api: ApiClient, options: argparse.Namespace) -> None:
+    payload = sys.stdin.buffer.read() if options.text is None else os.fsencode(options.text)
+    message = {
+        "topic": options.topic,
+        "payload": b64encode(payload).decode(),
+        "payload_encoding": "base64",
+        "qos": options.qos,
+        "retain": options.retain,
+        "message_expiry_s": options.expiry,
+    }
+    is_routed = api.post("mqtt", "publish", options.vhost or "/", body=message)["routed"]
+    print_line("message sent")
+    if is_routed is False and not options.retain:
+        print_note("no subscriber and no queue has got it: see warren mqtt subscriptions")
+
+
+def _delete(api: ApiClient, options: argparse.Namespace) -> None:
+    is_session = options.kind == "session"
+    api.delete("mqtt", "sessions" if is_session else "retained", options.vhost or "/", options.name)
+    print_line(f"{'session' if is_session else 'retained message'} {options.name} deleted")

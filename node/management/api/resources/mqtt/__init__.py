@@ -1,0 +1,1 @@
+"""`/api/mqtt`: sessions, subscriptions and retained messages, and publishing to a topic."""

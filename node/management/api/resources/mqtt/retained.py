@@ -1,0 +1,194 @@
+"""`/api/mqtt/retained` and `/api/mqtt/topics`: the retained messages of a vhost, by filter and as a tree."""
+
+import sys
+from base64 import b64encode
+from contextlib import aclosing
+from functools import partial
+from typing import Any, Final
+
+from pydantic import Field
+
+from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.commands.pages import decode_retained_page, decode_topics
+from node.broker.topics.names import SHARE_PREFIX, binding_key_of, has_wildcards, is_valid_filter
+from node.errors import AccessRefused
+from node.management.api import errors
+from node.management.api.parsing.models import Count, Model, takes
+from node.management.api.request import ApiRequest
+from node.management.api.resource import Resource
+from node.management.api.resources.messages.browse import show_payload
+from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of, read_page
+from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.records import EXCHANGE, unpack_records
+from node.protocols.mqtt.session.retained import store_command
+from node.protocols.mqtt.wire import properties
+from node.session.access_control import access_error, topic_error
+from node.session.client import Row
+from node.session.token_scopes import Identity
+from node.system.cooperative import yield_if_due
+
+TRUNCATE_BYTES_DEFAULT: Final = 4096
+LEVELS_MAX: Final = 500
+"""That one command reads."""
+_LENGTHS_BYTES: Final = 8
+"""A record begins with the sizes of its head and its body."""
+
+
+class RetainedParams(PageParams):
+    filter: str = Field(
+        "#", description="A topic filter. As in MQTT, `#` leaves out topics that begin with `$`."
+    )
+    truncate: Count = Field(TRUNCATE_BYTES_DEFAULT, description="Bytes of each payload to return.")
+
+
+class OneParams(Model):
+    truncate: Count | None = Field(None, description="Bytes of the payload to return; by default all.")
+
+
+class TreeParams(PageParams):
+    prefix: str = Field("", description="The levels above, each with its slash, such as `home/kitchen/`.")
+
+
+class RetainedMessages(Resource, path="mqtt/retained/{vhost}"):
+    """The retained MQTT messages of a virtual host."""
+
+    @takes(query=RetainedParams)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """List those that match `filter` and that the caller may read. Returns `items`, and the cursor `next`."""
+        topics = _Topics(request, "read")
+        params = request.params(RetainedParams)
+        if not is_valid_filter(check_text("filter", params.filter)) or params.filter.startswith(SHARE_PREFIX):
+            raise errors.bad_request("filter must be a topic filter, such as home/+/temperature or home/#")
+        return await page_of(_messages(topics, params.filter, params.cursor, params.truncate), params)
+
+
+class RetainedMessage(Resource, path="mqtt/retained/{vhost}/{topic}", is_long=True):
+    """The retained MQTT message of one topic."""
+
+    @takes(query=OneParams)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its payload and properties."""
+        topics = _Topics(request, "read")
+        truncate = request.params(OneParams).truncate
+        return await _find(topics, sys.maxsize if truncate is None else truncate)
+
+    async def delete(self, request: ApiRequest) -> None:
+        """Delete it, with the permission to publish to the topic. Subscribers are sent nothing."""
+        topics = _Topics(request, "write")
+        await _find(topics, 0)
+        vhost, topic, service = topics.vhost, request["topic"], request.node.core.mqtt
+        await request.node.changes.submit(
+            request.caller,
+            f"delete the retained message of topic {topic!r} in vhost {vhost!r}",
+            topics.shard,
+            lambda request_id: store_command(service, request_id, vhost, [(Header(topic), b"")]),
+        )
+
+
+class RetainedTopics(Resource, path="mqtt/topics/{vhost}"):
+    """The tree of the MQTT topics that have retained messages."""
+
+    @takes(query=TreeParams)
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """List the levels right below `prefix` that the caller may read. Returns `items`, and the cursor `next`."""
+        topics = _Topics(request, "read")
+        params = request.params(TreeParams)
+        if check_text("prefix", params.prefix) and not params.prefix.endswith("/"):
+            raise errors.bad_request("prefix must be empty or end with a slash")
+        return await page_of(_levels(topics, params.prefix, params.cursor), params)
+
+
+class _Topics:
+    """The topics of the path's vhost, for a caller who may `read` or `write` at `amq.topic`. Raises 401 or 404.
+
+    Attributes:
+        shard: has their retained messages; 0: the cluster has never had an MQTT client.
+    """
+
+    client_id = None
+
+    def __init__(self, request: ApiRequest, action: str) -> None:
+        self.request, self.node, self.vhost = request, request.node.core, request.vhost
+        self.user, self.grant = identity = Identity(request.caller.name, request.caller.grant)
+        if error := access_error(self.node, identity, self.vhost, action, kind="exchange", name=EXCHANGE):
+            raise error
+        self.uid = request.metadata.vhosts.uid_of(self.vhost)
+        self.shard = self.node.mqtt.shard_of(self.vhost) if request.metadata.mqtt.shard_count else 0
+        self._action = action
+
+    def error_for(self, topic_filter: str) -> AccessRefused | None:
+        """By the topic permissions, as for SUBSCRIBE or PUBLISH."""
+        return topic_error(self, self._action, EXCHANGE, (binding_key_of(topic_filter),))
+
+
+async def _find(topics: _Topics, truncate: int) -> Row:
+    """The message of the path. Raises 400, 401 or 404."""
+    topic = check_text("topic", topics.request["topic"])
+    if not topic or has_wildcards(topic):
+        raise errors.bad_request("the topic must not be empty, nor have the wildcards + and #")
+    if error := topics.error_for(topic):
+        raise error
+    async with aclosing(_messages(topics, topic, "", truncate)) as rows:
+        async for _, row in rows:
+            return row
+    raise errors.not_found()
+
+
+async def _messages(topics: _Topics, topic_filter: str, after: str, truncate: int) -> Rows:
+    position: mqtt_commands.Position | None = (0, after)
+    while topics.shard and position is not None:
+        command = partial(
+            mqtt_commands.read_retained, vhost=topics.uid, filters=[topic_filter], position=position
+        )
+        page = await read_page(topics.request, topics.shard, command)
+        matches, position = decode_retained_page(page)
+        for _, count, records in matches:
+            offset = 0
+            for _ in range(count):
+                [(header, [payload])] = unpack_records(records, offset, 1)
+                offset += _LENGTHS_BYTES + int.from_bytes(records[offset : offset + 4]) + len(payload)
+                if not topics.error_for(header.topic):
+                    yield header.topic, _show(header, payload, truncate)
+                await yield_if_due()
+
+
+def _show(header: Header, payload: bytes, truncate: int) -> Row:
+    values, user_properties, _ = properties.decode_properties(header.properties, properties.FORWARDED, "it")
+    correlation = values.get(properties.CORRELATION_DATA)
+    shown = {
+        "payload_format_indicator": values.get(properties.PAYLOAD_FORMAT),
+        "content_type": values.get(properties.CONTENT_TYPE),
+        "response_topic": values.get(properties.RESPONSE_TOPIC),
+        "correlation_data": correlation and b64encode(correlation).decode(),
+        "user_properties": [list(pair) for pair in user_properties],
+    }
+    return {
+        "topic": header.topic,
+        "qos": header.qos,
+        "expires_at_ms": header.published_ms + header.expiry_s * 1000 if header.expiry_s >= 0 else None,
+        "properties": {name: value for name, value in shown.items() if value},
+        "payload_bytes": len(payload),
+        **show_payload(payload[:truncate], is_whole=truncate >= len(payload)),
+    }
+
+
+async def _levels(topics: _Topics, prefix: str, after: str) -> Rows:
+    """Of each level, only what the caller could subscribe to: its own topic, or all below it."""
+    above = prefix[:-1] if prefix else None
+    while topics.shard:
+        command = partial(
+            mqtt_commands.list_topics, vhost=topics.uid, prefix=above, after=after, count=LEVELS_MAX
+        )
+        levels = decode_topics(await read_page(topics.request, topics.shard, command))
+        for level in levels:
+            topic = prefix + level.level
+            is_retained = level.record_bytes > 0 and not topics.error_for(topic)
+            below = level.topics_below if level.topics_below and not topics.error_for(f"{topic}/#") else 0
+            if is_retained or below:
+                yield (
+                    level.level,
+                    {"level": level.level, "topic": topic, "retained": is_retained, "topics_below": below},
+                )
+            await yield_if_due()
+        if not (after := levels[-1].level if levels else ""):
+            return
