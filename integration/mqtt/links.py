@@ -1,0 +1,96 @@
+"""The network between the nodes, in which one node can be cut off while its clients still reach it."""
+
+import asyncio
+import contextlib
+import os
+import socket
+import threading
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+
+from integration.harness import HOST, Node
+from integration.mqtt.cluster import MqttCluster
+
+
+class CuttableCluster(MqttCluster):
+    """The nodes reach each other through forwarders, which hold back all bytes from and to a node that is cut off."""
+
+    def __init__(self, directory: Path) -> None:
+        self._listeners = {f"n{number}": socket.create_server((HOST, 0)) for number in (1, 2, 3)}
+        self._reachable = {name: asyncio.Event() for name in self._listeners}
+        for event in self._reachable.values():
+            event.set()
+        super().__init__(directory, is_relayed=False)
+        self._loop = asyncio.new_event_loop()
+        self._ended = asyncio.Event()
+        self._thread = threading.Thread(target=self._run, daemon=True)
+        self._thread.start()
+
+    def cut_off(self, node: Node) -> None:
+        self._loop.call_soon_threadsafe(self._reachable[node.name].clear)
+
+    def reconnect(self, node: Node) -> None:
+        self._loop.call_soon_threadsafe(self._reachable[node.name].set)
+
+    def close(self) -> None:
+        super().close()
+        self._loop.call_soon_threadsafe(self._ended.set)
+        self._thread.join()
+
+    def _write(self, node: Node, settings: Mapping[str, object]) -> None:
+        peers = ",".join(f"{name}={HOST}:{each.getsockname()[1]}" for name, each in self._listeners.items())
+        super()._write(node, {**settings, "peers": peers})
+
+    def _run(self) -> None:
+        with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
+            runner.run(self._serve())
+
+    async def _serve(self) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            for node in self.nodes:
+                server = await asyncio.start_server(
+                    partial(self._forward, node), sock=self._listeners[node.name]
+                )
+                stack.callback(server.close)
+            await self._ended.wait()
+
+    async def _forward(
+        self, target: Node, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
+            ends = [target, *self._owners(writer.get_extra_info("peername")[1])]
+            await self._wait_reachable(ends)
+            far_reader, far_writer = await asyncio.open_connection(HOST, target.cluster)
+            await asyncio.gather(self._copy(reader, far_writer, ends), self._copy(far_reader, writer, ends))
+
+    async def _copy(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, ends: list[Node]
+    ) -> None:
+        with contextlib.closing(writer):
+            with contextlib.suppress(OSError):
+                while data := await reader.read(1 << 16):
+                    await self._wait_reachable(ends)
+                    writer.write(data)
+                    await writer.drain()
+            await self._wait_reachable(ends)
+
+    async def _wait_reachable(self, ends: list[Node]) -> None:
+        for node in ends:
+            await self._reachable[node.name].wait()
+
+    def _owners(self, port: int) -> list[Node]:
+        """The node that has a socket with this local port; none if that is closed already."""
+        tables = [path for name in ("tcp", "tcp6") if (path := Path("/proc/net", name)).exists()]
+        rows = [line.split() for table in tables for line in table.read_text().splitlines()[1:]]
+        sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
+        return [node for node in self.nodes if sockets & _open_files(node)]
+
+
+def _open_files(node: Node) -> set[str]:
+    found: set[str] = set()
+    if process := node.process:
+        for descriptor in Path(f"/proc/{process.pid}/fd").glob("*"):
+            with contextlib.suppress(OSError):
+                found.add(os.readlink(descriptor))
+    return found
