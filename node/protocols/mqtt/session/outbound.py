@@ -120,7 +120,7 @@ class Outbound:
         self.session.mqtt.send_acks(PacketType.PUBREL, released)
 
     def acknowledged(self, acks: "Acks") -> None:
-        """Take PUBACK, PUBREC or PUBCOMP. Raises a `Refusal` if the delivery has the other QoS."""
+        """Take PUBACK, PUBREC or PUBCOMP. Raises a `Refusal` if the delivery waits for another of them."""
         kind, stages = acks.kind, self.stages
         expected = Stage.PUBACK if kind is PacketType.PUBACK else Stage[kind.name]
         due = [packet_id for packet_id in acks.packet_ids if stages.get(packet_id) == expected]
@@ -142,6 +142,10 @@ class Outbound:
             if stage is not None and (stage == Stage.PUBACK) != (expected is Stage.PUBACK):
                 raise Refusal(
                     Reason.PROTOCOL_ERROR, f"{kind.name} for packet {packet_id}, which has another QoS"
+                )
+            if kind is PacketType.PUBCOMP and stage == Stage.PUBREC:
+                raise Refusal(
+                    Reason.PROTOCOL_ERROR, f"PUBCOMP for packet {packet_id}, which waits for PUBREC"
                 )
             if kind is PacketType.PUBREC and stage == Stage.PUBCOMP:
                 mqtt.send_acks(PacketType.PUBREL, [packet_id])

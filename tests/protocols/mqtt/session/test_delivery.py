@@ -188,3 +188,10 @@ def test_large_fan_out_is_spread_over_turns_in_order(monkeypatch: pytest.MonkeyP
     assert [[topic for topic, _ in each.messages()] for each in devices] == [["t/1", "t/2"]] * 9
     assert 0 < max(writes) <= 4
     assert fleet.cores[1].frontend.pending_bytes == 0
+
+
+def test_pubcomp_in_place_of_pubrec_is_a_protocol_error(fleet: Fleet) -> None:
+    device = fleet.subscriber("t", 2)
+    fleet.connect().publish("t", qos=2)
+    (delivery,) = device.take()
+    assert kinds(device.send(wire.ack("PUBCOMP", delivery.packet_id))) == [("DISCONNECT", 0x82)]
