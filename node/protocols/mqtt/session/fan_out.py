@@ -72,20 +72,28 @@ class FanOut:
         matched = filters.matching(header.topic) if filters is not None else None
         if not matched:
             return False
-        subscribers = matched[0] if len(matched) == 1 else _one_copy_each(matched, sender)
-        if not self.pending and len(subscribers) <= STEP_SUBSCRIBERS and self._has_time():
-            self.sent += len(subscribers)
+        count = len(matched[0]) if len(matched) == 1 else sum(map(len, matched))
+        if not self.pending and count <= STEP_SUBSCRIBERS and self._has_time():
+            self.sent += count
+            subscribers = matched[0] if len(matched) == 1 else _one_copy_each(matched, sender)
             _send(subscribers.items(), header, payloads, size_bytes, sender)
         elif sender is None and not header.qos and self._pending_bytes > PENDING_BYTES_MAX:
-            self._counters.dropped += len(payloads) * len(subscribers)
+            self._counters.dropped += len(payloads) * count
         else:
             if sender is not None:
                 sender.charge(size_bytes)
             self._pending_bytes += size_bytes
-            self.pending.append(
-                _Pending(header, payloads, size_bytes, sender, _steps(list(subscribers.items())))
-            )
+            steps = self._steps(vhost, header.topic, sender)
+            self.pending.append(_Pending(header, payloads, size_bytes, sender, steps))
         return True
+
+    def _steps(self, vhost: str, topic: str, sender: "ClientSession | None") -> Iterator[Subscribers]:
+        """Lists the subscribers only in the message's turn: the list may be far larger than the message."""
+        filters = self._context.topics.local.get(vhost)
+        matched = filters.matching(topic) if filters is not None else []
+        subscribers = list((matched[0] if len(matched) == 1 else _one_copy_each(matched, sender)).items())
+        for at in range(0, len(subscribers), STEP_SUBSCRIBERS):
+            yield subscribers[at : at + STEP_SUBSCRIBERS]
 
     def step(self) -> None:
         """Go on as far as this turn allows, and begin the next turn."""
@@ -103,10 +111,6 @@ class FanOut:
 
     def _has_time(self) -> bool:
         return not self.sent or (self.sent < TURN_RUNS_MAX and len(self._context.dirty) < TURN_SOCKETS_MAX)
-
-
-def _steps(subscribers: "list[tuple[Backlog, Subscription | Options]]") -> Iterator[Subscribers]:
-    return (subscribers[at : at + STEP_SUBSCRIBERS] for at in range(0, len(subscribers), STEP_SUBSCRIBERS))
 
 
 def _one_copy_each(
