@@ -25,6 +25,10 @@ if TYPE_CHECKING:
 TOPIC_EXCHANGE: Final = "amq.topic"
 WATCHED_MAX: Final = 65_536
 """Cached plans that depend on filters. If there are more, all are evicted."""
+FREE_STEPS: Final = 16
+WASTED_STEPS_PER_PLAN: Final = 2
+"""A filter like `+/+/x` is compared with all cached topics. Once that has cost about as much as planning them anew, all
+are evicted, so that thousands of such filters do not stall the node."""
 
 Filters = dict[str, FilterTrie[int, None]]
 """The filters of another node's clean sessions, by vhost."""
@@ -50,8 +54,8 @@ class TopicRoutes:
     """
 
     __slots__ = (
-        "_clear_plans", "_flooded", "_has_changed", "_node", "_revision_min", "_watched", "_watched_count", "local",
-        "remote", "version",
+        "_clear_plans", "_flooded", "_has_changed", "_node", "_revision_min", "_wasted_steps", "_watched",
+        "_watched_count", "local", "remote", "version",
     )  # fmt: skip
 
     def __init__(self, node: "NodePort", clear_plans: Callable[[], None]) -> None:
@@ -62,7 +66,7 @@ class TopicRoutes:
         self._flooded: tuple[int, ...] = ()
         self._revision_min = 0
         self._watched: dict[str, TopicTree[list[tuple[PlanCache, Hashable]]]] = {}
-        self._watched_count = 0
+        self._watched_count = self._wasted_steps = 0
         self._has_changed = False
         self.version = 0
 
@@ -156,7 +160,13 @@ class TopicRoutes:
         tree = self._watched.get(vhost)
         if tree is None:
             return
-        for topic, watchers in list(tree.matching(topic_filter)):
+        steps = list(tree.scan(topic_filter))
+        found = [(topic, watchers) for topic, watchers in steps if watchers is not None]
+        self._wasted_steps += max(len(steps) - len(found) - FREE_STEPS, 0)
+        if self._wasted_steps > WASTED_STEPS_PER_PLAN * self._watched_count:
+            self.evict_all()
+            return
+        for topic, watchers in found:
             tree.pop(topic)
             self._watched_count -= len(watchers)
             for plans, key in watchers:
@@ -176,6 +186,7 @@ class TopicRoutes:
 
     def evict_all(self) -> None:
         self._note_change()
+        self._wasted_steps = 0
         watched, self._watched, self._watched_count = self._watched, {}, 0
         for tree in watched.values():
             for _, watchers in tree.items():  # noqa: PERF102 - no dict
