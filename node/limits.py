@@ -63,6 +63,8 @@ MQTT_FILTERS_MAX: Final = 10_000
 MQTT_SUBSCRIPTIONS_MAX: Final = 50_000
 MQTT_FILTERS_SIZE_MAX: Final = 4 * 1024 * 1024
 """Filters of one session, and their characters together. Every node keeps them. Home Assistant has some thousands."""
+MQTT_FILTER_SHAPES_MAX: Final = 128
+"""Different placements of wildcards among the filters of one session. No more filters than that can match one topic."""
 MQTT_SHARES_MAX: Final = 1_000
 """Shared subscriptions of one session. Each is a consumer that every acknowledgement of the client looks at."""
 MQTT_RECEIVE_MAX: Final = 1024

@@ -57,14 +57,15 @@ class BackPressure:
         self.transaction_bytes = 0
         self.paused: dict[int, ClientConnection] = {}
 
-    def charge(self, session: "ClientConnection", size_bytes: int) -> None:
+    def charge(self, session: "ClientConnection", size_bytes: int, *, may_block: bool = True) -> None:
+        """Args: may_block: False: the bytes count for the bounds only, and not as publishing during an alarm."""
         session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
         if self.pending_bytes > self._node_bytes_max:
             self._full = True
         over = self._full or session.pending_bytes > self._connection_bytes_max
-        if self._is_blocking and (reason := self._block_reason(session)):
+        if self._is_blocking and may_block and (reason := self._block_reason(session)):
             over = True
             self.notify(session, reason)
         if over:
@@ -121,6 +122,10 @@ class BackPressure:
         for session in list(self.paused.values()):
             self.resume(session)
 
+    def has_alarm(self, session: "ClientConnection") -> bool:
+        """Whether this client may not publish now."""
+        return self._is_blocking and self._block_reason(session) != ""
+
     def _block_reason(self, session: "ClientConnection") -> str:
         """Why this client may not publish; "": it may."""
         if self.shortage is not None:
@@ -145,8 +150,7 @@ class BackPressure:
         """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the bound of the node."""
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
         is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
-        is_blocked = self._is_blocking and self._block_reason(session) != ""
-        return self._full or is_blocked or is_over_bound or is_paced
+        return self._full or self.has_alarm(session) or is_over_bound or is_paced
 
     def is_blocked(self, session: "ClientConnection") -> bool:
         """Whether the socket of a client is not read, and not just by `pause_for_a_while`."""

@@ -48,6 +48,9 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
     session.is_kept = opened.is_present or session.expiry_s > 0
     if opened.is_present:
         yield from _resume(session, opened)
+    elif session.is_kept and session.context.pressure.is_low_on_memory:
+        session.expiry_s, session.has_will = 0, False
+        raise Refusal(Reason.SERVER_BUSY, "low on memory: no new kept sessions until the alarm ends")
     if opened.has_will_pending:  # the old will must come before what the client publishes now
         uid = node.metadata.vhosts.uid_of(vhost)
         node.submit(

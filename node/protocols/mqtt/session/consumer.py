@@ -244,10 +244,11 @@ class SessionConsumer(QueueConsumer):
     before such a copy, which is then dropped if it has another value.
 
     Attributes:
+        copies: of retained messages, in the queue.
         first_new_id: the deliveries below this id are inherited; 0: not known yet.
     """
 
-    __slots__ = ("_copies", "_live", "filters", "first_new_id")
+    __slots__ = ("_live", "copies", "filters", "first_new_id")
     _repeats_ids = True
 
     def __init__(
@@ -256,7 +257,7 @@ class SessionConsumer(QueueConsumer):
         super().__init__(outbound, queue, WINDOW_MAX, on_cancel)
         self.first_new_id = 0
         self.filters: FilterTrie[int, Subscription] = FilterTrie()  # each under the key 0
-        self._copies = 0  # in the queue
+        self.copies = 0
         self._live: dict[
             str, int
         ] = {}  # while there are any: by topic, a checksum of the last retained value
@@ -267,14 +268,14 @@ class SessionConsumer(QueueConsumer):
         return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
 
     def expect_copies(self, count: int) -> None:
-        self._copies += count
+        self.copies += count
 
     def _options(self, header: "Header", payloads: list[bytes]) -> "Subscription | Options | None":
         if header.replay_id >= 0:
             return self._options_of_copy(header, payloads)
         if header.share_uid:
             return self._options_of_share(header.share_uid)
-        if self._copies and header.retain:
+        if self.copies and header.retain:
             self._live[header.topic] = zlib.crc32(payloads[-1])
         options: Subscription | Options | None = None
         for matched in self.filters.matching(header.topic):
@@ -289,8 +290,8 @@ class SessionConsumer(QueueConsumer):
 
     def _options_of_copy(self, header: "Header", payloads: list[bytes]) -> Options | None:
         live = self._live.get(header.topic)
-        self._copies = max(self._copies - len(payloads), 0)
-        if not self._copies:
+        self.copies = max(self.copies - len(payloads), 0)
+        if not self.copies:
             self._live = {}
         if live is not None and live != zlib.crc32(payloads[-1]):
             return None

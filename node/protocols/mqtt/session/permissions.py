@@ -37,6 +37,16 @@ def subscribe_error(session: "MqttSession", topic_filter: str, qos: int) -> str:
     )
 
 
+def read_error(session: "MqttSession", topic_filter: str) -> str:
+    """For a filter that a resumed session has. The rights to make its queue are not needed again."""
+    group, matched = split_share(topic_filter)
+    return (
+        _access_error(session, "read", "exchange", TOPIC_EXCHANGE)
+        or (group and queue_error(session, share_queue_name(topic_filter), "read"))
+        or _topic_error(session, "read", binding_key_of(matched))
+    )
+
+
 def queue_error(session: "MqttSession", queue: str, *actions: str) -> str:
     return next(filter(None, (_access_error(session, action, "queue", queue) for action in actions)), "")
 

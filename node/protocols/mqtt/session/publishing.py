@@ -363,6 +363,14 @@ class Publishing:
             self.release(packet_ids)
         return is_ready
 
+    def release_in_turn(self, packet_ids: list[int]) -> "Script":
+        """Take any other PUBREL. Later requests wait for it, so a client cannot have any number in flight."""
+        session = self.session
+        self.release(packet_ids)
+        if session.is_kept:
+            session.node.submit(session.home, commands.fence(session.request(session.home)))
+            yield
+
     def release(self, packet_ids: list[int]) -> None:
         """Take PUBREL. After PUBCOMP the id may name a new message, so the home shard forgets it first."""
         session = self.session

@@ -4,7 +4,7 @@ CONNECT, PUBLISH, SUBSCRIBE and UNSUBSCRIBE run as scripts, one after the other.
 """
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
@@ -22,6 +22,7 @@ from node.protocols.mqtt.connection.events import (
     Unsubscribe,
 )
 from node.protocols.mqtt.session import connecting, stats
+from node.protocols.mqtt.session.delivery import MESSAGE_BYTES
 from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.outbound import Outbound
 from node.protocols.mqtt.session.publishing import Batch, Publishing
@@ -45,8 +46,15 @@ if TYPE_CHECKING:
     from node.session.context import SessionContext
     from node.session.token_scopes import Identity
 
-Request = Batch | Callable[[], Script | None]
-"""Publishes, or a function that does some other work or returns its script."""
+
+class Task(NamedTuple):
+    """`start` does some work, or returns its script. The client is charged `size_bytes` until then."""
+
+    start: Callable[[], Script | None]
+    size_bytes: int = 0
+
+
+Request = Batch | Task
 
 
 class Requests(Sequencer[Request]):
@@ -56,8 +64,11 @@ class Requests(Sequencer[Request]):
     session: "MqttSession"
 
     def _dispatch(self, event: Request) -> None:
-        script = self.session.publishing.publish(event) if isinstance(event, Batch) else event()
-        if script is not None:
+        if isinstance(event, Batch):
+            self.run(self.session.publishing.publish(event))
+            return
+        self.session.release(event.size_bytes)
+        if (script := event.start()) is not None:
             self.run(script)
 
     def _overtakes(self, event: Request) -> bool:
@@ -182,15 +193,27 @@ class MqttSession(ClientSession):
 
     def _submit(self, batch: Batch | None) -> None:
         if batch is not None and not self.ended:
-            self.charge(batch.size_bytes)
+            self.context.pressure.charge(self, batch.size_bytes)
             self.script.handle(batch)
 
+    def _in_turn(self, start: Callable[[], Script | None], count: int, filters: Iterable[str] = ()) -> None:
+        """Run a request with `count` filters or packet ids behind the earlier ones."""
+        task = Task(start, count * MESSAGE_BYTES + sum(map(len, filters)))
+        self.charge(task.size_bytes)
+        self.script.handle(task)
+
+    def charge(self, size_bytes: int) -> None:
+        """An alarm blocks only a client that publishes. A subscriber must go on, and empty its queue."""
+        self.context.pressure.charge(self, size_bytes, may_block=False)
+
     def _acknowledged(self, acks: Acks) -> None:
+        outbound = self.outbound
+        credit = outbound.credit
         try:
-            self.outbound.acknowledged(acks)
+            outbound.acknowledged(acks)
         except Refusal as refusal:
             self.leave(refusal)
-        else:
+        if outbound.credit > credit:
             self._flush()
 
     def _flush(self) -> None:
@@ -204,11 +227,16 @@ class MqttSession(ClientSession):
             case Connect():
                 self.script.run(connecting.connect(self, event))
             case Subscribe():
-                self.script.handle(lambda: self.subscriptions.subscribe(event))
+                filters = [request.filter for request in event.requests]
+                self._in_turn(lambda: self.subscriptions.subscribe(event), len(filters), filters)
             case Unsubscribe():
-                self.script.handle(lambda: self.subscriptions.unsubscribe(event))
+                self._in_turn(
+                    lambda: self.subscriptions.unsubscribe(event), len(event.filters), event.filters
+                )
             case Acks():
-                self.script.handle(lambda: self.publishing.release(event.packet_ids))
+                self._in_turn(
+                    lambda: self.publishing.release_in_turn(event.packet_ids), len(event.packet_ids)
+                )
             case Disconnect(has_will, expiry_s):
                 self.has_will = has_will
                 if expiry_s is not None:
@@ -322,13 +350,13 @@ class MqttSession(ClientSession):
             return
         self.end()
         if self.vhost:
-            self.script.handle(self._free)
+            self.script.handle(Task(self._free))
         else:
             self._abandon()
 
     def _abandon(self) -> None:
         dropped = self.script.drop_all()
-        self.release(sum([event.size_bytes for event in dropped if isinstance(event, Batch)]))
+        self.release(sum([event.size_bytes for event in dropped]))
         self._free()
 
     def _free(self) -> None:

@@ -5,6 +5,7 @@ its queue. In both cases SUBACK waits until the other nodes route by them.
 """
 
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -16,13 +17,13 @@ from node.broker.metadata.subscriptions import Subscription, session_queue_name
 from node.broker.queues import commands
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.topics.filter_trie import FilterTrie
-from node.broker.topics.names import SHARE_PREFIX, is_valid_filter
+from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
 from node.errors import AmqpError, ResourceLocked
-from node.limits import MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
+from node.limits import MQTT_FILTER_SHAPES_MAX, MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.backlog import Backlog
 from node.protocols.mqtt.session.consumer import QueueConsumer, SessionConsumer
-from node.protocols.mqtt.session.permissions import queue_error, subscribe_error
+from node.protocols.mqtt.session.permissions import queue_error, read_error, subscribe_error
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.shares import Shares
@@ -39,6 +40,7 @@ ALWAYS, IF_NEW = 0, 1
 QUEUE_DELETED: Final = "the queue of the session is deleted"
 
 Wanted = Sequence[tuple[str, Subscription]]
+Shape = tuple[int, ...]
 
 
 class Subscriptions(ABC):
@@ -51,13 +53,14 @@ class Subscriptions(ABC):
         first_unsent: see `SessionConsumer`.
     """
 
-    __slots__ = ("_filters_size", "_shares", "filters", "session")
+    __slots__ = ("_filters_size", "_shapes", "_share_count", "_shares", "filters", "session")
     queue_uid = no_local_queue = first_unsent = 0
 
     def __init__(self, session: "MqttSession") -> None:
         self.session = session
         self.filters: dict[str, Subscription] = {}
-        self._filters_size = 0
+        self._filters_size = self._share_count = 0
+        self._shapes: Counter[Shape] | None = None  # only a session with many filters counts them
         self._shares: Shares | None = None
 
     def subscribe(self, packet: "Subscribe") -> "Script":
@@ -92,11 +95,20 @@ class Subscriptions(ABC):
             session.log(error)
             return Reason.QUOTA_EXCEEDED
         subscription = Subscription(request.qos, request.no_local, request.retain_as_published, identifier)
-        self._filters_size += is_new * len(topic_filter)
+        self._count(topic_filter, is_new)
         self.filters[topic_filter] = added[topic_filter] = subscription
         if not is_shared(topic_filter) and request.retain_handling in (ALWAYS, IF_NEW if is_new else ALWAYS):
             retained.append((topic_filter, subscription))
         return Reason(request.qos)
+
+    def _count(self, topic_filter: str, change: int) -> None:
+        self._filters_size += change * len(topic_filter)
+        self._share_count += change * is_shared(topic_filter)
+        if self._shapes is not None:
+            shape = shape_of(topic_filter)
+            self._shapes[shape] += change
+            if not self._shapes[shape]:
+                del self._shapes[shape]
 
     def _is_valid(self, topic_filter: str) -> bool:
         """Before version 5, an invalid filter ends the connection."""
@@ -111,8 +123,13 @@ class Subscriptions(ABC):
             or self._filters_size + len(topic_filter) > MQTT_FILTERS_SIZE_MAX
         ):
             return f"a session may have {MQTT_SUBSCRIPTIONS_MAX} filters of {MQTT_FILTERS_SIZE_MAX} characters in all"
-        if is_shared(topic_filter) and sum(map(is_shared, self.filters)) >= MQTT_SHARES_MAX:
+        if is_shared(topic_filter) and self._share_count >= MQTT_SHARES_MAX:
             return f"a session may have {MQTT_SHARES_MAX} shared subscriptions"
+        if self._shapes is None and len(self.filters) >= MQTT_FILTER_SHAPES_MAX:
+            self._shapes = Counter(map(shape_of, self.filters))
+        shapes = self._shapes or ()
+        if len(shapes) >= MQTT_FILTER_SHAPES_MAX and shape_of(topic_filter) not in shapes:
+            return f"the filters of a session may place their wildcards in {MQTT_FILTER_SHAPES_MAX} ways"
         return ""
 
     def unsubscribe(self, packet: "Unsubscribe") -> "Script":
@@ -124,7 +141,7 @@ class Subscriptions(ABC):
             elif self.filters.pop(topic_filter, None) is None:
                 reasons.append(Reason.NO_SUBSCRIPTION_EXISTED)
             else:
-                self._filters_size -= len(topic_filter)
+                self._count(topic_filter, -1)
                 removed.append(topic_filter)
                 reasons.append(Reason.SUCCESS)
         if removed:
@@ -181,6 +198,12 @@ class Subscriptions(ABC):
 
 def is_shared(topic_filter: str) -> bool:
     return topic_filter.startswith(SHARE_PREFIX)
+
+
+def shape_of(topic_filter: str) -> Shape:
+    """The levels that are `+`, and negated the one that is `#`. Two filters of one shape never match the same topic."""
+    levels = enumerate(topic_filter.split("/") if has_wildcards(topic_filter) else (), 1)
+    return tuple([at if level == "+" else -at for at, level in levels if level in ("+", "#")])
 
 
 class CleanSubscriptions(Subscriptions):
@@ -263,8 +286,11 @@ class KeptSubscriptions(Subscriptions):
             if error := queue_error(session, record.name, "read"):
                 raise Refusal(Reason.NOT_AUTHORIZED, error)
             self.filters = dict(queue.filters)
-            self._filters_size = sum(map(len, self.filters))
+            for topic_filter in self.filters:
+                self._count(topic_filter, 1)
+            errors = {each: error for each in self.filters if (error := read_error(session, each))}
             yield from self._attach(record)
+            yield from self._drop_forbidden(errors)
             self._use(self.filters)
         elif (
             queue_uid
@@ -273,6 +299,15 @@ class KeptSubscriptions(Subscriptions):
                 session.home, commands.delete_queue(0, queue_uid, if_unused=False, if_empty=False)
             )
             raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+
+    def _drop_forbidden(self, errors: Mapping[str, str]) -> "Script":
+        """Unsubscribe from what the user may no longer read. Otherwise a right would last as long as the session."""
+        for topic_filter in errors:
+            del self.filters[topic_filter]
+            self._count(topic_filter, -1)
+        if errors:
+            self.session.log(f"its session loses {len(errors)} of its filters: {next(iter(errors.values()))}")
+            yield from self._remove(list(errors))
 
     def rejoin_shares(self) -> "Script":
         for share in list(filter(is_shared, self.filters)):
@@ -359,6 +394,8 @@ class KeptSubscriptions(Subscriptions):
         )
         session.node.submit(session.home, command)
         reply = yield
+        if reply is Rejection.EXCLUSIVE_USE:
+            raise Refusal(Reason.SERVER_BUSY, f"queue '{record.name}' has an exclusive consumer: cancel it")
         if isinstance(reply, Rejection):
             raise (
                 taken_over()
@@ -375,6 +412,13 @@ class KeptSubscriptions(Subscriptions):
         session = self.session
         assert self._consumer is not None, "there is a filter"
         while not replay.is_done:
+            # During an alarm, the client must take one page before the next is stored.
+            while self._consumer.copies and session.context.pressure.has_alarm(session):
+                if session.ended:
+                    return
+                self.begin()
+                session.service.await_tick(session.request(METADATA_GROUP))
+                yield
             replay.request(session.request(replay.shard))
             packed, count = list[bytes](), 0
             for header, payloads, options in replay.take((yield)):

@@ -82,9 +82,7 @@ def leftovers(fleet: Fleet) -> dict[tuple[int, str], object]:
     return found
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12)]]
-)
+@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12)]])
 def test_nothing_is_left(seed: int) -> None:
     rng, fleet = random.Random(seed), Fleet((3, 1, 5)[seed % 3], session_expiry_s_max=EXPIRY_S)
     clients: list[Careless] = []

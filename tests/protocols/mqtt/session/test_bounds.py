@@ -1,0 +1,106 @@
+"""A careless client can neither fill a node's memory nor stall it, and an alarm does not stop a subscriber."""
+
+from collections.abc import Iterator
+from itertools import product
+from typing import Any
+
+import pytest
+
+from cluster.replication.envelope import Health
+from node.broker.queues.mqtt import queries
+from node.broker.topics.topic_tree import TopicTree
+from node.protocols.mqtt.session import fan_out, subscriptions
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.session.fleet import Fleet, kinds
+
+PING = wire.packet(0xC0)
+
+
+@pytest.fixture
+def fleet() -> Fleet:
+    return Fleet(1)
+
+
+def set_alarm(fleet: Fleet, shortage: Health) -> None:
+    fleet.cores[1].host.shortage = shortage
+    fleet.wait()
+
+
+def test_waiting_subscribes_count_for_their_size(fleet: Fleet) -> None:
+    device, frontend = fleet.connect(), fleet.cores[1].frontend
+    frontend.receive(device.socket.conn, wire.subscribe(1, ("t" * 50_000, 0)) * 11)
+    assert frontend.pending_bytes > 500_000
+    assert (len(device.send(PING)), frontend.pending_bytes) == (12, 0)
+
+
+def test_stray_pubrels_take_turns(fleet: Fleet) -> None:
+    device, frontend = fleet.kept("a"), fleet.cores[1].frontend
+    frontend.receive(device.socket.conn, (wire.ack("PUBREL", 1) + wire.ack("PUBACK", 1)) * 20)
+    assert frontend.open_requests <= 2
+    assert kinds(device.send(PING)).count(("PUBCOMP", 0)) == 20
+
+
+def test_overlapping_wildcards_are_limited(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(subscriptions, "MQTT_FILTER_SHAPES_MAX", 3)
+    device = fleet.connect()
+    assert device.subscribe(*[("/".join(each), 0) for each in product("a+", repeat=2)]) == [0, 0, 0, 0x97]
+    assert device.subscribe(("b/+", 0), ("b/b/b", 0), ("b/#", 0)) == [0, 0, 0x97]
+    device.send(wire.unsubscribe(2, "+/a"))
+    assert device.subscribe(("b/#", 0)) == [0]
+
+
+def test_new_wildcards_do_not_each_search_all_plans(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    publisher, device, steps, scan = fleet.connect(), fleet.kept("a"), [], TopicTree.scan
+    publisher.send(*[wire.publish(f"d/{number}/x") for number in range(200)])
+
+    def counted(*arguments: Any) -> Iterator[Any]:
+        return (steps.append(step) or step for step in scan(*arguments))
+
+    monkeypatch.setattr(TopicTree, "scan", counted)
+    device.subscribe(*[(f"+/+/y{number}", 0) for number in range(50)], ("+/+/x", 0))
+    assert len(steps) < 1_000
+    publisher.publish("d/1/x")
+    assert device.messages() == [("d/1/x", b"x")]
+
+
+def test_waiting_message_holds_no_list_of_subscribers(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fan_out, "STEP_SUBSCRIBERS", 1)
+    staying, leaving, publisher = fleet.subscriber("t"), fleet.subscriber("t"), fleet.connect()
+    frontend = fleet.cores[1].frontend
+    frontend.receive(publisher.socket.conn, wire.publish("t", b"x"))
+    frontend.receive(leaving.socket.conn, wire.unsubscribe(2, "t"))
+    publisher.send(PING)
+    assert (staying.messages(), leaving.messages()) == ([("t", b"x")], [])
+
+
+def test_alarm_blocks_publishers_but_no_subscribers(fleet: Fleet) -> None:
+    subscriber, publisher = fleet.kept("a"), fleet.connect()
+    set_alarm(fleet, Health.LOW_ON_DISK)
+    subscriber.send(wire.subscribe(1, ("a", 1)), wire.subscribe(2, ("b", 1)))
+    publisher.publish("t")
+    assert (kinds(subscriber.send(PING)), publisher.send(PING)) == ([("PINGRESP", 0)], [])
+
+
+def test_during_an_alarm_retained_messages_are_copied_as_they_are_taken(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(queries, "PAGE_ITEMS_MAX", 2)
+    fleet.connect().send(*[wire.publish(f"r/{number}", b"x", retain=True) for number in range(6)])
+    device = fleet.kept("a")
+    set_alarm(fleet, Health.LOW_ON_DISK)
+    device.socket.set_writable(is_writable=False)
+    device.send(wire.subscribe(1, ("#", 1)))
+    fleet.wait(500)
+    (record,) = fleet.cores[1].metadata.topology.queues()
+    assert sum(fleet.cores[1].shards[record.group].counts(record.uid)[:2]) == 2
+    device.socket.set_writable(is_writable=True)
+    fleet.wait(1_000)
+    assert sorted(each.kind for each in device.take()) == ["PUBLISH"] * 6 + ["SUBACK"]
+
+
+def test_memory_alarm_admits_no_new_kept_session(fleet: Fleet) -> None:
+    fleet.kept("old").drop()
+    set_alarm(fleet, Health.LOW_ON_MEMORY)
+    assert (fleet.kept("old").connack.is_present, fleet.connect().connack.reason) == (True, 0)
+    assert fleet.kept("new").connack is None
+    assert sum(len(shard.mqtt.sessions.by_uid) for shard in fleet.cores[1].shards.values()) == 2
