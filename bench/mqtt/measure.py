@@ -13,11 +13,12 @@ from bench.mqtt import brokers
 from bench.mqtt.brokers import Broker
 from bench.mqtt.loads import CLEAN, DEVICES, FLEET, KEEP_ALIVE_S, KEPT, REPLAY, RETAINED, SIZE, Load
 from bench.workload import Plan
+from node.system import file_descriptors
 
 HANDSHAKES = 50
 STORM_HANDSHAKES = 1000
-FILES_SPARE = 1000
-"""For the node's own use."""
+FILES_SPARE = 100
+"""Those that a node has open before its first client."""
 IDLE_PERIODS = 2
 """Of the keep alive, so that each connection's timer of one and a half falls into them."""
 QUICK_COUNT = 2000
@@ -81,12 +82,13 @@ def one_round(load: Load, broker: Broker, plan: Plan, rounds: Iterator[int]) -> 
 
 def _devices_max() -> int:
     """As many as the limit of open files allows."""
-    return min(DEVICES, resource.getrlimit(resource.RLIMIT_NOFILE)[1] - FILES_SPARE)
+    shares = file_descriptors.divide(resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+    return min(DEVICES, shares.reserve_from - FILES_SPARE)
 
 
 def fleet(broker: Broker, devices: int) -> Figures:
     """Fewer devices get a shorter keep alive, so the node has as many pings and timers a second as from all."""
-    keep_alive_s = max(1, KEEP_ALIVE_S * devices // DEVICES)
+    keep_alive_s = max(1, round(KEEP_ALIVE_S * devices / DEVICES))
     settings: Settings = {
         "connections": devices,
         "clients": STORM_HANDSHAKES,
