@@ -1,4 +1,4 @@
-"""Measures the loads on the brokers in turns, and the fleet on Warren alone."""
+"""Measures the loads on the brokers in turns, and the fleet once."""
 
 import contextlib
 import itertools
@@ -6,8 +6,7 @@ import resource
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from bench.clusters import WARREN
-from bench.comparison import Results, in_turns
+from bench.comparison import Results, Series, in_turns
 from bench.generator import Figures, Settings
 from bench.mqtt import brokers
 from bench.mqtt.brokers import Broker
@@ -34,15 +33,21 @@ def measure(plan: Plan, *, has_rivals: bool, note_version: Callable[[str, str], 
                     note_version(rival.name, rival.version)
                 results |= _compare(chosen, running, plan)
     count = QUICK_COUNT if plan.quick else None
-    for name, once in (
-        (FLEET, partial(fleet, devices=count or _devices_max())),
-        (REPLAY, partial(replay, count=count or RETAINED)),
-    ):
-        if plan.includes(name):
-            # A node of its own: one that has freed memory before would not have to grow.
-            with brokers.warren(1) as broker:
-                results[name] = in_turns({WARREN: partial(once, broker)}, 1)
+    # New processes for each: one that has freed memory before would not have to grow.
+    if plan.includes(FLEET):
+        results[FLEET] = _once(brokers.warren(1), partial(fleet, devices=count or _devices_max()))
+        if has_rivals:
+            results[FLEET] |= _once(brokers.mosquitto(), partial(fleet, devices=count or _devices_max()))
+    if plan.includes(REPLAY):
+        results[REPLAY] = _once(brokers.warren(1), partial(replay, count=count or RETAINED))
     return results
+
+
+def _once(
+    starting: contextlib.AbstractContextManager[Broker], job: Callable[[Broker], Figures]
+) -> dict[str, Series]:
+    with starting as broker:
+        return in_turns({broker.name: partial(job, broker)}, 1)
 
 
 @contextlib.contextmanager

@@ -4,6 +4,7 @@ from bench.clusters import WARREN
 from bench.comparison import Results, Series, ratios
 from bench.generator import Figures
 from bench.goals import judged
+from bench.mqtt.brokers import MOSQUITTO
 from bench.mqtt.loads import CLEAN, CORE_PERCENT_GOAL, DEVICE_KIB_GOAL, FLEET, KEPT, REPLAY, Load
 from bench.tables import Table, number, with_spread
 
@@ -15,9 +16,10 @@ def mqtt_table(results: Results) -> Table:
     for load in (*CLEAN, *KEPT):
         if load.name in results:
             table += _load_rows(load, results[load.name])
-    for name, rows in ((FLEET, _fleet_rows), (REPLAY, _replay_rows)):
-        for figures in results[name][WARREN].runs if name in results else []:
-            table += rows(figures)
+    if FLEET in results and results[FLEET][WARREN].runs:
+        table += _fleet_rows(results[FLEET])
+    if REPLAY in results and results[REPLAY][WARREN].runs:
+        table += _replay_rows(results[REPLAY][WARREN].runs[0])
     return [row + [""] * (len(HEADER) - len(row)) for row in table]
 
 
@@ -38,14 +40,20 @@ def _load_rows(load: Load, brokers: dict[str, Series]) -> Table:
     return [[load.title, with_spread(ours, load.figure), *first[2:]], *others]
 
 
-def _fleet_rows(figures: Figures) -> Table:
-    devices = f"{figures['devices']:,.0f} idle devices with a keep alive of {figures['keep_alive_s']:.0f} s"
-    return [
-        _at_most(f"{devices}: RSS for each, KiB", figures["device_kib"], DEVICE_KIB_GOAL),
-        _at_most("the same: CPU, % of a core", figures["core_percent"], CORE_PERCENT_GOAL),
-        ["the same: time until all are connected and subscribed, s", number(figures["joined_s"])],
-        ["the same: longest round trip of another client meanwhile, ms", number(figures["pause_ms"])],
-    ]
+def _fleet_rows(brokers: dict[str, Series]) -> Table:
+    (ours,) = brokers[WARREN].runs
+    devices = f"{ours['devices']:,.0f} idle devices with a keep alive of {ours['keep_alive_s']:.0f} s"
+    rows = []
+    for title, figure, goal in (
+        (f"{devices}: RSS for each, KiB", "device_kib", DEVICE_KIB_GOAL),
+        ("the same: CPU, % of a core", "core_percent", CORE_PERCENT_GOAL),
+        ("the same: time until all are connected and subscribed, s", "joined_s", None),
+        ("the same: longest round trip of another client meanwhile, ms", "pause_ms", None),
+    ):
+        beside = [MOSQUITTO, number(brokers[MOSQUITTO].median(figure))] if MOSQUITTO in brokers else ["", ""]
+        verdict = [] if goal is None else [f"Warren ≤ {goal}", "met" if ours[figure] <= goal else "missed"]
+        rows.append([title, number(ours[figure]), *beside, "", *verdict])
+    return rows
 
 
 def _replay_rows(figures: Figures) -> Table:
@@ -57,7 +65,3 @@ def _replay_rows(figures: Figures) -> Table:
         ["the same: time, s", number(figures["seconds"])],
         ["the same: growth of RSS, MiB", number(figures["growth_mib"])],
     ]
-
-
-def _at_most(title: str, value: float, goal: float) -> list[str]:
-    return [title, number(value), "", "", "", f"≤ {goal:g}", "met" if value <= goal else "missed"]
