@@ -128,6 +128,36 @@ class Publishing:
     def resume(self, next_number: int, received: dict[int, int]) -> None:
         self._next_number, self._received = next_number, received
 
+    def deliver_at_once(self, publish: "Publish") -> bool:
+        """Do without a batch and a script, if the last topic comes again and only clean sessions of this node want it.
+
+        False: nothing has happened, and `publish` must get the messages. No earlier request may be waiting.
+        """
+        header, payloads, packet_ids = publish
+        session = self.session
+        version = session.node.metadata.routes_version
+        if (
+            session.is_kept
+            or header.retain
+            or header.qos == EXACTLY_ONCE
+            or self._allowed != (header.topic, version)
+        ):
+            return False
+        entry = self._router.cached(header.topic, version)
+        if entry is None or entry.plan.groups or session.context.topics.is_behind:
+            return False
+        size_bytes = size_of(header, payloads)
+        if size_bytes > RUN_BYTES_MAX_DEFAULT or not session.service.fan_out.deliver(
+            session.vhost, header, payloads, size_bytes, session
+        ):
+            return False
+        session.context.pressure.charge(session, 0)  # an alarm stops every publisher
+        entry.count += len(payloads)
+        self._count(header, len(payloads), size_bytes)
+        if header.qos:
+            self._ack_order.answer(header.qos, packet_ids, Reason.SUCCESS)
+        return True
+
     def publish(self, batch: Batch) -> "Script":
         try:
             refusal = self._check_permissions(batch)
@@ -272,7 +302,8 @@ class Publishing:
         else:
             self.traffic.drop_unroutable += len(run.payloads)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
-        self._count(run, plan)
+        self._router.count(header, plan, len(run.payloads))
+        self._count(header, len(run.payloads), run.size_bytes)
         return False
 
     def _bundle(self, run: Run, plan: "RoutePlan", low: int) -> None:
@@ -297,11 +328,10 @@ class Publishing:
         if bundler is not None:
             bundler.submit()
 
-    def _count(self, run: Run, plan: "RoutePlan") -> None:
-        session, count = self.session, len(run.payloads)
-        self._router.count(run.header, plan, count)
-        session.context.counters.sizes.add(run.size_bytes / count, count)
-        if run.header.qos:
+    def _count(self, header: "Header", count: int, size_bytes: int) -> None:
+        session = self.session
+        session.context.counters.sizes.add(size_bytes / count, count)
+        if header.qos:
             self.traffic.publish_confirm += count
         if session.throttle is not None:
             session.throttle.spend(count, session.node.now_ms())

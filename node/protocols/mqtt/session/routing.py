@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from node.message.properties import BasicProperties
     from node.protocols.mqtt.message import Header
     from node.session.context import SessionContext
-    from node.session.publishing.route_cache import PlanCache, RoutePlan
+    from node.session.publishing.route_cache import CacheEntry, PlanCache, RoutePlan
 
 CACHED_TOPIC_SIZE_MAX: Final = 512
 
@@ -79,11 +79,12 @@ class Router:
             plans.keep(key, TOPIC_EXCHANGE, plan)
         return plan
 
+    def cached(self, topic: str, routes_version: int) -> "CacheEntry | None":
+        return self._plans.known(routes_version).get((topic, self._is_local))
+
     def count(self, header: "Header", plan: "RoutePlan", count: int) -> None:
         """Count published messages for the exchange and the queues."""
-        entry = self._plans.known(self._context.node.metadata.routes_version).get(
-            (header.topic, self._is_local)
-        )
+        entry = self.cached(header.topic, self._context.node.metadata.routes_version)
         if entry is not None and entry.plan is plan:
             entry.count += count
         else:

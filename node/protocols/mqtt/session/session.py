@@ -181,8 +181,9 @@ class MqttSession(ClientSession):
             if self.ended:
                 return
             if type(event) is Publish:
-                batch = batch or Batch()
-                batch.add(event)
+                if batch or self.script.is_busy or not self.publishing.deliver_at_once(event):
+                    batch = batch or Batch()
+                    batch.add(event)
             elif type(event) is Acks and event.kind is not PacketType.PUBREL:
                 self._acknowledged(event)
             elif not (type(event) is Acks and self.publishing.release_at_once(event.packet_ids)):

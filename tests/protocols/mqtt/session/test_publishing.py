@@ -168,3 +168,23 @@ def test_other_exchanges_and_dead_letters_reach_devices(fleet: Fleet) -> None:
     fleet.finish(client)
     fleet.wait(500)
     assert watcher.messages() == [("a/b", b"bound"), ("late", b"dead")]
+
+
+def test_a_repeated_topic_follows_new_routes_and_permissions(fleet: Fleet) -> None:
+    """From its second message on, a topic with only local subscribers needs no script."""
+    near, device = fleet.subscriber("t", qos=1), fleet.connect()
+
+    def publish_twice() -> list[tuple[str, int]]:
+        return kinds(device.publish("t", qos=1) + device.publish("t", qos=1))
+
+    assert publish_twice() == [("PUBACK", 0)] * 2
+    far = fleet.subscriber("t", node=2)
+    assert publish_twice() == [("PUBACK", 0)] * 2
+    assert (len(near.messages()), len(far.messages())) == (4, 2)
+    far.drop()
+    publish_twice()
+    assert fleet.cores[1].frontend.counters.vhost("/").publish_confirm == 6
+    near.take()
+    fleet.change(changes.set_topic_permission(0, "guest", "/", "amq.topic", "^other", ".*"))
+    assert publish_twice() == [("PUBACK", 0x87)] * 2
+    assert near.take() == []
