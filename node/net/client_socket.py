@@ -22,6 +22,8 @@ READ_S_MAX = 0.05
 takes longer, the client is not read for as long again, because the request of another client needs several turns."""
 BEHIND_BYTES = 64 << 10
 """If more bytes than this wait for a client to read them, the client is behind. A fast client has less in one turn."""
+PING_BYTES = 2
+"""The size of MQTT's PINGREQ. Idle devices send nothing else, and a turn for each would cost as much as its IO."""
 GRACE_S = 3.0
 """After close-ok, the client has so much time to close the socket before it sees the end of the stream. The reader of
 amqp091-go takes an end that comes before its own close for a broken connection."""
@@ -43,6 +45,7 @@ class SocketEvents(Protocol):
     ) -> None: ...
     def refuse(self, client: "ClientSocket", reason: str) -> None: ...
     def received(self, conn: int, data: bytes) -> None: ...
+    def answer_ping(self, conn: int, data: bytes) -> bytes: ...
     def unread(self, client: "ClientSocket", size_bytes: int) -> None: ...
     def closed(self, conn: int) -> None: ...
 
@@ -113,6 +116,9 @@ class ClientSocket(asyncio.Protocol):
             self._listener.refuse(self, UNTRUSTED_PROXY)
             return
         self._received.add(len(data))
+        if len(data) == PING_BYTES and (answer := self._listener.answer_ping(self.conn, data)):
+            self.write([answer])
+            return
         began_s = perf_counter()
         self._listener.received(self.conn, data)
         spent_s = perf_counter() - began_s

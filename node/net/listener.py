@@ -132,6 +132,9 @@ class Listener:
             self._frontend.failed_at(conn, error)
         self._notice()
 
+    def answer_ping(self, conn: int, data: bytes) -> bytes:
+        return self._frontend.answer_ping(conn, data)
+
     def unread(self, client: ClientSocket, size_bytes: int) -> None:
         """Report the size of a client's write buffer. 0: the client is not behind."""
         if size_bytes:

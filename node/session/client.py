@@ -99,6 +99,10 @@ class ClientSession(ClientConnection):
     def rows(self, kind: Kind) -> "Iterable[Row]":
         """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
 
+    def answer_ping(self, _data: bytes) -> bytes:
+        """See `Frontend.answer_ping`. Not every protocol has pings that want an answer."""
+        return b""
+
     def reset_plans(self) -> None:
         """Call this when the vhost, the user or the token has changed."""
         self.plans = self.context.plans_of(self, self.grant)

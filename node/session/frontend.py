@@ -113,6 +113,17 @@ class Frontend:
         elif data:
             session.receive(data)
 
+    def answer_ping(self, conn: int, data: bytes) -> bytes:
+        """The answer to a read that is just a ping, which needs no turn. With b"", `receive` must get the bytes."""
+        session = self._sessions.get(conn)
+        if (
+            session is None
+            or not session.writable
+            or (session.throttle is not None and session.throttle.buffered)
+        ):
+            return b""
+        return session.answer_ping(data)
+
     def failed_at(self, conn: int, cause: Exception) -> None:
         """End a connection because `receive` has raised `cause`, which is a bug. The client gets an internal error.
 

@@ -41,6 +41,9 @@ class Recorder:
         if data == b"poison":
             raise ValueError(data)
 
+    def answer_ping(self, _conn: int, data: bytes) -> bytes:
+        return b"pong" if data == b"pi" else b""
+
     def failed_at(self, conn: int, cause: Exception) -> None:
         self.calls.append(("failed_at", conn, str(cause)))
 
@@ -94,6 +97,20 @@ async def _bytes_go_both_ways() -> None:
     assert server.logins == [login]
     server.listener.execute([Write(1, [b"bye"]), Close(1)])
     assert await reader.read() == b"bye"
+    writer.close()
+    await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
+async def _a_ping_is_answered_without_a_turn() -> None:
+    server = Server()
+    await server.listener.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    writer.write(b"pi")
+    assert await reader.readexactly(4) == b"pong"
+    assert (server.wakes, server.frontend.received) == (0, b"")
+    writer.write(b"no")
+    await server.until(lambda: server.frontend.received == b"no")
     writer.close()
     await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
     server.listener.close()
@@ -313,6 +330,7 @@ async def _ended_connections_leave_nothing() -> None:
 SCENARIOS = [
     _ended_connections_leave_nothing,
     _bytes_go_both_ways,
+    _a_ping_is_answered_without_a_turn,
     _client_closes_first_after_close_ok,
     _grace_period_after_close_ok_ends,
     _frames_behind_the_close_reset_nothing,

@@ -20,7 +20,7 @@ from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from tests.protocols.mqtt import client
 from tests.protocols.mqtt.client import ack, disconnect, packet, publish, subscribe, unsubscribe
-from tests.protocols.mqtt.transcript import VERSIONS, opened
+from tests.protocols.mqtt.transcript import VERSIONS, connecting, opened
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -243,3 +243,18 @@ def test_an_idle_connection_holds_no_buffer() -> None:
     assert not [
         each for each in gc.get_referents(peer.core) if isinstance(each, bytes | bytearray | list | dict)
     ]
+
+
+def test_a_ping_that_is_answered_at_once_keeps_the_connection_alive() -> None:
+    core = opened(keep_alive_s=10).core
+    assert core.answer_ping(client.PINGREQ, 7_000) == b"\xd0\0"
+    assert (core.due_ms, core.has_output) == (22_000, False)
+
+
+def test_only_a_whole_ping_with_nothing_before_it_is_answered_at_once() -> None:
+    within_a_payload, behind_output = opened(), opened()
+    within_a_payload.send(publish("t", client.PINGREQ)[:-2])
+    behind_output.deliver(Header("t"), [b"x"])
+    for peer in (connecting(), within_a_payload, behind_output):
+        assert peer.core.answer_ping(client.PINGREQ, 0) == b""
+    assert opened().core.answer_ping(b"\xe0\0", 0) == b""

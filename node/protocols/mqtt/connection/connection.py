@@ -153,6 +153,13 @@ class Connection:
             self._fail(error.reason, error.text, events)
         return events
 
+    def answer_ping(self, data: bytes, now_ms: int) -> bytes:
+        """The answer, if `data` is just a PINGREQ and no output waits. With b"", `receive_data` must get the bytes."""
+        if data != packets.PINGREQ or self._state is not _OPEN or self._buffer or self._chunks:
+            return b""
+        self._since_ms = now_ms
+        return packets.PINGRESP
+
     def tick(self, now_ms: int) -> list[Event]:
         """End the connection if the client, or the session, was silent for too long."""
         state = self._state

@@ -175,6 +175,9 @@ class MqttSession(ClientSession):
         if mqtt.has_output:
             self.context.dirty[self.conn] = self
 
+    def answer_ping(self, data: bytes) -> bytes:
+        return self.mqtt.answer_ping(data, self.node.now_ms())
+
     def _handle(self, events: Iterable[object]) -> None:
         batch: Batch | None = None
         for event in events:

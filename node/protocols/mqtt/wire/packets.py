@@ -35,6 +35,7 @@ FIRST_BYTES: Final = tuple(kind << 4 | (2 if kind in (6, 8, 10) else 0) for kind
 PACKET_BYTES_MAX: Final = 5 + VARINT_MAX
 CONNACK_BYTES_MIN: Final = 16
 """Of one that accepts a client of version 5."""
+PINGREQ: Final = b"\xc0\x00"
 PINGRESP: Final = b"\xd0\x00"
 REASON_STRING_SIZE_MAX: Final = 1000
 
