@@ -8,6 +8,7 @@ import { ConnectionsPage } from "./pages/connections";
 import { ExchangePage } from "./pages/exchange";
 import { ExchangesPage } from "./pages/exchanges";
 import { LogPage } from "./pages/log";
+import { MqttPage } from "./pages/mqtt";
 import { OverviewPage } from "./pages/overview";
 import { QueuePage } from "./pages/queue";
 import { QueuesPage } from "./pages/queues";
@@ -32,7 +33,7 @@ export function Layout() {
   return (
     <OwnPermissions.Provider value={permissions}>
       <a class="skip" href="#main" onClick={focusMain}>{t.value.skip}</a>
-      <Header cluster={overview.value?.cluster_name ?? ""} />
+      <Header cluster={overview.value?.cluster_name ?? ""} hasMqtt={overview.value?.mqtt_enabled ?? false} />
       <main id="main" tabIndex={-1}>
         <LoadStatus of={overview} />
         {hasNoVhost && <p class="stale">{t.value.noVhost}</p>}
@@ -45,6 +46,7 @@ export function Layout() {
 function pageFor(path: readonly string[], overview: preact.JSX.Element) {
   const [page, vhost, name] = path;
   if (page === "admin") return <AdminPage />;
+  if (page === "mqtt") return <MqttPage />;
   if (page === "log") return isMonitor() ? <LogPage /> : <p class="stale">{t.value.log.closed}</p>;
   if (page === "connections") return vhost === undefined ? <ConnectionsPage /> : <ConnectionPage key={vhost} name={vhost} />;
   if (page === "exchanges") {

@@ -4,6 +4,7 @@ import "uplot/dist/uPlot.min.css";
 import "./styles/main.css";
 import "./styles/topology.css";
 import "./styles/log.css";
+import "./styles/mqtt.css";
 import { App } from "./app";
 
 render(<App />, document.body);

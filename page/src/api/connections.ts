@@ -9,6 +9,9 @@ export interface Connection {
   name: string;
   /** The client's `connection_name` property. */
   user_provided_name?: string;
+  /** Of an MQTT client. */
+  client_id?: string;
+  protocol: string;
   user: string;
   node: string;
   channels: number;
@@ -40,7 +43,7 @@ export interface OpenConnection {
 }
 
 export const CONNECTIONS = listOf<Connection>("connections", [
-  "name", "user_provided_name", "user", "node", "channels", "recv_oct_details.rate", "send_oct_details.rate",
+  "name", "user_provided_name", "client_id", "protocol", "user", "node", "channels", "recv_oct_details.rate", "send_oct_details.rate",
 ]);
 
 export async function loadConnection(name: string, signal: AbortSignal): Promise<OpenConnection> {

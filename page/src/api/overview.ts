@@ -12,6 +12,8 @@ export interface Overview {
   object_totals: { connections: number; channels: number; exchanges: number; queues: number; consumers: number };
   queue_totals: { messages: number; messages_ready: number; messages_unacknowledged: number };
   message_stats: MessageStats;
+  /** The node has a listener for MQTT, or the cluster has had an MQTT client. */
+  mqtt_enabled?: boolean;
   /** Those whose messages and consumers are missing in the totals. */
   unreachable_shards?: number[];
 }

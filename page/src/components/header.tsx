@@ -4,16 +4,16 @@ import { linkTo, route } from "../state/router";
 import { isPolicymaker, login, logOut } from "../state/session";
 import { Preferences } from "./preferences";
 
-const PAGES = ["overview", "queues", "exchanges", "connections", "admin"] as const;
+const PAGES = ["overview", "queues", "exchanges", "connections", "mqtt", "admin"] as const;
 
-export function Header({ cluster }: { cluster: string }) {
+export function Header({ cluster, hasMqtt }: { cluster: string; hasMqtt: boolean }) {
   const current = route.value.path[0] ?? "overview";
   const user = login.value?.user ?? "";
   return (
     <header class="top">
       <a class="brand" href={linkTo([])}>Warren <span>{cluster}</span></a>
       <nav aria-label={t.value.pages.name}>
-        {PAGES.filter((page) => page !== "admin" || isPolicymaker()).map((page) => (
+        {PAGES.filter((page) => (page !== "admin" || isPolicymaker()) && (page !== "mqtt" || hasMqtt)).map((page) => (
           <a key={page} href={linkTo([page])} aria-current={page === current ? "page" : undefined}>{t.value.pages[page]}</a>
         ))}
       </nav>

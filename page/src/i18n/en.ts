@@ -4,6 +4,7 @@ import { connection, select } from "./connections/en";
 import { bindings, exchanges, topology } from "./exchanges/en";
 import { log } from "./log/en";
 import { members } from "./members/en";
+import { mqtt } from "./mqtt/en";
 
 export const en = {
   name: "English",
@@ -15,13 +16,14 @@ export const en = {
   timeFormats: { relative: "Relative", local: "Local time", utc: "UTC" },
   themes: { system: "System", light: "Light", dark: "Dark" },
   pages: {
-    name: "Pages", overview: "Overview", queues: "Queues", exchanges: "Exchanges", connections: "Connections", admin: "Admin",
+    name: "Pages", overview: "Overview", queues: "Queues", exchanges: "Exchanges", connections: "Connections", mqtt: "MQTT", admin: "Admin",
   },
   admin,
   exchanges,
   bindings,
   topology,
   log,
+  mqtt,
   connection,
   select,
   copy: "Copy",

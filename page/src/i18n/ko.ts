@@ -5,6 +5,7 @@ import { connection, select } from "./connections/ko";
 import { bindings, exchanges, topology } from "./exchanges/ko";
 import { log } from "./log/ko";
 import { members } from "./members/ko";
+import { mqtt } from "./mqtt/ko";
 
 export const ko: Texts = {
   name: "한국어",
@@ -15,12 +16,13 @@ export const ko: Texts = {
   timeFormat: "시간 형식",
   timeFormats: { relative: "상대 시간", local: "현지 시각", utc: "UTC" },
   themes: { system: "시스템 설정", light: "밝게", dark: "어둡게" },
-  pages: { name: "페이지", overview: "개요", queues: "큐", exchanges: "익스체인지", connections: "연결", admin: "관리" },
+  pages: { name: "페이지", overview: "개요", queues: "큐", exchanges: "익스체인지", connections: "연결", mqtt: "MQTT", admin: "관리" },
   admin,
   exchanges,
   bindings,
   topology,
   log,
+  mqtt,
   connection,
   select,
   copy: "복사",

@@ -22,7 +22,7 @@ export function Consumers({ consumers }: { consumers: readonly Consumer[] }) {
             </thead>
             <tbody>
               {consumers.map(({ consumer_tag: tag, queue, ...consumer }) => (
-                <tr key={`${consumer.channel_details.number} ${tag}`}>
+                <tr key={`${consumer.channel_details.number} ${tag} ${queue.name}`}>
                   <th scope="row">{tag}</th>
                   <td><a href={linkTo(["queues", queue.vhost, queue.name])}>{queue.name}</a></td>
                   <td class="n">{count(consumer.channel_details.number)}</td>

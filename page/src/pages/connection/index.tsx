@@ -16,12 +16,12 @@ export function ConnectionPage({ name }: { name: string }) {
   const details = live.value;
   return (
     <>
-      <h1>{details?.connection.user_provided_name ?? name} <Copy text={name} /></h1>
+      <h1>{details?.connection.user_provided_name ?? details?.connection.client_id ?? name} <Copy text={name} /></h1>
       <LoadStatus of={live} />
       {details !== null && (
         <>
           <Summary connection={details.connection} />
-          <Channels channels={details.channels} />
+          {details.connection.client_id === undefined && <Channels channels={details.channels} />}
           <Consumers consumers={details.consumers} />
           {mayClose(details.connection) && (
             <div class="row">

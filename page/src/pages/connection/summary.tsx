@@ -1,14 +1,19 @@
 /** A connection's client, user, state and traffic. */
 import type { ConnectionDetails } from "../../api/connections";
+import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
 
 export function Summary({ connection }: { connection: ConnectionDetails }) {
   const texts = t.value.connection;
   const { product, version, platform } = connection.client_properties;
+  const { client_id: client, vhost } = connection;
   const fields = [
     [texts.address, connection.name],
-    [texts.client, [product, version, platform].filter((each) => typeof each === "string").join(", ")],
+    [t.value.mqtt.columns.protocol, connection.protocol],
+    client === undefined
+      ? [texts.client, [product, version, platform].filter((each) => typeof each === "string").join(", ")]
+      : [t.value.mqtt.columns.client, <a href={linkTo(["mqtt", "sessions"], { vhost, client })}>{client}</a>],
     [t.value.connections.columns.user, connection.user],
     [texts.vhost, connection.vhost],
     [t.value.connections.columns.node, connection.node],

@@ -21,6 +21,7 @@ export function ConnectionsTable({ connections, selection }: Props) {
       none={texts.none}
       columns={[
         { name: columns.name, column: "name", isText: true },
+        { name: t.value.mqtt.columns.protocol, column: "protocol", isText: true },
         { name: columns.user, column: "user", isText: true },
         { name: columns.node, column: "node", isText: true },
         { name: columns.channels, column: "channels" },
@@ -33,10 +34,11 @@ export function ConnectionsTable({ connections, selection }: Props) {
       {(each) => (
         <tr key={each.name}>
           <RowCheckbox selection={selection} rows={[each]} name={each.name} />
-          <th scope="row"><a href={linkTo(["connections", each.name])}>{each.user_provided_name ?? each.name}</a></th>
+          <th scope="row"><a href={linkTo(["connections", each.name])}>{each.user_provided_name ?? each.client_id ?? each.name}</a></th>
+          <td>{each.protocol}</td>
           <td>{each.user}</td>
           <td>{each.node}</td>
-          <td class="n">{count(each.channels)}</td>
+          <td class="n">{each.client_id === undefined ? count(each.channels) : "–"}</td>
           <td class="n">{size(each.recv_oct_details.rate)}</td>
           <td class="n">{size(each.send_oct_details.rate)}</td>
         </tr>

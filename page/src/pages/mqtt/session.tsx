@@ -1,0 +1,55 @@
+/** One session, with its subscriptions. */
+import { deleteSession, loadSession } from "../../api/mqtt";
+import { ConfirmButton } from "../../components/confirm-button";
+import { Copy } from "../../components/copy";
+import { LoadStatus } from "../../components/load-status";
+import { useAccess } from "../../state/access";
+import { useLive } from "../../state/live";
+import { linkTo } from "../../state/router";
+import { isAdministrator, login } from "../../state/session";
+import { t } from "../../i18n";
+import { escapeUnprintable } from "../queue/payload";
+import { lifetimeOf, stateOf } from "./state";
+import { Subscriptions } from "./subscriptions";
+
+export function SessionView({ vhost, clientId, revision }: { vhost: string; clientId: string; revision: number }) {
+  const texts = t.value.mqtt;
+  const { columns } = texts;
+  const live = useLive((signal) => loadSession(vhost, clientId, signal), String(revision), null);
+  const access = useAccess();
+  const session = live.value;
+  if (session === null) return <LoadStatus of={live} />;
+  const { connection, queue } = session;
+  const name = escapeUnprintable(clientId);
+  const fields = [
+    [columns.client, <>{name} <Copy text={clientId} /></>],
+    [columns.user, session.user],
+    [columns.state, stateOf(session)],
+    [columns.lifetime, lifetimeOf(session)],
+    [columns.protocol, session.protocol],
+    [t.value.connections.columns.name, connection && <a href={linkTo(["connections", connection])}>{connection}</a>],
+    [t.value.connection.columns.queue, queue && <a href={linkTo(["queues", vhost, queue])}>{queue}</a>],
+    [texts.will, session.has_will && texts.hasWill],
+  ] as const;
+  return (
+    <>
+      <LoadStatus of={live} />
+      <dl class="card summary">
+        {fields.map(([label, value]) => <div key={label}><dt>{label}</dt><dd>{value || "–"}</dd></div>)}
+      </dl>
+      <Subscriptions subscriptions={session.subscriptions} />
+      {(isAdministrator() || session.user === login.value?.user) && access.maySome("configure", vhost) && (
+        <div class="row">
+          <ConfirmButton
+            action={texts.deleteSession}
+            question={texts.deleteSessionQuestion(name)}
+            onConfirm={async () => {
+              await deleteSession(vhost, clientId);
+              location.hash = linkTo(["mqtt", "sessions"], { vhost });
+            }}
+          />
+        </div>
+      )}
+    </>
+  );
+}
