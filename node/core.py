@@ -216,9 +216,14 @@ class NodeCore:
     def cluster_ms(self) -> int:
         return self.host.transient.time.now()
 
+    def applied_index(self, group: int) -> int:
+        return self.relayed[group].cursor if group in self.relayed else self.host.groups[group].applied
+
     def reachable_peers(self) -> dict[int, int]:
         peers = self.host.peers
-        return {link.owner: peers[link.owner].boot for link in self.host.links.values() if link.via}
+        # The link to a removed node keeps its `via` until the next tick.
+        owners = [link.owner for link in self.host.links.values() if link.via and link.owner in peers]
+        return {owner: peers[owner].boot for owner in owners}
 
     # -- for the driver -------------------------------------------------------------------------------
 

@@ -5,6 +5,7 @@ when it is sent.
 """
 
 import zlib
+from bisect import bisect_left
 from typing import TYPE_CHECKING, Final
 
 from cluster.ports import LostEntry, RepairPending
@@ -102,7 +103,7 @@ class QueueConsumer(ClientConsumer):
         if piece.redelivered:
             session.traffic.redeliver += piece.count
         for header, payloads in unpack_records(data, offset, piece.count):
-            options, last = self._options(header, payloads), first + len(payloads) - 1
+            options, last = self._options(header, payloads, piece.index), first + len(payloads) - 1
             has_begun = (
                 piece.redelivered and self._repeats_ids
             )  # then it must end, even if the message has expired
@@ -160,8 +161,10 @@ class QueueConsumer(ClientConsumer):
 
     _repeats_ids = False
 
-    def _options(self, header: "Header", payloads: list[bytes]) -> "Subscription | Options | None":
-        """None: drop the messages."""
+    def _options(
+        self, header: "Header", payloads: list[bytes], index: int
+    ) -> "Subscription | Options | None":
+        """None: drop the messages. `index` is that of their log entry."""
         raise NotImplementedError
 
     def _check_ids(self, piece: "Slice") -> None:
@@ -201,7 +204,7 @@ class ShareConsumer(QueueConsumer):
     def moved(self, consumer: ClientConsumer) -> None:
         self.join(consumer.group)
 
-    def _options(self, _header: "Header", _payloads: list[bytes]) -> "Subscription":
+    def _options(self, _header: "Header", _payloads: list[bytes], _index: int) -> "Subscription":
         return self.subscription
 
     @property
@@ -241,14 +244,14 @@ class SessionConsumer(QueueConsumer):
     """The consumer of a kept session. It has inherited the deliveries that earlier connections have not completed.
 
     Retained messages come through the queue as copies, so that they survive a failover. A live message may get in
-    before such a copy, which is then dropped if it has another value.
+    between the read and its copy, which is then dropped if it has another value.
 
     Attributes:
-        copies: of retained messages, in the queue.
+        copies: of retained messages, that this connection has put into the queue.
         first_new_id: the deliveries below this id are inherited; 0: not known yet.
     """
 
-    __slots__ = ("_live", "copies", "filters", "first_new_id")
+    __slots__ = ("_live", "_reads", "copies", "filters", "first_new_id")
     _repeats_ids = True
 
     def __init__(
@@ -258,25 +261,33 @@ class SessionConsumer(QueueConsumer):
         self.first_new_id = 0
         self.filters: FilterTrie[int, Subscription] = FilterTrie()  # each under the key 0
         self.copies = 0
-        self._live: dict[
-            str, int
-        ] = {}  # while there are any: by topic, a checksum of the last retained value
+        # While there are any: the log indexes after which they were read, and by topic the index and a checksum of the
+        # last live retained value.
+        self._reads: tuple[int, ...] = ()
+        self._live: dict[str, tuple[int, int]] = {}
 
     @property
     def first_unsent(self) -> int:
         """The deliveries from this id on were never sent to the client; 0: not known."""
         return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
 
-    def expect_copies(self, count: int) -> None:
+    def expect_copies(self, count: int, read_after: int) -> None:
+        """What is in the queue up to the log index `read_after` is not newer than these copies."""
         self.copies += count
+        if self._reads[-1:] != (read_after,):
+            self._reads += (read_after,)
 
-    def _options(self, header: "Header", payloads: list[bytes]) -> "Subscription | Options | None":
+    def _options(
+        self, header: "Header", payloads: list[bytes], index: int
+    ) -> "Subscription | Options | None":
         if header.replay_id >= 0:
-            return self._options_of_copy(header, payloads)
+            if self._is_overtaken(header.topic, payloads, index):
+                return None
+            return Options(header.qos, retain_as_published=True, identifier=header.replay_id)
         if header.share_uid:
             return self._options_of_share(header.share_uid)
         if self.copies and header.retain:
-            self._live[header.topic] = zlib.crc32(payloads[-1])
+            self._live[header.topic] = (index, zlib.crc32(payloads[-1]))
         options: Subscription | Options | None = None
         for matched in self.filters.matching(header.topic):
             options = matched[0] if options is None else merged(options, matched[0])
@@ -288,14 +299,17 @@ class SessionConsumer(QueueConsumer):
             (filters[share] for share in (queue.filters if queue else ()) if share in filters), UNMATCHED
         )
 
-    def _options_of_copy(self, header: "Header", payloads: list[bytes]) -> Options | None:
-        live = self._live.get(header.topic)
+    def _is_overtaken(self, topic: str, payloads: list[bytes], index: int) -> bool:
+        """Of copies. Those of an earlier connection always go: it may have sent them."""
+        position = bisect_left(self._reads, index)
+        if not position:
+            return False
+        live_index, checksum = self._live.get(topic, (0, 0))
+        is_overtaken = live_index > self._reads[position - 1] and checksum != zlib.crc32(payloads[-1])
         self.copies = max(self.copies - len(payloads), 0)
         if not self.copies:
-            self._live = {}
-        if live is not None and live != zlib.crc32(payloads[-1]):
-            return None
-        return Options(header.qos, retain_as_published=True, identifier=header.replay_id)
+            self._reads, self._live = (), {}
+        return is_overtaken
 
     def _check_ids(self, piece: "Slice") -> None:
         stages = self._outbound.stages

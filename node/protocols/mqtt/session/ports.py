@@ -12,5 +12,8 @@ class MqttPort(NodePort, Protocol):
     def cluster_ms(self) -> int:
         """The time on which the nodes agree. Messages expire by it."""
 
+    def applied_index(self, group: int) -> int:
+        """The index of the last entry of a shard whose effects this node has."""
+
     def reachable_peers(self) -> dict[int, int]:
         """The boot epoch of each node whose transient group this node reaches now, directly or through a third."""

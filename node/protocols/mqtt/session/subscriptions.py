@@ -266,12 +266,13 @@ class CleanSubscriptions(Subscriptions):
 class KeptSubscriptions(Subscriptions):
     """The session's queue is declared when it is first needed."""
 
-    __slots__ = ("_consumer", "no_local_queue", "queue_uid")
+    __slots__ = ("_consumer", "_may_have_old_values", "no_local_queue", "queue_uid")
 
     def __init__(self, session: "MqttSession") -> None:
         super().__init__(session)
         self.queue_uid = self.no_local_queue = 0
         self._consumer: SessionConsumer | None = None
+        self._may_have_old_values = False  # in its queue, of filters that it has no more
 
     @property
     def first_unsent(self) -> int:  # type: ignore[override]  # nobody writes it
@@ -285,7 +286,7 @@ class KeptSubscriptions(Subscriptions):
         if record is not None and queue is not None and queue.session == session.uid:
             if error := queue_error(session, record.name, "read"):
                 raise Refusal(Reason.NOT_AUTHORIZED, error)
-            self.filters = dict(queue.filters)
+            self.filters, self._may_have_old_values = dict(queue.filters), True
             for topic_filter in self.filters:
                 self._count(topic_filter, 1)
             errors = {each: error for each in self.filters if (error := read_error(session, each))}
@@ -335,6 +336,7 @@ class KeptSubscriptions(Subscriptions):
             yield from self._copy_retained(Replay(self.session.service, self.session.vhost, retained))
 
     def _remove(self, removed: Sequence[str]) -> "Script":
+        self._may_have_old_values = True
         yield from self._commit({}, removed)
         yield from self._await_peers(self.session.node.metadata.revision)
         assert self._consumer is not None, "there was a filter"
@@ -411,6 +413,10 @@ class KeptSubscriptions(Subscriptions):
         """Put the retained messages into the queue, page by page. After SUBACK, no failover loses them."""
         session = self.session
         assert self._consumer is not None, "there is a filter"
+        if self._may_have_old_values:
+            session.node.submit(session.home, commands.fence(session.request(session.home)))
+            yield
+        read_after = session.service.node.applied_index(session.home)
         while not replay.is_done:
             # During an alarm, the client must take one page before the next is stored.
             while self._consumer.copies and session.context.pressure.has_alarm(session):
@@ -427,7 +433,7 @@ class KeptSubscriptions(Subscriptions):
                 packed.append(pack_records(copy, payloads))
                 count += len(payloads)
             if count:
-                self._consumer.expect_copies(count)
+                self._consumer.expect_copies(count, read_after)
                 targets = commands.targets([self.queue_uid])
                 session.node.submit(
                     session.home, commands.enqueue(session.request(session.home), targets, count, packed)
