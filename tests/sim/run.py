@@ -288,7 +288,7 @@ class Run:
 
     def _declare(self) -> None:
         """Before anything goes wrong: the queues whose routes never change, declared on various nodes."""
-        queues: dict[str, Table] = {name: {} for name in ("q0", "q1", "q2", "f0", "f1", "n0", "p0")}
+        queues: dict[str, Table] = {name: {} for name in self._queue_names()}
         for feature in self.features:
             queues |= feature.queues()
         if self.is_calm:
@@ -314,6 +314,9 @@ class Run:
             self.groups[name] = record.group
             if not arguments.get("x-single-active-consumer"):
                 self._shared_uids[name] = record.uid
+
+    def _queue_names(self) -> tuple[str, ...]:
+        return ("q0", "q1", "q2", "f0", "f1", "n0", "p0")
 
     def routes(self) -> list[tuple[str, str, tuple[str, ...]]]:
         """(exchange, routing key, queues) of what publishers may use."""

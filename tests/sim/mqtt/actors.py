@@ -1,0 +1,287 @@
+"""The clients of a run with MQTT: publishers, subscribers and devices with a will, and their peers in AMQP."""
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from node.protocols.amqp091.wire import methods
+from tests.amqp_client import ClientEvent, Confirmed, Received, Replied
+from tests.protocols.mqtt import client as packets
+from tests.protocols.mqtt.client import Packet, Will
+from tests.sim.checks.history import require
+from tests.sim.clients.actors import CHANNEL, Actor
+from tests.sim.mqtt.client import KEPT_S, MqttClient
+from tests.sim.mqtt.history import Message, Receiver, Span
+
+if TYPE_CHECKING:
+    from tests.sim.mqtt.run import MqttRun
+
+TOPICS = ("t/a", "t/b")
+RETAINED_TOPICS = ("r/a", "r/b", "r/c")
+WITH_WILL = 4
+"""The reason code of DISCONNECT."""
+
+
+class Publisher(MqttClient):
+    def act(self) -> None:
+        if not self.is_calm:
+            topic, qos = self.rng.choice(TOPICS), self.rng.choice((0, 1, 2, 2))
+            for _ in range(self.rng.choice((0, 1, 1, 3))):
+                self.publish(topic, qos)
+
+
+class Retainer(MqttClient):
+    """The only writer of its topics."""
+
+    def __init__(self, run: "MqttRun") -> None:
+        super().__init__(run, "retainer", expiry_s=KEPT_S)
+        self._qos = self.rng.choice((1, 2))
+
+    def act(self) -> None:
+        if not self.is_calm and len(self.unacked) < 3:
+            self.publish(self.rng.choice(RETAINED_TOPICS), self._qos, is_retained=True)
+
+
+class Subscriber(MqttClient):
+    """Args: is_fickle: it also unsubscribes, and subscribes again. group: stands for all members of a share."""
+
+    def __init__(
+        self,
+        run: "MqttRun",
+        name: str,
+        filters: tuple[str, ...],
+        *,
+        expiry_s: int,
+        qos: int = 2,
+        is_fickle: bool = False,
+        group: Receiver | None = None,
+        nodes: tuple[int, ...] = (),
+    ) -> None:
+        version = 5 if 0 < expiry_s < KEPT_S or filters[0].startswith("r/") else 0
+        super().__init__(run, name, expiry_s=expiry_s, version=version, nodes=nodes)
+        self.filters, self.is_fickle, self.group = filters, is_fickle, group
+        self.receiver = group or Receiver(name, qos)
+        self.spans: dict[str, Span] = {}
+        self._by_identifier: list[Span] = []
+        self._asked = ""  # the filter of the request that has no answer yet
+        self._doubtful: set[str] = set()  # filters whose UNSUBSCRIBE an old connection may still carry out
+
+    @property
+    def is_idle(self) -> bool:
+        return super().is_idle and not self._asked and len(self.spans) == len(self.filters)
+
+    def begin(self, *, is_present: bool) -> None:
+        if self.expiry_s != KEPT_S and self.group is None:
+            name = f"{self.name}#{self.connections}"
+            self.receiver = Receiver(name, self.receiver.qos, self.socket, is_ordered=not self.expiry_s)
+        self.act()
+
+    def act(self) -> None:
+        if self._asked:
+            return
+        assert self.socket is not None
+        if lacking := [each for each in self.filters if each not in self.spans]:
+            self._asked = self.rng.choice(lacking)
+            self.note("subscribes", self._asked)
+            self.spans[self._asked] = self.history.subscribe(self.receiver, self._asked, self.socket)
+            self._by_identifier.append(self.spans[self._asked])
+            properties = {"subscription_id": len(self._by_identifier)}
+            request = (self._asked, self.receiver.qos)
+            self.send(packets.subscribe(100, request, version=self.version, properties=properties))
+        elif self.is_fickle and not self.is_calm and self.rng.random() < 0.3:
+            self._asked = self.rng.choice(self.filters)
+            self.note("unsubscribes", self._asked)
+            self._end(self._asked)
+            self.send(packets.unsubscribe(100, self._asked, version=self.version))
+
+    def answered(self, packet: Packet) -> None:
+        asked, self._asked = self._asked, ""
+        if packet.kind == "SUBACK":
+            require(packet.reasons == [self.receiver.qos], "subscription refused", f"{self.name}: {packet}")
+            self.history.subscribed(self.spans[asked])
+            # A session that may expire is owed nothing. A share is owed messages for its steady member.
+            is_passing = 0 < self.expiry_s < KEPT_S or (self.group is not None and self.is_fickle)
+            if is_passing or asked in self._doubtful:
+                self.history.end(self.spans[asked])
+
+    def _end(self, topic_filter: str) -> None:
+        if (span := self.spans.pop(topic_filter)) in self.history.spans:
+            self.history.end(span)
+
+    def gone(self) -> None:
+        if self._asked and self._asked not in self.spans and self.expiry_s:
+            self._doubtful.add(self._asked)
+        for topic_filter, span in list(self.spans.items()):
+            if self.expiry_s != KEPT_S or not span.is_acked:
+                self._end(topic_filter)
+        self._asked = ""
+
+    def take(self, message: Message, packet: Packet) -> None:
+        assert self.socket is not None
+        where = f"{message} at {self.name}"
+        require(packet.qos == min(message.qos, self.receiver.qos), "wrong QoS", f"{where}: {packet.qos}")
+        if self.group is not None or 0 < self.expiry_s < KEPT_S:
+            self.receiver.arrivals[message] += (
+                1  # at QoS 1, what a member has not acknowledged goes to another
+            )
+            is_once = self.group is not None and packet.qos == 2
+            require(not is_once or self.receiver.arrivals[message] == 1, "twice", where)
+        elif packet.retain:
+            span = self._by_identifier[(packet.get("subscription_id") or 0) - 1]  # before version 5: the last
+            self.history.arrive_retained(
+                self.receiver, message, span, is_inherited=span.socket is not self.socket
+            )
+        else:
+            is_current = self.expiry_s > 0 or self.run.has_joined(self.socket.node)
+            self.history.arrive(self.receiver, message, is_current=is_current)
+
+
+@dataclass
+class Life:
+    """One connection of a device.
+
+    Args:
+        begun_ts: the time in the log of its home shard, when it sent CONNECT.
+        is_resumed: the next acknowledged connection has found the session.
+        is_cancelled: its will must never be sent.
+    """
+
+    will: Message
+    begun_ts: int
+    is_resumed: bool = False
+    is_cancelled: bool = False
+
+
+class Device(MqttClient):
+    """Each connection has a will, and begins with a birth message on the same topic."""
+
+    def __init__(self, run: "MqttRun", name: str) -> None:
+        expiry_s, self._delay_s = run.rng.choice(
+            ((0, 0), (0, 1), (KEPT_S, 0), (KEPT_S, 1), (KEPT_S, 600), (1, 600))
+        )
+        super().__init__(run, name, expiry_s=expiry_s, version=5 * bool(self._delay_s))
+        self.restlessness = self.rng.choice((0.05, 0.2))
+        self.topic = f"w/{name}"
+        self.lives: list[Life] = []
+        self._is_retained = self.rng.random() < 0.5
+        self._wait_ms = 1000 * min(self._delay_s, expiry_s)
+
+    def will(self) -> Will:
+        will = self.history.new_message(self.topic, 2, self.socket, is_retained=self._is_retained)
+        will.is_will, will.connection, will.copies = True, self.connections, 1
+        will.is_stray = True  # without CONNACK, it may have been the session's owner at any time, or never
+        will.owed = [span for span in will.owed if span.receiver.socket is None]
+        self.lives.append(Life(will, self.run.home_ts(self.name)))
+        return Will(self.topic, will.payload, 2, self._is_retained, {"will_delay": self._delay_s})
+
+    def begin(self, *, is_present: bool) -> None:
+        acknowledged = [life for life in self.lives if not life.will.is_stray]
+        if acknowledged and is_present:
+            last = acknowledged[-1]
+            last.is_resumed = True
+            last.is_cancelled = self.run.home_ts(self.name) - last.begun_ts < self._wait_ms
+        self.lives[-1].will.is_stray = False
+        if birth := self.publish(self.topic, 1, is_retained=self._is_retained):
+            birth.connection = self.connections
+
+    def die(self) -> None:
+        """For good: with DISCONNECT, or without a word."""
+        self.is_stopped = True
+        life, socket = self.lives[-1], self.socket
+        assert socket is not None
+        life.is_cancelled = self.rng.random() < 0.3
+        if self.version == 5 and (life.is_cancelled or self.expiry_s == KEPT_S):
+            properties = {"session_expiry": min(self.expiry_s, 1)}
+            self.send(packets.disconnect(0 if life.is_cancelled else WITH_WILL, properties))
+        elif life.is_cancelled:
+            self.send(packets.disconnect())
+        else:
+            socket.drop()
+
+    def missing_wills(self, receiver: Receiver) -> list[Message]:
+        """A connection without CONNACK may have resumed the session. Then its will takes the place of the older."""
+        strays = [life.will for life in self.lives if life.will.is_stray and life.will in receiver.arrivals]
+        return [
+            life.will
+            for life in self.lives
+            if not (life.will.is_stray or life.is_cancelled or life.will in receiver.arrivals)
+            if any(span.receiver is receiver for span in life.will.owed)
+            if not (self._wait_ms and (life.is_resumed or strays))
+        ]
+
+
+class Probe(Subscriber):
+    """Shows that a node serves: a message at QoS 2 comes back through the probe's own kept session."""
+
+    def __init__(self, run: "MqttRun", node: int) -> None:
+        super().__init__(run, f"probe{node}", (f"p/{node}",), expiry_s=KEPT_S, nodes=(node,))
+        self.restlessness = 0
+        self._message: Message | None = None
+
+    def act(self) -> None:
+        super().act()
+        if self._message is None and self.is_idle:
+            self._message = self.publish(self.filters[0], 2)
+
+    @property
+    def is_served(self) -> bool:
+        return self._message in self.receiver.arrivals and self.is_idle
+
+
+class AmqpPublisher(Actor):
+    run: "MqttRun"
+
+    def __init__(self, run: "MqttRun") -> None:
+        super().__init__(run, "amqp-publisher")
+        self._sent: dict[int, Message] = {}
+
+    def begin(self) -> None:
+        self.amqp.confirm_select(CHANNEL)
+
+    def act(self) -> None:
+        assert self.client is not None
+        if len(self._sent) < 5 and self.rng.random() < 0.5:
+            message = self.run.mqtt.new_message(self.rng.choice(TOPICS), 1, self.client)
+            self.run.world.note(f"n{self.client.node}", self.name, "publishes", message)
+            self.run.mqtt.send(message, self.client)
+            key = message.topic.replace("/", ".")
+            self._sent[self.amqp.publish(CHANNEL, "amq.topic", key, message.payload)] = message
+
+    def handle(self, event: ClientEvent) -> None:
+        if isinstance(event, Confirmed):
+            for seq in event.seqs:
+                self._sent.pop(seq).is_acked = event.ok
+
+    def gone(self) -> None:
+        self._sent = {}
+
+
+class AmqpConsumer(Actor):
+    """Binds a queue to all of `amq.topic`."""
+
+    run: "MqttRun"
+
+    def __init__(self, run: "MqttRun", queue: str) -> None:
+        super().__init__(run, "amqp-consumer")
+        self.queue = queue
+        self.receiver = Receiver(queue, 2, is_ordered=False)
+        self.is_bound = False
+
+    def begin(self) -> None:
+        if not self.is_bound:
+            self.amqp.bind(CHANNEL, self.queue, "amq.topic", "#")
+        self.amqp.consume(CHANNEL, self.queue, "c")
+
+    def handle(self, event: ClientEvent) -> None:
+        history = self.run.mqtt
+        match event:
+            case Replied(method=methods.QueueBindOk()):
+                assert self.client is not None
+                self.is_bound = True
+                history.spans.append(Span(self.receiver, "#", self.client, {}, is_acked=True))
+            case Received(method=methods.BasicDeliver() as deliver):
+                message = history.message_of(deliver.routing_key.replace(".", "/"), event.body)
+                if deliver.redelivered:
+                    self.receiver.arrivals.setdefault(message, 0)
+                else:
+                    history.arrive(self.receiver, message, is_current=True)
+                self.amqp.ack(CHANNEL, deliver.delivery_tag)

@@ -1,0 +1,273 @@
+"""What MQTT's publishers sent and its subscribers received, and whether a correct broker can have done so.
+
+Every payload is unique. Three things are beyond the broker's promises, and so excuse a message:
+
+- A node that was out of reach when a SUBACK was sent learns of the subscription only later (`Span.unaware`).
+- A connection that its client has given up may still carry out what it had read (`Message.is_stray`).
+- Only the connection that has copied a retained value into its queue knows whether a newer one has overtaken it.
+"""
+
+from collections import Counter
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+from cluster.types import transient_group_of
+from node.broker.topics.names import matches, split_share
+from tests.sim.checks.history import Violation, require
+
+if TYPE_CHECKING:
+    from tests.sim.cluster import SimCluster
+    from tests.sim.sockets import SimSocket
+
+
+@dataclass(eq=False)
+class Message:
+    """Args:
+    stream: the messages of one stream keep their order.
+    connection: of a will or a birth: counts the connections of its device.
+    copies: how often it may arrive, because its publisher has sent it so often.
+    is_stray: it was not acknowledged yet when its connection ended.
+    owed: the subscriptions that must get it, if it is acknowledged.
+    """
+
+    number: int
+    topic: str
+    qos: int
+    stream: object
+    is_retained: bool = False
+    is_will: bool = False
+    connection: int = 0
+    copies: int = 0
+    is_acked: bool = False
+    is_stray: bool = False
+    owed: "list[Span]" = field(default_factory=list)
+
+    @property
+    def payload(self) -> bytes:
+        return b"m%d" % self.number
+
+    def __repr__(self) -> str:
+        return f"{'will ' * self.is_will}m{self.number} ({self.topic}, QoS {self.qos})"
+
+
+@dataclass(eq=False)
+class Receiver:
+    """A kept session, one connection of a clean session, a shared subscription, or an AMQP queue.
+
+    Args:
+        socket: of a clean session. It is owed nothing once that has ended.
+        is_ordered: it has one consumer at a time.
+        qos_owed: the highest QoS of a message that is never lost. A clean member of a share may lose those at QoS 2.
+        last: by topic, the value that it is left with.
+    """
+
+    name: str
+    qos: int
+    socket: "SimSocket | None" = None
+    is_ordered: bool = True
+    qos_owed: int = 2
+    arrivals: Counter[Message] = field(default_factory=Counter)
+    last: dict[str, Message] = field(default_factory=dict)
+    newest: dict[str, int] = field(default_factory=dict)  # by topic: the highest number of a live message
+    births: dict[str, int] = field(default_factory=dict)  # by topic: the newest connection
+
+
+@dataclass(eq=False)
+class Span:
+    """A subscription, from its SUBSCRIBE to its UNSUBSCRIBE.
+
+    Args:
+        links: the state of its node's links when it was asked for.
+        unaware: the boot of each node that its SUBACK may not have waited for.
+        revision: of the metadata, at its SUBACK.
+    """
+
+    receiver: Receiver
+    filter: str
+    socket: "SimSocket"
+    links: dict[int, tuple[int, int]]
+    unaware: dict[int, int] = field(default_factory=dict)
+    revision: int = 0
+    is_acked: bool = False
+
+    def matches(self, topic: str) -> bool:
+        return matches(split_share(self.filter)[1], topic)
+
+
+class MqttHistory:
+    """Attributes: seen: how often the situations came up that the checks are about."""
+
+    def __init__(self, cluster: "SimCluster", seen: Counter[str]) -> None:
+        self._cluster = cluster
+        self.seen = seen
+        self.messages: dict[bytes, Message] = {}
+        self.spans: list[Span] = []
+        self._streams: dict[object, list[Message]] = {}
+
+    # -- subscriptions ---------------------------------------------------------------------------------
+
+    def subscribe(self, receiver: Receiver, topic_filter: str, socket: "SimSocket") -> Span:
+        span = Span(receiver, topic_filter, socket, self._links(socket.node))
+        self.spans.append(span)
+        return span
+
+    def watch_links(self, node: int) -> None:
+        """Call this whenever a node has done something."""
+        waiting = [span for span in self.spans if not span.is_acked and span.socket.node == node]
+        links = self._links(node) if waiting else {}
+        for span in waiting:
+            for peer, sim in self._cluster.world.machines.items():
+                if peer != node and (peer not in links or links[peer] != span.links.get(peer)):
+                    span.unaware[peer] = sim.boot
+
+    def _links(self, node: int) -> dict[int, tuple[int, int]]:
+        host = self._cluster.cores[node].host
+        return {
+            link.owner: (host.peers[link.owner].boot, link.stream.epoch)
+            for link in host.links.values()
+            if link.via and link.owner in host.peers
+        }
+
+    def subscribed(self, span: Span) -> None:
+        self.watch_links(span.socket.node)
+        span.is_acked, span.revision = True, self._cluster.cores[span.socket.node].metadata.revision
+
+    def end(self, span: Span) -> None:
+        """It is still owed what has been acknowledged so far, unless that waits in a node's memory."""
+        self.spans.remove(span)
+        for message in self.messages.values():
+            if span in message.owed and not (message.is_acked and span.receiver.socket is None):
+                message.owed.remove(span)
+
+    def _is_known_at(self, span: Span, publisher: "SimSocket") -> bool:
+        cores = self._cluster.cores
+        if span.unaware.get(publisher.node) != publisher.boot:
+            return True
+        if span.receiver.socket is None:
+            return cores[publisher.node].metadata.revision >= span.revision
+        if (
+            not span.socket.is_open
+            or self._links(span.socket.node).get(publisher.node, (0,))[0] != publisher.boot
+        ):
+            return False
+        core = cores[span.socket.node]
+        stream = core.host.stream(transient_group_of(publisher.node))
+        interest = core.mqtt.interest
+        is_sent = interest._followers.get(publisher.node) == publisher.boot and not interest._pages
+        return is_sent and stream.applied == stream.submitted
+
+    # -- publishers ------------------------------------------------------------------------------------
+
+    def new_message(self, topic: str, qos: int, publisher: object, *, is_retained: bool = False) -> Message:
+        message = Message(len(self.messages) + 1, topic, qos, (publisher, topic, qos), is_retained)
+        message.owed = [
+            span
+            for span in self.spans
+            if span.is_acked
+            and 0 < qos <= span.receiver.qos_owed
+            and span.receiver.qos
+            and span.matches(topic)
+        ]
+        self.messages[message.payload] = message
+        self._streams.setdefault(message.stream, []).append(message)
+        return message
+
+    def send(self, message: Message, socket: "SimSocket") -> None:
+        message.copies = message.copies + 1 if message.qos == 1 else 1
+        message.owed = [span for span in message.owed if self._is_known_at(span, socket)]
+
+    # -- subscribers -----------------------------------------------------------------------------------
+
+    def message_of(self, topic: str, payload: bytes) -> Message:
+        message = self.messages.get(payload)
+        if message is None or message.topic != topic:
+            raise Violation("unexpected", f"{payload!r} of {topic}")
+        return message
+
+    def arrive(self, receiver: Receiver, message: Message, *, is_current: bool) -> None:
+        """A live message that is no repetition of a delivery.
+
+        Args:
+            is_current: False: the subscriber's node was declared gone, and is about to close its clients.
+        """
+        self.seen["MQTT arrivals"] += 1
+        where = f"{message} at {receiver.name}"
+        receiver.arrivals[message] += 1
+        require(receiver.arrivals[message] <= message.copies, "twice", where)
+        receiver.last[message.topic] = message
+        receiver.newest[message.topic] = max(receiver.newest.get(message.topic, 0), message.number)
+        if not receiver.is_ordered:
+            return
+        born = receiver.births.get(message.topic, 0)
+        if message.is_will:
+            require(message.is_stray or message.connection >= born, "will after birth", where)
+            return
+        receiver.births[message.topic] = max(born, message.connection)
+        for earlier in self._streams[message.stream] if is_current else ():
+            if earlier is message:
+                break
+            if earlier.is_acked and earlier not in receiver.arrivals and _is_owed(earlier, receiver):
+                raise Violation("gap", f"{where} comes without {earlier}")
+        self._check_order(receiver, message)
+
+    def _check_order(self, receiver: Receiver, message: Message) -> None:
+        """At QoS 0 nothing is owed, but a connection sends each message once."""
+        is_owed = _is_owed(message, receiver)
+        if receiver.arrivals[message] > 1 or (message.qos and not is_owed):
+            return
+        for later in reversed(self._streams[message.stream]):
+            if later is message:
+                break
+            if later in receiver.arrivals:
+                raise Violation("out of order", f"{message} at {receiver.name} comes after {later}")
+
+    def arrive_retained(
+        self, receiver: Receiver, message: Message, span: Span, *, is_inherited: bool
+    ) -> None:
+        """A stored value. All later ones are stored, and so routed, after the subscription is known."""
+        self.seen["MQTT retained values"] += 1
+        receiver.last[message.topic] = message
+        if message.is_stray or message.connection:
+            return
+        if message.number < receiver.newest.get(message.topic, 0):
+            require(is_inherited, "stale retained value", f"{message} at {receiver.name} follows a newer one")
+            self.seen["MQTT stale copies after a reconnect"] += 1
+            receiver.last[message.topic] = replace(message, is_stray=True)
+        if span in self.spans and receiver.qos and not span.unaware:
+            for later in self._streams[message.stream]:
+                if later.number > message.number and span not in later.owed:
+                    later.owed.append(span)
+
+    def missing(self) -> list[str]:
+        """The acknowledged messages that have not arrived yet."""
+        return [
+            f"{message} at {span.receiver.name}"
+            for message in self.messages.values()
+            if message.is_acked
+            for span in message.owed
+            if message not in span.receiver.arrivals
+            if span.receiver.socket is None or span.receiver.socket.is_open
+        ]
+
+    def check_retained(self, stored: dict[str, Message]) -> None:
+        """Of the topics with one writer, the last value is stored, and each subscriber is left with it."""
+        written = {
+            each.topic: each for each in self.messages.values() if each.is_retained and not each.connection
+        }
+        for topic, message in written.items():
+            value = stored.get(topic)
+            if value is not None and value is not message and value.is_stray:
+                self.seen["MQTT stray values that stay"] += 1
+            elif message.is_acked:
+                require(value is message, "retained value", f"{value} is stored, not {message}")
+                for span in self.spans:
+                    if span.is_acked and span.matches(topic) and span.receiver.qos and not span.unaware:
+                        last = span.receiver.last.get(topic)
+                        if span.receiver.is_ordered and last is not message and not (last and last.is_stray):
+                            raise Violation(
+                                "retained value", f"{span.receiver.name} has {last}, not {message}"
+                            )
+
+
+def _is_owed(message: Message, receiver: Receiver) -> bool:
+    return any(span.receiver is receiver for span in message.owed)

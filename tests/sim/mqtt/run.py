@@ -1,0 +1,263 @@
+"""The random runs with MQTT's clients. Odd seeds have fixed members."""
+
+import random
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from cluster.types import METADATA_GROUP
+from node.broker.queues.mqtt import lifecycle, queries
+from node.core import NodeCore
+from node.protocols.mqtt.session import consumer, fan_out, interest, outbound, publishing, wills
+from tests.sim.checks.history import Violation, require
+from tests.sim.faults.injector import BadTopology
+from tests.sim.mqtt.actors import AmqpConsumer, AmqpPublisher, Device, Probe, Publisher, Retainer, Subscriber
+from tests.sim.mqtt.client import KEPT_S, MqttClient
+from tests.sim.mqtt.history import MqttHistory, Receiver
+from tests.sim.run import CONVERGE_MS, ELECTIONS_MAX, Report, Run
+from tests.sim.world import SimNode
+
+EVENTS = (1_500, 6_000)
+"""With changing members, and with fixed ones."""
+QUIET_MS = 150
+"""The clients run for so long before the faults begin."""
+AMQP_QUEUE = "q0"
+CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (consumer, "SHARE_WINDOW_MAX", (1, 100)),
+    (fan_out, "TURN_RUNS_MAX", (1, 16_000, 16_000)),
+    (fan_out, "STEP_SUBSCRIBERS", (1, 500, 500)),
+    (interest, "PAGE_FILTERS_MAX", (1, 2_000)),
+    (lifecycle, "FIRED_TIMERS_MAX", (1, 1_024)),
+    (publishing, "SUBMITTED_BYTES_MAX", (100, 8 << 20)),
+    (queries, "PAGE_ITEMS_MAX", (1, 1_000)),
+    (wills, "BATCH_WILLS_MAX", (1, 128)),
+)
+
+
+class MqttRun(Run):
+    def __init__(self, seed: int, mode: str = "safety", *, keep_trace: bool = False) -> None:
+        super().__init__(seed, EVENTS[seed % 2], mode, keep_trace=keep_trace, has_fixed_members=seed % 2 == 1)
+        chance = random.Random(f"MQTT of {seed}")
+        self.features, self.is_upgraded = [], False
+        window, ids = chance.choice(((2, 5), (8, 20), (outbound.WINDOW_MAX, outbound.DERIVED_IDS)))
+        self.limits.constants += [
+            *[(module, name, chance.choice(values)) for module, name, values in CONSTANTS],
+            *[(module, "WINDOW_MAX", window) for module in (outbound, consumer)],
+            (outbound, "DERIVED_IDS", ids),
+        ]
+        self.limits.actor_ms = chance.choice((20, 40, 80))
+        self.limits.fault_ms = max(self.limits.fault_ms, chance.choice((30, 100, 200)))
+        self.clients: list[MqttClient] = []
+        self._devices: list[Device] = []
+        self._homes: dict[str, int] = {}  # the shard of each device
+
+    def _queue_names(self) -> tuple[str, ...]:
+        return (AMQP_QUEUE, "q1")
+
+    def routes(self) -> list[tuple[str, str, tuple[str, ...]]]:
+        return [("", "q1", ("q1",))]
+
+    def _create_clients(self) -> None:
+        """First those that see everything, and then a seed's own mixture."""
+        self.mqtt = MqttHistory(self.cluster, self.changes)
+        self.groups = {"q1": self.groups["q1"]}
+        self._amqp = AmqpConsumer(self, AMQP_QUEUE)
+        self._witness = Subscriber(self, "witness", ("#",), expiry_s=KEPT_S)
+        self.actors.append(self._amqp)
+        self._until(lambda: self._amqp.is_bound and self._witness.is_idle, "the witnesses are there")
+        casts = [self._cast_sessions, self._cast_retained, self._cast_shares, self._cast_wills]
+        for cast in self.rng.sample(casts, 2):
+            cast()
+        self.world.run(until_ms=self.world.now_ms + QUIET_MS)
+
+    def _cast_sessions(self) -> None:
+        rng = self.rng
+        Publisher(self, "kept-publisher", expiry_s=KEPT_S)
+        if rng.random() < 0.5:
+            Publisher(self, "clean-publisher", expiry_s=0)
+        else:
+            self.actors.append(AmqpPublisher(self))
+        Subscriber(self, "kept", ("t/+",), expiry_s=KEPT_S, qos=rng.choice((0, 1, 1, 2)))
+        Subscriber(self, "kept-fickle", ("t/a", "t/b"), expiry_s=KEPT_S, is_fickle=True)
+        Subscriber(self, "clean", ("t/#", "+/a"), expiry_s=0, qos=rng.choice((0, 1, 2, 2))).restlessness = 0
+        Subscriber(self, "clean-fickle", ("t/a", "t/b"), expiry_s=0, is_fickle=True)
+
+    def _cast_retained(self) -> None:
+        Retainer(self)
+        Subscriber(self, "kept-reader", ("r/#",), expiry_s=KEPT_S, is_fickle=True)
+        Subscriber(self, "clean-reader", ("r/+",), expiry_s=0, is_fickle=self.rng.random() < 0.5)
+
+    def _cast_shares(self) -> None:
+        Publisher(self, "share-publisher", expiry_s=self.rng.choice((0, KEPT_S)))
+        qos, second_s, third_s = self.rng.choice(((1, 0, 1), (2, 0, KEPT_S), (2, KEPT_S, KEPT_S)))
+        group = Receiver("share", qos, is_ordered=False, qos_owed=1 if qos == 2 and not second_s else 2)
+        for number, expiry_s in enumerate((KEPT_S, second_s, third_s)):
+            # The first stays, and so does the queue of the share.
+            Subscriber(
+                self,
+                f"member{number}",
+                ("$share/g/t/#",),
+                expiry_s=expiry_s,
+                is_fickle=number > 0,
+                group=group,
+            )
+
+    def _cast_wills(self) -> None:
+        self._devices = [Device(self, f"device{number}") for number in range(3)]
+        assert self._witness.socket is not None
+        service = self.cluster.cores[self._witness.socket.node].mqtt
+        self._homes = {device.name: service.shard_of("/", device.name) for device in self._devices}
+        Subscriber(self, "watcher", ("w/#",), expiry_s=0).restlessness = 0
+        Subscriber(self, "brief", ("w/+",), expiry_s=1, qos=2)
+
+    # -- what clients cannot see -----------------------------------------------------------------------
+
+    def home_ts(self, client_id: str) -> int:
+        """The time of the newest committed entry in the home shard of a session."""
+        return self.model.groups[self._homes[client_id]].ts
+
+    def has_joined(self, node: int) -> bool:
+        """Whether the metadata has not declared a node gone."""
+        epoch = self.cluster.cores[node].host.handles[METADATA_GROUP].stream.epoch
+        return self.model.is_current(METADATA_GROUP, node, epoch)
+
+    def _check_node(self, sim: SimNode) -> None:
+        super()._check_node(sim)
+        if sim.process is not None and self.clients:
+            self.mqtt.watch_links(sim.id)
+
+    # -- liveness --------------------------------------------------------------------------------------
+
+    def _calm_down(self) -> None:
+        with self._step_of_its_own():
+            for client in self.clients:
+                client.is_calm = True
+            for actor in self.actors:
+                if isinstance(actor, AmqpPublisher):
+                    actor.stop()
+
+    def _demand_service(self, topology: BadTopology) -> None:
+        self._calm_down()
+        super()._demand_service(topology)
+        probes = [Probe(self, node) for node in topology.served]
+        self._await(
+            "no progress",
+            lambda: [
+                f"{probe.name} ({topology.kind} n{topology.node})"
+                for probe in probes
+                if not probe.is_served and self._stays(probe.nodes[0])
+            ],
+            ELECTIONS_MAX * 2 * self.limits.election_ticks * 50 + self.limits.silent_ms_max + 5_000,
+        )
+        for probe in probes:
+            probe.nodes = ()
+
+    # -- the end ---------------------------------------------------------------------------------------
+
+    def _await(self, name: str, lacking: Callable[[], list[Any]], limit_ms: int = CONVERGE_MS) -> None:
+        deadline_ms = self.world.now_ms + limit_ms
+        while found := lacking():
+            if self.world.now_ms >= deadline_ms:
+                raise Violation(name, str(found[:5]))
+            self.world.run(until_ms=self.world.now_ms + 50)
+
+    def _check_exclusive_queues(self) -> None:
+        """The faults have stopped, and the clients are still there."""
+        self._calm_down()
+        self._converge()
+        self._await("no progress", self._busy)
+        self._await("two owners", lambda: [each.name for each in self.clients if len(each.sockets) > 1])
+        self._await("no progress", self._busy)
+        self._await("lost", self.mqtt.missing)
+        self._check_retained()
+        self._check_wills()
+        with self._step_of_its_own():
+            for client in self.clients:
+                if not client.is_stopped or (client.version == 4 and client.expiry_s):
+                    client.leave()
+        self._await(
+            "left over", lambda: [each for core in self.cluster.cores.values() for each in _left(core)]
+        )
+        self._check_cancelled_wills()
+
+    def _check_retained(self) -> None:
+        readers = [
+            Subscriber(self, f"reader{node}", ("r/#",), expiry_s=0, qos=0, nodes=(node,))
+            for node in self.cluster.running()
+        ]
+        for reader in readers:
+            reader.is_calm = True
+        self._await("no progress", lambda: self._busy() + self._undelivered())
+        stored = readers[0].receiver.last
+        for reader in readers:
+            require(
+                reader.receiver.last == stored, "retained values differ", f"{reader.receiver.last}, {stored}"
+            )
+        self.mqtt.check_retained(stored)
+
+    def _busy(self) -> list[str]:
+        return [client.name for client in self.clients if not client.is_idle]
+
+    def _undelivered(self) -> list[str]:
+        """What has messages for a connected client."""
+        cores = self.cluster.cores.values()
+        queues = [
+            f"queue {uid}"
+            for core in cores
+            for machine in core.shards.values()
+            for uid in machine.queue_uids()
+            if core.metadata.mqtt.queue(uid) is not None and sum(machine.counts(uid)[:2])
+        ]
+        return queues + [f"n{core.node_id}" for core in cores if core.mqtt.counters.backlog_bytes]
+
+    def _check_wills(self) -> None:
+        self._await("no progress", self._busy)
+        with self._step_of_its_own():
+            for device in self._devices:
+                device.die()
+        witnesses = (self._witness.receiver, self._amqp.receiver)
+        self._await(
+            "will lost",
+            lambda: [
+                will for device in self._devices for each in witnesses for will in device.missing_wills(each)
+            ],
+        )
+
+    def _check_cancelled_wills(self) -> None:
+        """All sessions have ended, so no will is still to come."""
+        for life in [life for device in self._devices for life in device.lives]:
+            is_sent = life.will in self._amqp.receiver.arrivals
+            require(not (life.is_cancelled and is_sent), "cancelled will is sent", str(life.will))
+            self.changes["MQTT wills sent"] += is_sent
+            self.changes["MQTT wills cancelled"] += life.is_cancelled
+
+
+def _left(core: NodeCore) -> Iterator[str]:
+    """What a node still has of MQTT's clients. `Run` looks for requests, charged bytes and consumers in the shards."""
+    service, topics, metadata = core.mqtt, core.frontend.context.topics, core.metadata
+    remains = {
+        "connections": service.sessions,
+        "subscriptions": service.subscription_count or topics.local,
+        "filters of peers": any(topics.remote.values()),
+        "rounds": service.interest._in_flight,
+        "backlog": service.counters.backlog_bytes
+        or service.fan_out.pending
+        or service.fan_out._pending_bytes,
+        "consumers": [
+            each for each in core.frontend.context.consumers.by_id.values() if hasattr(each, "is_held")
+        ],
+        "filters": metadata.mqtt.subscription_count,
+        "queues": [record.name for record in metadata.topology.queues() if record.name.startswith("mqtt-")],
+        "sessions": [
+            list(table) for each in core.shards.values() for table in each.mqtt.sessions.by_vhost.values()
+        ],
+        "wills": any(each.mqtt.wills.due or each.mqtt.wills.waiters for each in core.shards.values()),
+    }
+    return (f"n{core.node_id} {name}: {value}" for name, value in remains.items() if value)
+
+
+def run(seed: int, mode: str = "safety") -> Report:
+    return MqttRun(seed, mode).execute()
+
+
+def failure(seed: int) -> str:
+    return run(seed).failure
