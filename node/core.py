@@ -360,6 +360,7 @@ class NodeCore:
                 else:
                     self.host.submit(group, commands.probe(request_id, uid))
             else:
+                self.mqtt.interest.catch_up()
                 frontend.on_barrier(request_id)
         turn.lost, turn.unreachable, turn.resets, turn.effects, turn.passed = [], [], [], [], []
 

@@ -2,8 +2,10 @@
 
 import pytest
 
+from cluster.types import METADATA_GROUP
 from tests.protocols.mqtt import client as wire
-from tests.protocols.mqtt.session.fleet import Fleet
+from tests.protocols.mqtt.session.fleet import KEPT, Fleet
+from tests.sim.cluster import SimMqttClient
 from tests.sim.mqtt.run import run
 
 
@@ -42,3 +44,51 @@ def test_an_old_value_in_the_queue_does_not_hide_the_retained_one() -> None:
     (second,) = reader.send(wire.ack("PUBACK", first.packet_id))
     rest = reader.send(wire.ack("PUBACK", second.packet_id))
     assert [each.payload for each in (first, second, *rest)] == [b"first", b"waits", b"stored"]
+
+
+def at_home_in(fleet: Fleet, node: int) -> str:
+    """A client id whose shard that node leads."""
+    core = fleet.cores[node]
+    return next(name for name in "abcdefghijklmn" if core.leads(core.mqtt.shard_of("/", name)))
+
+
+def answers(fleet: Fleet, node: int, *packets: bytes) -> SimMqttClient:
+    """Returns as soon as a connection has had an answer to each packet."""
+    for _ in range(100):
+        client = SimMqttClient(fleet.cluster, node)
+        client.send(*packets)
+        while client.is_open and len(client.packets) < len(packets):
+            fleet.wait(1)
+        if client.is_open:
+            return client
+    raise AssertionError(node)
+
+
+def test_a_node_floods_a_peer_that_has_joined_while_it_was_down() -> None:
+    fleet = Fleet()
+    fleet.cluster.crash(3)
+    fleet.wait(3_000)
+    subscriber = fleet.subscriber("t", 1, node=2)
+    fleet.kept("other").subscribe(("t", 1))
+    fleet.world.rules[2, 3].delay_ms = (200, 200)
+    fleet.world.start(3)
+    fleet.cores[3].mqtt.interest.tick = lambda: None  # all that follows may happen between two ticks
+    answers(fleet, 3, wire.connect("publisher"), wire.publish("t", b"x", qos=1))
+    fleet.wait(500)
+    assert subscriber.messages() == [("t", b"x")]
+
+
+def test_a_repeated_subscribe_waits_for_the_peers_too() -> None:
+    fleet = Fleet()
+    publisher, name = fleet.connect(node=3), at_home_in(fleet, 1)
+    fleet.kept(at_home_in(fleet, 3), node=3).subscribe(("t", 1))  # so the publisher's node has a route
+    first = fleet.kept(name)
+    assert fleet.cores[1].leads(METADATA_GROUP)
+    fleet.world.rules[1, 3].delay_ms = (200, 200)
+    first.socket.send(wire.subscribe(1, ("t", 1)))
+    fleet.wait(25)
+    assert not first.take()
+    second = answers(fleet, 1, wire.connect(name, clean=False, properties=KEPT), wire.subscribe(1, ("t", 1)))
+    publisher.publish("t", b"x", qos=1)
+    fleet.wait(1_000)
+    assert [each.kind for each in second.take()] == ["CONNACK", "SUBACK", "PUBLISH"]

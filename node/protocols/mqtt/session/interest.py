@@ -190,5 +190,9 @@ class Interest:
             self._send_page(peer)
         if self.join_uid:
             self._follow_peers()
+        self.catch_up()
+
+    def catch_up(self) -> None:
+        """Call this also when a read barrier has passed: what waits for it is routed before the next tick."""
         if self._tables or self._node.metadata.mqtt.shard_count:
             self._follow_metadata()

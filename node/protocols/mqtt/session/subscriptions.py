@@ -331,7 +331,8 @@ class KeptSubscriptions(Subscriptions):
         if changed:
             yield from self._commit(changed, ())
             self._use(changed)
-            yield from self._await_peers(self.session.node.metadata.revision)
+        # Also without a change: the last connection may have added the filter, and ended before its SUBACK.
+        yield from self._await_peers(self.session.node.metadata.revision)
         if retained:
             yield from self._copy_retained(Replay(self.session.service, self.session.vhost, retained))
 
