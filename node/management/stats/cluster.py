@@ -14,7 +14,7 @@ from node.management.stats.shard_queries import ShardRows, query_shards
 from node.management.stats.time_series import Key, key_of
 from node.session.client import Kind, Row
 from node.session.counters import Counted
-from node.system.cooperative import yield_if_due
+from node.system.cooperative import filter_cooperatively, yield_if_due
 
 logger = logging.getLogger(__name__)
 
@@ -101,6 +101,18 @@ class ClusterStats:
         query = {"about": kind}
         return await self.query(query if connection is None else {**query, "connection": connection})
 
+    async def first_connections(
+        self, count: int, text: str, user: str | None
+    ) -> tuple[list[Row], tuple[int, int]]:
+        """Each node's first connections by vhost and name, of `user` (None: all) and with `text` in their names.
+
+        Also returns how many others that user has, with and without the text. Older releases send all connections.
+        """
+        reported = await self.query({"about": "connections", "first": count, "text": text, "user": user})
+        omitted = await filter_cooperatively(lambda row: isinstance(row, list), reported.rows)
+        rows = await filter_cooperatively(lambda row: isinstance(row, dict), reported.rows)
+        return rows, (sum([each[0] for each in omitted]), sum([each[1] for each in omitted]))
+
     async def consumers(self, vhost: str, queue: str) -> Reported:
         """The consumers of one queue. Older releases return all consumers."""
         return await self.query({"about": "consumers", "queue": [vhost, queue]})
@@ -123,6 +135,11 @@ class ClusterStats:
         """
         logger.info("user %r closes connection %r: %s", user, connection, (reason or CLOSED)[:LOGGED_MAX])
         return bool((await self.query({"close": connection, "reason": reason})).rows)
+
+    async def close_all(self, owner: str, reason: str, user: str) -> list[str]:
+        """Like `close` for all connections of `owner`, in one pass. Returns their names. Older releases close none."""
+        logger.info("user %r closes the connections of %r: %s", user, owner, (reason or CLOSED)[:LOGGED_MAX])
+        return (await self.query({"close user": owner, "reason": reason})).rows
 
     async def traffic(self, queues: Sequence[int] | None = None) -> ClusterTraffic:
         """The counters of the cluster, at most `TRAFFIC_S` old.

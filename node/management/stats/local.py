@@ -1,5 +1,6 @@
 """Serves statistics queries about this node's clients, counters and log, as batches of rows."""
 
+from bisect import insort
 from collections.abc import AsyncIterator, Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain
@@ -15,7 +16,7 @@ from node.management.stats.message_stats import churn_rates
 from node.management.stats.replicas import Replicas
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
-from node.session.client import Kind, Row
+from node.session.client import ClientSession, Kind, Row
 from node.system.cooperative import yield_if_due
 from node.system.log_buffer import LogBuffer, LogQuery
 
@@ -101,14 +102,6 @@ class LocalStats:
             case {"shards": list(gids)}:
                 replicas = Replicas(self.core, self.samples, gids)
                 return chain([list(replicas.machines)], replicas.rows(query))
-            case {"about": "consumers", "queue": [str(vhost), str(name)]}:
-                return self._of_clients("consumers", queue={"vhost": vhost, "name": name})
-            case {"about": "connections" | "channels" | "consumers" as kind}:
-                return self._of_clients(kind, query.get("connection"))
-            case {"about": "mqtt connections", "sessions": list(named)}:
-                return mqtt.connections(self.core.mqtt, named, self.name_of)
-            case {"about": "mqtt filters", "sessions": list(named)}:
-                return mqtt.filters(self.core.mqtt, named)
             case {"about": "traffic"}:
                 return self._traffic(query.get("queues"))
             case {"about": "node"}:
@@ -124,8 +117,24 @@ class LocalStats:
                     else []
                 )
                 return iter([{"node": self.name, **line} for line in lines])
+        return self._client_rows(query)
+
+    def _client_rows(self, query: dict[str, Any]) -> Iterator[Any]:
+        match query:
+            case {"about": "consumers", "queue": [str(vhost), str(name)]}:
+                return self._of_clients("consumers", queue={"vhost": vhost, "name": name})
+            case {"about": "connections", "first": int(count), "text": str(text), "user": user}:
+                return self._first_connections(count, text.lower(), user)
+            case {"about": "connections" | "channels" | "consumers" as kind}:
+                return self._of_clients(kind, query.get("connection"))
+            case {"about": "mqtt connections", "sessions": list(named)}:
+                return mqtt.connections(self.core.mqtt, named, self.name_of)
+            case {"about": "mqtt filters", "sessions": list(named)}:
+                return mqtt.filters(self.core.mqtt, named)
             case {"close": str(name), "reason": str(reason)}:
                 return self._close(name, reason)
+            case {"close user": str(user), "reason": str(reason)}:
+                return self._close_all(user, reason)
         return iter(())
 
     def _node(self) -> Row:
@@ -159,6 +168,28 @@ class LocalStats:
                     yield self._complete(kind, row, socket)
                 else:
                     yield None
+
+    def _first_connections(self, count: int, text: str, user: str | None) -> Iterator[Any]:
+        """See `ClusterStats.first_connections`. A row takes far longer than a name, and there may be 100,000."""
+        first: list[tuple[str, str, int, ClientSession]] = []
+        matching = others = 0
+        for session in self.core.frontend.sessions():
+            yield None
+            if session.ended or not session.vhost or user not in (None, session.user):
+                continue
+            if not (name := self.name_of(session.conn)):  # an internal client
+                continue
+            if text not in name.lower():
+                others += 1
+                continue
+            insort(first, (session.vhost, name, session.conn, session))
+            if len(first) > count:
+                first.pop()
+                matching += 1
+        yield [matching, others]
+        for *_, session in first:
+            if not session.ended and (socket := self.socket_of(session.conn)):
+                yield from [self._complete("connections", row, socket) for row in session.rows("connections")]
 
     def _complete(self, kind: Kind, row: Row, socket: Row) -> Row:
         """Add what the session does not know: the node, and names that are made of the addresses of the socket."""
@@ -213,3 +244,12 @@ class LocalStats:
                 yield True
             else:
                 yield None
+
+    def _close_all(self, user: str, reason: str) -> Iterator[str | None]:
+        """Close the listed connections of a user. Yields their names."""
+        for session in self.core.frontend.sessions():
+            name = self.name_of(session.conn) if session.user == user and session.vhost else ""
+            if name:
+                self.core.frontend.close(session.conn, reason or CLOSED)
+                self.wake()
+            yield name or None

@@ -7,7 +7,7 @@ from node.broker.metadata.records import QueueRecord
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.responses.pagination import Listing
+from node.management.api.responses.pagination import Listing, rows_needed
 from node.management.stats.message_stats import message_stats
 from node.session.client import Kind, Row
 from node.system.cooperative import filter_cooperatively
@@ -20,7 +20,13 @@ class AllConnections(Resource, path="connections"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the caller's own; with the `monitoring` tag, all of them."""
-        return Listing(await _rows(request, "connections"))
+        count = rows_needed(request.query)
+        if count is None:
+            return Listing(await _rows(request, "connections"))
+        user = None if request.has_tag(Tag.MONITORING) else request.caller.name
+        rows, omitted = await request.node.stats.first_connections(count, request.query.get("name", ""), user)
+        visible = await filter_cooperatively(lambda row: _may_access(request, row, is_change=False), rows)
+        return Listing(visible, omitted=omitted)
 
 
 class ConnectionsOfUser(Resource, path="connections/username/{user}"):
@@ -35,8 +41,12 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
 
     async def delete(self, request: ApiRequest) -> None:
         """Close them all."""
-        for row in await _rows(request, "connections", is_change=True):
-            if row["user"] == request["user"]:
+        user, caller = request["user"], request.caller.name
+        if not _may_access(request, {"user": user}, is_change=True):
+            return
+        closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", ""), caller))
+        for row in await _rows(request, "connections", is_change=True):  # those of older releases remain
+            if row["user"] == user and row["name"] not in closed:
                 await _close(request, row["name"])
 
 

@@ -40,6 +40,7 @@ class Listing(Generic[Row]):
         value_in: returns a getter for a column, if it can be read without rendering the row.
         prepare: fetches what `show` needs for the selected rows.
         prepare_sort: fetches what sorting these rows by a column needs.
+        omitted: how many further rows there are that match the filter, and that do not; see `rows_needed`.
     """
 
     def __init__(
@@ -51,8 +52,10 @@ class Listing(Generic[Row]):
         prepare: Callable[[Sequence[Row]], Awaitable[None]] | None = None,
         *,
         prepare_sort: Callable[[Sequence[Row], str], Awaitable[None]] | None = None,
+        omitted: tuple[int, int] = (0, 0),
     ) -> None:
         self._rows = rows
+        self._omitted = omitted
         self._show = show
         self._identify = identify
         self._value_in = value_in
@@ -76,17 +79,18 @@ class Listing(Generic[Row]):
     ) -> dict[str, Any]:
         matching = await self._filter(rows, query)
         start = (number - 1) * size
-        if start > len(matching):
-            text = f"Page out of range, page: {number} page size: {size}, len: {len(matching)}"
+        count = len(matching) + self._omitted[0]
+        if start > count:
+            text = f"Page out of range, page: {number} page size: {size}, len: {count}"
             raise errors.ApiError(400, "page_out_of_range", text)
         return {
-            "filtered_count": len(matching),
-            "item_count": min(size, len(matching) - start),
+            "filtered_count": count,
+            "item_count": min(size, count - start),
             "items": await self._shown(matching, query, slice(start, start + size)),
             "page": number,
-            "page_count": -(-len(matching) // size),
+            "page_count": -(-count // size),
             "page_size": size,
-            "total_count": len(rows),
+            "total_count": len(rows) + sum(self._omitted),
         }
 
     async def _filter(self, rows: list[Row], query: Mapping[str, str]) -> list[Row]:
@@ -180,6 +184,13 @@ def columns_of(item: Shown, columns: str) -> Shown:
             inner = inner.setdefault(name, {})
         inner[last] = value
     return selected
+
+
+def rows_needed(query: Mapping[str, str]) -> int | None:
+    """How many of the first rows whose name contains `name` a page in the default order needs. None: all rows."""
+    is_plain = not query.get("sort") and "true" not in (query.get("sort_reverse"), query.get("use_regex"))
+    page = _read_page(query) if is_plain and not _is_export(query) else None
+    return None if page is None else page[0] * page[1]
 
 
 def _is_export(query: Mapping[str, str]) -> bool:

@@ -135,3 +135,19 @@ def test_queue_names_its_consumers_only(api: ApiDriver) -> None:
     assert _names(api, "queues/%2F/other/consumers", "guest", "consumer_tag") == ["o"]
     assert _names(api, "queues/%2F/other/consumers", "ann", "consumer_tag") == []
     assert api("GET", "queues/%2F/none/consumers").status == 404
+
+
+@pytest.mark.parametrize("user", ["guest", "anna"])
+def test_page_in_the_default_order_needs_only_its_own_rows(user: str) -> None:
+    """With `sort=vhost` the order is the same, and the nodes send all rows."""
+    api = ApiDriver()
+    api.add_user("anna", "management", vhost="/")
+    for number in range(24):
+        api.connect("anna" if number % 2 else "guest")
+    asked: list[int] = []
+    socket_of = api.here.socket_of
+    api.here.socket_of = lambda conn: asked.append(conn) or socket_of(conn)  # type: ignore[func-returns-value]  # a spy
+    path = "connections?page=2&page_size=3&name=T%201"
+    page = api("GET", path, user=user).json
+    assert (len(asked), len(page["items"])) == (6, 3)
+    assert page == api("GET", f"{path}&sort=vhost", user=user).json

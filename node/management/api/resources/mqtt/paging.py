@@ -13,6 +13,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.responses.pagination import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
 from node.management.ports import UnansweredError
 from node.session.client import Row
+from node.system.cooperative import yield_to_loop
 
 PAGE_CHARACTERS_MAX: Final = 1 << 20
 """Of the texts in a page. The last item may exceed it."""
@@ -57,5 +58,6 @@ async def read_page(request: ApiRequest, shard: int, command: Callable[[int], Pa
     if not request.node.core.mqtt.is_ready(shard):
         raise UnansweredError(f"shard {shard} is not ready for MQTT: see `warren status`")
     page = await request.node.changes.read(shard, command)
+    await yield_to_loop()  # the replies of all shards may come in one turn
     assert isinstance(page, bytes), page
     return page

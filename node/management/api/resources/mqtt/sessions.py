@@ -16,7 +16,7 @@ from cluster.roster import node_name_of
 from node.broker.metadata.subscriptions import Subscription, session_queue_name
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.commands.pages import SessionInfo, decode_sessions
-from node.broker.queues.mqtt.queries import PAGE_BYTES_MAX
+from node.broker.queues.mqtt.queries import PAGE_BYTES_MAX, PAGE_ITEMS_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import takes
 from node.management.api.request import ApiRequest, Tag
@@ -29,10 +29,11 @@ from node.management.stats.mqtt import FILTERS_MAX
 from node.session.access_control import access_error
 from node.session.client import Row
 from node.session.token_scopes import Identity
-from node.system.cooperative import map_cooperatively, yield_if_due, yield_to_loop
+from node.system.cooperative import map_cooperatively, yield_if_due
 
-SHARD_ROWS_MAX: Final = 250
-"""Sessions that one command reads."""
+FIRST_ROWS: Final = 128
+SHARD_ROWS_MAX: Final = PAGE_ITEMS_MAX
+"""Sessions that the first command reads of a shard, and that later ones do. Each visits all of the shard's."""
 BATCH_SIZE: Final = 128
 """Sessions about which their nodes are asked at once."""
 SEPARATOR: Final = "\0"
@@ -121,13 +122,13 @@ async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerato
     waiting: list[SessionInfo] = []
 
     async def read(shard: int) -> None:
-        command = partial(mqtt_commands.list_sessions, vhost=uid, after=reached[shard], count=SHARD_ROWS_MAX)
+        count = FIRST_ROWS if reached[shard] == after else SHARD_ROWS_MAX
+        command = partial(mqtt_commands.list_sessions, vhost=uid, after=reached[shard], count=count)
         page = await read_page(request, shard, command)
-        await yield_to_loop()  # the replies of all shards may come in one turn
         sessions = decode_sessions(page)
         waiting.extend(filter(is_visible, sessions))
         reached[shard] = sessions[-1].client_id if sessions else ""
-        if len(sessions) < SHARD_ROWS_MAX and len(page) < PAGE_BYTES_MAX:
+        if len(sessions) < count and len(page) < PAGE_BYTES_MAX:
             del reached[shard]
 
     while reached:

@@ -53,6 +53,7 @@ def test_lists_are_empty_before_the_first_client(api: ApiDriver) -> None:
 
 
 def test_pages_merge_all_home_shards(fleet: Fleet, api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sessions, "FIRST_ROWS", 1)
     for module, name in ((sessions, "SHARD_ROWS_MAX"), (sessions, "FILTERS_MAX"), (mqtt, "FILTERS_MAX")):
         monkeypatch.setattr(module, name, 2)
     names = [f"d{number:02}" for number in range(14)]
