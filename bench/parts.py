@@ -112,6 +112,6 @@ PARTS = {
         lambda run: scaling.measure_processes(run.plan),
         partial(scaling.capacity_table, goal=scaling.PROCESSES_GOAL),
     ),
-    "mqtt": Part(Plan(5, 1.0, 0.2), measure_mqtt, mqtt_table),
+    "mqtt": Part(Plan(3, 1.0, 0.2), measure_mqtt, mqtt_table),
     "workloads": Part(Plan(3, 3.0, 1.0, only=PUBLISHED), measure_workloads, report.workload_table),
 }
