@@ -1,6 +1,7 @@
 """MQTT.js under Node, and in Chromium as a part of the example greenhouse."""
 
 import contextlib
+import re
 import shutil
 import subprocess
 import threading
@@ -14,6 +15,7 @@ import pytest
 from integration.examples.programs import EXAMPLES, Watched, install_modules
 from integration.harness import HOST, READY_S_MAX
 from integration.mqtt.cluster import MqttCluster, port
+from integration.mqtt.device import Device
 from integration.page.browser import CHROMIUM, needs_browser
 
 pytestmark = pytest.mark.skipif(not shutil.which("npm"), reason="there is no npm")
@@ -42,6 +44,21 @@ def test_bursts_keep_their_order_from_websocket_to_tcp(cluster: MqttCluster, ver
     run(
         "mqtt_js.mjs", version, f"mqtt://{HOST}:{port(first)}", f"ws://{HOST}:{port(second, 'web_mqtt')}/mqtt"
     )
+
+
+def test_example_of_the_manual_resumes_its_session(
+    cluster: MqttCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    install_modules()
+    monkeypatch.setenv("NODE_PATH", str(EXAMPLES / "node_modules"))
+    (program,) = re.findall(r"```js\n(.*?)```", (EXAMPLES.parent / "docs/mqtt.md").read_text(), re.DOTALL)
+    script = tmp_path / "door.js"
+    script.write_text(program.replace("[1883, 1884, 1885]", str([port(node) for node in cluster.nodes])))
+    with Watched("", str(script)) as door, Device(cluster.nodes[2]) as publisher:
+        assert door.first == "subscribed"
+        Device(cluster.nodes[0], "door-17", is_kept=True).close()  # ends its connection
+        publisher.publish("doors/17/lock", b"open")
+        assert door.line() == "doors/17/lock: open"
 
 
 @needs_browser
