@@ -24,13 +24,9 @@ class MqttCluster(Cluster):
         super().__init__(directory, 3, settings, is_relayed=is_relayed)
 
     def _write(self, node: Node, settings: Mapping[str, object]) -> None:
+        certificate, key = self.ca.make(node.name, (HOST, "localhost"))
+        files = {"tls_certificate_file": certificate, "tls_key_file": key, "tls_ca_file": self.ca.file}
+        lines = {name: str(file) for name, file in files.items()}
         if node in self.nodes:
-            certificate, key = self.ca.make(node.name, (HOST, "localhost"))
-            settings = {
-                **{listener: f"{HOST}:{port(node, listener)}" for listener in LISTENERS},
-                "tls_certificate_file": str(certificate),
-                "tls_key_file": str(key),
-                "tls_ca_file": str(self.ca.file),
-                **settings,
-            }
-        super()._write(node, settings)
+            lines |= {listener: f"{HOST}:{port(node, listener)}" for listener in LISTENERS}
+        super()._write(node, {**lines, **settings})

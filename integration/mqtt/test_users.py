@@ -89,7 +89,7 @@ def test_permissions_on_the_exchange(node: Node) -> None:
 
 def test_topic_permissions_confine_each_device_to_its_client_id(node: Node) -> None:
     login = tenant(node, "fleet")
-    own = r"^cars\.{client_id}\."
+    own = "^cars[.]{client_id}[.]"
     node.api("PUT", "topic-permissions/fleet/fleet", {"exchange": "amq.topic", "write": own, "read": own})
     with Device(node, "car1", login=login) as one, Device(node, "car2", login=login) as other:
         assert one.subscribe("cars/car1/#") == "Granted QoS 1"
