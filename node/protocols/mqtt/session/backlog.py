@@ -75,11 +75,15 @@ class Backlog:
         while items:
             item = items[0]
             if isinstance(item, Replay):
-                if not item.is_done:
-                    self._read_page(item)
-                    break
-                self._pop()
-            elif item.header.is_expired(session.service.node.cluster_ms()):
+                if item.is_done:
+                    self._pop()
+                    continue
+                if not self._may_write():
+                    session.stall(self)
+                    return False
+                self._read_page(item)
+                break
+            if item.header.is_expired(session.service.node.cluster_ms()):
                 self._pop()
             elif not self._may_write():
                 session.stall(self)
@@ -128,13 +132,18 @@ class Backlog:
                     for header, payloads, options in replay.take(page)
                 ])  # fmt: skip
                 self.flush()
+                if self._is_crowded() and self._is_full():
+                    self._give_up()
 
         replay.request(session.requests.issue(Callback(received, session), replay.shard, has_deadline=False))
 
-    def _is_full(self) -> bool:
+    def _is_crowded(self) -> bool:
         service = self.session.service
-        is_crowded = service.counters.backlog_bytes > service.context.options.budget_bytes_max
-        return self.size_bytes >= (CROWDED_BYTES_MAX if is_crowded else service.options.backlog_bytes_max)
+        return service.counters.backlog_bytes > service.context.options.budget_bytes_max
+
+    def _is_full(self) -> bool:
+        bytes_max = self.session.service.options.backlog_bytes_max
+        return self.size_bytes >= (CROWDED_BYTES_MAX if self._is_crowded() else bytes_max)
 
     def _give_up(self) -> None:
         text = f"{self.size_bytes} bytes of messages wait for the client: take them faster, or use a kept session"

@@ -41,6 +41,8 @@ VERSION_5: Final = 5
 UNNUMBERED: Final = -1
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
+BATCH_RUNS_MAX: Final = 2_000
+"""A batch with so many is all that its client gets of a turn. Each run may take some 50 microseconds."""
 SUBMITTED_BYTES_MAX: Final = 8 << 20
 """After so many bytes, a batch waits for the groups. With topic aliases, one read can be gigabytes of records."""
 QUEUE_FULL: Final = "a queue is full and refuses messages, or the node of a subscriber is out of reach"
@@ -92,6 +94,10 @@ class Batch:
             return
         step = max(len(payloads) * RUN_BYTES_MAX_DEFAULT // run.size_bytes, 1)
         self.runs += [run.part(start, start + step) for start in range(0, len(payloads), step)]
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.runs) >= BATCH_RUNS_MAX
 
     def extend(self, other: "Batch") -> None:
         self.runs += other.runs
@@ -175,6 +181,9 @@ class Publishing:
             self.session.release(batch.size_bytes)
         if refusal is not None:
             raise refusal
+        if batch.is_full:
+            self.session.service.await_turn(self.session.request(METADATA_GROUP))
+            yield
 
     # The steps
 

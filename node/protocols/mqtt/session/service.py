@@ -66,6 +66,7 @@ class MqttService:
         self.queue_arguments = {"x-max-length": options.session_messages_max}
         self._is_joining = False
         self._waiting: list[int] = []  # requests that the next tick answers
+        self._next_turn: list[int] = []
         frontend.effect_handlers |= {
             Announced: self.interest.receive,
             Inbound: self.fan_out.receive,
@@ -105,6 +106,9 @@ class MqttService:
     def await_tick(self, request_id: int) -> None:
         self._waiting.append(request_id)
 
+    def await_turn(self, request_id: int) -> None:
+        self._next_turn.append(request_id)
+
     def _wake(self) -> None:
         waiting, self._waiting = self._waiting, []
         for request_id in waiting:
@@ -119,10 +123,14 @@ class MqttService:
             self._wake()
 
     def has_pending_work(self) -> bool:
-        return bool(self.fan_out.pending or self.interest.has_news)
+        return bool(self.fan_out.pending or self.interest.has_news or self._next_turn)
 
     def step(self) -> None:
         """Call this once a turn, before the output is taken."""
+        if self._next_turn:
+            waiting, self._next_turn = self._next_turn, []
+            for request_id in waiting:
+                self.context.requests.answer(request_id, None)
         if self.fan_out.sent or self.fan_out.pending:
             self.fan_out.step()
         if self.interest.has_news:

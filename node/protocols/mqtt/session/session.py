@@ -73,7 +73,7 @@ class Requests(Sequencer[Request]):
 
     def _overtakes(self, event: Request) -> bool:
         last = self._waiting[-1] if self._waiting else None
-        if not (isinstance(event, Batch) and isinstance(last, Batch)):
+        if not (isinstance(event, Batch) and isinstance(last, Batch)) or last.is_full:
             return False
         last.extend(event)
         return True
@@ -187,6 +187,9 @@ class MqttSession(ClientSession):
                 if batch or self.script.is_busy or not self.publishing.deliver_at_once(event):
                     batch = batch or Batch()
                     batch.add(event)
+                    if batch.is_full:
+                        self._submit(batch)
+                        batch = None
             elif type(event) is Acks and event.kind is not PacketType.PUBREL:
                 self._acknowledged(event)
             elif not (type(event) is Acks and self.publishing.release_at_once(event.packet_ids)):

@@ -89,6 +89,7 @@ class Shares:
 
     def _on_cancel(self, consumer: QueueConsumer) -> None:
         text = f"queue '{consumer.queue}' of a shared subscription is deleted, or a delivery has timed out"
+        self._session.log(text)
         self._session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, text))
 
     def close(self) -> None:

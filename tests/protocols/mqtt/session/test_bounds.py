@@ -9,7 +9,8 @@ import pytest
 from cluster.replication.envelope import Health
 from node.broker.queues.mqtt import queries
 from node.broker.topics.topic_tree import TopicTree
-from node.protocols.mqtt.session import fan_out, subscriptions
+from node.protocols.mqtt.session import backlog, fan_out, subscriptions
+from node.protocols.mqtt.session.publishing import BATCH_RUNS_MAX
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 
@@ -71,6 +72,35 @@ def test_waiting_message_holds_no_list_of_subscribers(fleet: Fleet, monkeypatch:
     frontend.receive(leaving.socket.conn, wire.unsubscribe(2, "t"))
     publisher.send(PING)
     assert (staying.messages(), leaving.messages()) == ([("t", b"x")], [])
+
+
+def test_burst_to_many_topics_is_spread_over_turns(fleet: Fleet) -> None:
+    subscriber, publisher = fleet.subscriber("#"), fleet.connect()
+    topics, frontend = [str(number) for number in range(2 * BATCH_RUNS_MAX + 1)], fleet.cores[1].frontend
+    frontend.receive(publisher.socket.conn, b"".join(map(wire.publish, topics)) + wire.disconnect())
+    assert frontend.counters.vhost("/").deliver_no_ack == BATCH_RUNS_MAX
+    publisher.send(PING)
+    assert [topic for topic, _ in subscriber.messages()] == topics
+
+
+def test_no_retained_message_is_read_for_a_client_that_does_not_read(fleet: Fleet) -> None:
+    fleet.connect().publish("r", bytes(10_000), retain=True)
+    device = fleet.connect()
+    device.socket.set_writable(is_writable=False)
+    device.subscribe(("r", 0))
+    assert fleet.cores[1].mqtt.counters.backlog_bytes < 1_000
+    device.socket.set_writable(is_writable=True)
+    assert len(device.send()) == 1
+
+
+def test_unacknowledged_retained_messages_end_a_session_on_a_crowded_node(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backlog, "CROWDED_BYTES_MAX", 1_000)
+    fleet.connect().send(*[wire.publish(topic, bytes(10_000), qos=1, retain=True) for topic in "ab"])
+    device, service = fleet.connect(properties={"receive_maximum": 1}), fleet.cores[1].mqtt
+    service.counters.backlog_bytes += service.context.options.budget_bytes_max
+    assert kinds(device.send(wire.subscribe(1, ("#", 1))))[-1] == ("DISCONNECT", 0x97)
 
 
 def test_alarm_blocks_publishers_but_no_subscribers(fleet: Fleet) -> None:
