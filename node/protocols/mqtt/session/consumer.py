@@ -32,7 +32,9 @@ CONSUMER_TAG: Final = "mqtt"
 SHARE_WINDOW_MAX: Final = 100
 """Messages that one member of a shared subscription holds. More would wait behind a slow one."""
 UNMATCHED: Final = Options(2)
-"""For a message that no filter matches: the client has unsubscribed since, or it has come by a binding."""
+"""For a message that no filter matches: the client has unsubscribed since, or it has come by a binding.
+
+A delivery that has begun may have done so at QoS 2. Any other has `unmatched_qos` at most."""
 
 
 class QueueConsumer(ClientConsumer):
@@ -107,6 +109,8 @@ class QueueConsumer(ClientConsumer):
             has_begun = (
                 piece.redelivered and self._repeats_ids
             )  # then it must end, even if the message has expired
+            if options is UNMATCHED and not has_begun:
+                options = Options(self.unmatched_qos)
             if options is None or (header.is_expired(now_ms) and not has_begun):
                 self.ack(first, last)
             elif header.qos and options.qos:
@@ -160,6 +164,7 @@ class QueueConsumer(ClientConsumer):
     # What differs between the two kinds
 
     _repeats_ids = False
+    unmatched_qos = 1
 
     def _options(
         self, header: "Header", payloads: list[bytes], index: int
@@ -251,7 +256,7 @@ class SessionConsumer(QueueConsumer):
         first_new_id: the deliveries below this id are inherited; 0: not known yet.
     """
 
-    __slots__ = ("_live", "_reads", "copies", "filters", "first_new_id")
+    __slots__ = ("_live", "_reads", "_removed_qos", "copies", "filters", "first_new_id")
     _repeats_ids = True
 
     def __init__(
@@ -259,6 +264,7 @@ class SessionConsumer(QueueConsumer):
     ) -> None:
         super().__init__(outbound, queue, WINDOW_MAX, on_cancel)
         self.first_new_id = 0
+        self._removed_qos = -1  # the highest of the filters that this connection has removed
         self.filters: FilterTrie[int, Subscription] = FilterTrie()  # each under the key 0
         self.copies = 0
         # While there are any: the log indexes after which they were read, and by topic the index and a checksum of the
@@ -270,6 +276,16 @@ class SessionConsumer(QueueConsumer):
     def first_unsent(self) -> int:
         """The deliveries from this id on were never sent to the client; 0: not known."""
         return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
+
+    @property
+    def unmatched_qos(self) -> int:  # type: ignore[override]  # nobody writes it
+        """A client must not get a higher QoS than it has asked for: it may not implement that."""
+        return 1 if self._removed_qos < 0 else self._removed_qos
+
+    def remove(self, topic_filter: str) -> None:
+        if (removed := self.filters.get(topic_filter)) is not None:
+            self._removed_qos = max(self._removed_qos, removed[0].qos)
+            self.filters.remove(topic_filter, 0)
 
     def expect_copies(self, count: int, read_after: int) -> None:
         """What is in the queue up to the log index `read_after` is not newer than these copies."""
@@ -296,7 +312,7 @@ class SessionConsumer(QueueConsumer):
     def _options_of_share(self, uid: int) -> "Subscription | Options":
         queue, filters = self.session.node.metadata.mqtt.queue(uid), self.session.subscriptions.filters
         return next(
-            (filters[share] for share in (queue.filters if queue else ()) if share in filters), UNMATCHED
+            (filters[share] for share in (queue.filters if queue else ()) if share in filters), Options(2)
         )
 
     def _is_overtaken(self, topic: str, payloads: list[bytes], index: int) -> bool:

@@ -342,7 +342,7 @@ class KeptSubscriptions(Subscriptions):
         yield from self._await_peers(self.session.node.metadata.revision)
         assert self._consumer is not None, "there was a filter"
         for topic_filter in removed:
-            self._consumer.filters.remove(topic_filter, 0)
+            self._consumer.remove(topic_filter)
 
     def _use(self, filters: Mapping[str, Subscription]) -> None:
         assert self._consumer is not None, "it is attached first"

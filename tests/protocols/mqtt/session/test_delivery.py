@@ -113,6 +113,18 @@ def test_failover_repeats_each_delivery_where_it_stood(nodes: int) -> None:
         assert repeated == [("PUBREL", released, False), ("PUBLISH", unanswered, True)]
 
 
+@pytest.mark.parametrize("qos", [0, 1, 2])
+def test_message_that_outlasts_its_filter_keeps_its_qos(qos: int) -> None:
+    fleet = Fleet(1)
+    device = fleet.kept("a")
+    device.subscribe(("t", qos))
+    device.socket.set_writable(is_writable=False)
+    fleet.connect().publish("t", qos=2)
+    device.send(wire.unsubscribe(2, "t"))
+    device.socket.set_writable(is_writable=True)
+    assert [each.qos for each in device.send()] == [qos]
+
+
 def test_unsent_messages_are_no_duplicates(fleet: Fleet) -> None:
     device = fleet.kept("a", properties={"receive_maximum": 1})
     device.subscribe(("t", 1))
