@@ -332,7 +332,7 @@ class Config(BaseSettings):
         description="seconds for which an MQTT session is kept without its client, at most; MQTT 3 always gets this",
     )
     mqtt_session_messages_max: int = Field(
-        200_000,
+        300_000,
         ge=1,
         le=(1 << 31) - 1,
         description="largest number of messages that wait for a new kept MQTT session; the oldest are dropped",

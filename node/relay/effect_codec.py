@@ -65,7 +65,7 @@ def _encode_reply(
         numbers += (STATE, request_id, *value)
     elif isinstance(value, SessionOpened):
         numbers += (OPENED, request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
-        numbers += (len(value.released), *value.released, value.has_will_pending)
+        numbers += (len(value.released), *value.released, value.has_will_pending, value.generation)
     elif isinstance(value, bytes | Rope):
         numbers += (BLOB, request_id, len(blobs))
         blobs.append(bytes(value))
@@ -108,7 +108,7 @@ def _opened(take: Next) -> Reply:
     request_id, head = take(), (take(), bool(take()), take(), take())
     received = tuple([(take(), take()) for _ in range(take())])
     released = tuple([take() for _ in range(take())])
-    return Reply(request_id, SessionOpened(*head, received, released, bool(take())))
+    return Reply(request_id, SessionOpened(*head, received, released, bool(take()), take()))
 
 
 _PLAIN_TAGS: Final[dict[type, int]] = {

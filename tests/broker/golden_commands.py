@@ -295,7 +295,15 @@ def _subscribe(rng: random.Random) -> Parts:
     added, removed = dict.fromkeys(rng.sample(filters, 2), options), rng.sample(filters, 1)
     vhost, client_id, session = rng.choice("///a"), _name(rng), rng.randint(1, 3)
     return changes.subscribe(
-        1, vhost, client_id, session, group=1, arguments={}, added=added, removed=removed
+        1,
+        vhost,
+        client_id,
+        session,
+        generation=rng.randrange(3),
+        group=1,
+        arguments={},
+        added=added,
+        removed=removed,
     )
 
 

@@ -33,7 +33,7 @@ EFFECTS = [
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),
     Reply(12, SessionOpened(1 << 59, True, 7, 9, ((3, 8), (1, 7)), (65535, 2), has_will_pending=False)),
-    Reply(13, SessionOpened(1, False, 0, 1, (), (), has_will_pending=True)),
+    Reply(13, SessionOpened(1, False, 0, 1, (), (), has_will_pending=True, generation=9)),
     Reply(14, b""),
     Reply(15, b"page"),
     TakenOver(16, is_deleted=True),

@@ -100,7 +100,7 @@ FIELDS: dict[int, str] = {
     ChangeKind.SET_PARAMETER: "Qssss",
     ChangeKind.CLEAR_PARAMETER: "Qsss",
     ChangeKind.JOIN_MQTT: "QQ",
-    ChangeKind.SUBSCRIBE: "QssQQxsxs",
+    ChangeKind.SUBSCRIBE: "QssQQQxsxs",
     ChangeKind.DECLARE_SHARE: "QssQx",
 }
 """The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""
@@ -390,12 +390,13 @@ def subscribe(
     client_id: str,
     session: int,
     *,
+    generation: int,
     group: int,
     arguments: Arguments,
     added: Mapping[str, Subscription],
     removed: Sequence[str],
 ) -> Parts:
-    """Change the filters of a kept session. Reply: its QueueRecord, or 404, 405 (a newer session has the queue), 406.
+    """Change the filters of a kept session. Reply: its QueueRecord, or 404, 405 (it has a newer connection), 406.
 
     The session's first command declares its queue, in place of any other of that name. Raises 406 here for an invalid
     filter to add.
@@ -407,7 +408,7 @@ def subscribe(
     options = b"".join([_SIZE.pack(subscription.pack()) for subscription in added.values()])
     filters = ("\0".join(added), options, "\0".join(filter(is_valid_filter, removed)))
     queue = (group, encode_table(arguments))
-    return _command(ChangeKind.SUBSCRIBE, request_id, vhost, client_id, session, *queue, *filters)
+    return _command(ChangeKind.SUBSCRIBE, request_id, vhost, client_id, session, generation, *queue, *filters)
 
 
 def declare_share(

@@ -133,7 +133,7 @@ FIELDS: dict[int, str] = {
     RowKind.PARAMETER: "ssss",
     RowKind.MQTT_SHARDS: "Q",
     RowKind.MQTT_NODE: "Q",
-    RowKind.MQTT_QUEUE: "QsQ",
+    RowKind.MQTT_QUEUE: "QsQQ",
     RowKind.SUBSCRIPTION: "QsQ",
 }
 """The fields of each kind of row, in the letters of `changes.FIELDS`."""

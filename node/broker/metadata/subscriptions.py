@@ -41,6 +41,7 @@ class MqttQueue:
         client_id: empty for a shared subscription.
         session: the session's uid in its home shard; 0 for a shared subscription.
         filters: as the client wrote them, oldest first.
+        generation: of the newest connection that has written them. Older ones may not any more.
     """
 
     uid: int
@@ -48,6 +49,7 @@ class MqttQueue:
     client_id: str
     session: int
     filters: dict[str, Subscription] = field(default_factory=dict)
+    generation: int = 0
 
 
 class SubscriptionsChanged(NamedTuple):

@@ -25,7 +25,7 @@ class MqttOptions:
     logs_in_by_certificate: bool = False
     vhost: str = "/"
     session_expiry_s_max: int = 7 * 86_400
-    session_messages_max: int = 200_000
+    session_messages_max: int = 300_000
     backlog_bytes_max: int = 32 << 20
     retained_count_max: int = 250_000
     retained_bytes_max: int = 256 << 20

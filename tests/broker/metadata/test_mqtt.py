@@ -30,7 +30,15 @@ ONE = Subscription(1)
 def subscribe(client_id, *filters, session=5, vhost="/", options=ONE, removed=(), arguments=None):
     added = dict.fromkeys(filters, options)
     return changes.subscribe(
-        1, vhost, client_id, session, group=2, arguments=arguments or {}, added=added, removed=removed
+        1,
+        vhost,
+        client_id,
+        session,
+        generation=0,
+        group=2,
+        arguments=arguments or {},
+        added=added,
+        removed=removed,
     )
 
 

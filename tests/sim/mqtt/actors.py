@@ -63,7 +63,6 @@ class Subscriber(MqttClient):
         self.spans: dict[str, Span] = {}
         self._by_identifier: list[Span] = []
         self._asked = ""  # the filter of the request that has no answer yet
-        self._doubtful: set[str] = set()  # filters whose UNSUBSCRIBE an old connection may still carry out
 
     @property
     def is_idle(self) -> bool:
@@ -100,7 +99,7 @@ class Subscriber(MqttClient):
             self.history.subscribed(self.spans[asked])
             # A session that may expire is owed nothing. A share is owed messages for its steady member.
             is_passing = 0 < self.expiry_s < KEPT_S or (self.group is not None and self.is_fickle)
-            if is_passing or asked in self._doubtful:
+            if is_passing:
                 self.history.end(self.spans[asked])
 
     def _end(self, topic_filter: str) -> None:
@@ -108,8 +107,6 @@ class Subscriber(MqttClient):
             self.history.end(span)
 
     def gone(self) -> None:
-        if self._asked and self._asked not in self.spans and self.expiry_s:
-            self._doubtful.add(self._asked)
         for topic_filter, span in list(self.spans.items()):
             if self.expiry_s != KEPT_S or not span.is_acked:
                 self._end(topic_filter)

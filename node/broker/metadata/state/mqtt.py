@@ -83,13 +83,20 @@ class Mqtt:
         if node in self.nodes:
             self._context.rows.drop(RowKind.MQTT_NODE, self.nodes.pop(node))
 
-    def put_queue(self, uid: int, queue_uid: int, client_id: str, session: int) -> MqttQueue:
+    def put_queue(
+        self, uid: int, queue_uid: int, client_id: str, session: int, generation: int = 0
+    ) -> MqttQueue:
         record = self._topology.queue_by_uid(queue_uid)
         assert record is not None, "the queue's own row comes first"
         queue = self._queues[record.uid] = MqttQueue(record.uid, record.vhost, client_id, session)
         self._queue_rows[record.uid] = uid
-        self._context.rows.put(RowKind.MQTT_QUEUE, uid, (record.uid, client_id, session))
+        self.put_generation(queue, generation)
         return queue
+
+    def put_generation(self, queue: MqttQueue, generation: int) -> None:
+        queue.generation = generation
+        row = (queue.uid, queue.client_id, queue.session, generation)
+        self._context.rows.put(RowKind.MQTT_QUEUE, self._queue_rows[queue.uid], row)
 
     def change_filters(
         self, meta: Meta, queue: MqttQueue, added: Mapping[str, Subscription], removed: Iterable[str]

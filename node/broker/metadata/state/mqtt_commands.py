@@ -49,6 +49,7 @@ class MqttCommands:
         vhost: str,
         client_id: str,
         session: int,
+        generation: int,
         group: int,
         arguments: bytes,
         added: str,
@@ -61,11 +62,12 @@ class MqttCommands:
         subscriptions, name = decode_subscriptions(added, options), session_queue_name(client_id)
         record = self._topology.queue(vhost, name)
         queue = self._mqtt.queue(record.uid) if record is not None else None
-        if queue is not None and queue.session > session:
-            raise ResourceLocked(f"{describe_queue(vhost, name)} belongs to a newer session")
+        if queue is not None and (queue.session, queue.generation) > (session, generation):
+            raise ResourceLocked(f"{describe_queue(vhost, name)} belongs to a newer connection")
         if record is None or queue is None or queue.session < session:
             record = self._declare(meta, vhost, name, group, arguments)
             queue = self._mqtt.put_queue(self._context.new_uid(meta), record.uid, client_id, session)
+        self._mqtt.put_generation(queue, generation)
         self._mqtt.change_filters(meta, queue, subscriptions, decode_filters(removed))
         self._context.new_uid(meta)
         return record

@@ -48,6 +48,7 @@ def open_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
             tuple((session.received or {}).items()),
             tuple(session.released or ()),
             has_will_pending=client in engine.mqtt.wills.pending,
+            generation=meta.ts,
         )
         engine.effects.reply(meta, command.request_id, opened)
 

@@ -82,7 +82,7 @@ def _open_session(session: "MqttSession", vhost: str, packet: "Connect") -> None
 
     def answered(value: object) -> None:
         if isinstance(value, SessionOpened):
-            session.uid = value.session
+            session.uid, session.generation = value.session, value.generation
             session.service.sessions[session.id] = session
         if session.ended:
             end_connection(session, 0)

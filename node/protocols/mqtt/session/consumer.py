@@ -106,9 +106,8 @@ class QueueConsumer(ClientConsumer):
             session.traffic.redeliver += piece.count
         for header, payloads in unpack_records(data, offset, piece.count):
             options, last = self._options(header, payloads, piece.index), first + len(payloads) - 1
-            has_begun = (
-                piece.redelivered and self._repeats_ids
-            )  # then it must end, even if the message has expired
+            # A delivery that has begun must end, even if the message has expired.
+            has_begun = piece.redelivered and self._repeats_ids
             if options is UNMATCHED and not has_begun:
                 options = Options(self.unmatched_qos)
             if options is None or (header.is_expired(now_ms) and not has_begun):

@@ -91,13 +91,14 @@ class MqttSession(ClientSession):
     Attributes:
         home: the shard that has the session, and the queue of a kept one.
         uid: of the session there; 0: not opened yet, or closed.
+        generation: of this connection; see `SessionOpened`.
         is_kept: its messages go through a queue, and its QoS 2 state is in the home shard.
         has_will: the end of the connection makes the will due.
     """
 
     __slots__ = (
-        "_outbound", "_publishing", "_subscriptions", "certified_user", "expiry_s", "has_will", "home", "is_kept",
-        "is_websocket", "mqtt", "script", "service", "uid",
+        "_outbound", "_publishing", "_subscriptions", "certified_user", "expiry_s", "generation", "has_will", "home",
+        "is_kept", "is_websocket", "mqtt", "script", "service", "uid",
     )  # fmt: skip
 
     client_id: str
@@ -120,7 +121,7 @@ class MqttSession(ClientSession):
         self.is_websocket = is_websocket
         self.script = Requests(self)
         self.client_id = ""
-        self.home = self.uid = self.expiry_s = 0
+        self.home = self.uid = self.generation = self.expiry_s = 0
         self.is_kept = self.has_will = False
         self._outbound: Outbound | None = None
         self._publishing: Publishing | None = None

@@ -293,9 +293,8 @@ class KeptSubscriptions(Subscriptions):
             yield from self._attach(record)
             yield from self._drop_forbidden(errors)
             self._use(self.filters)
-        elif (
-            queue_uid
-        ):  # the home shard ends the session with its queue, and the client's next attempt starts anew
+        elif queue_uid:
+            # The home shard ends the session with its queue, and the client's next attempt starts anew.
             session.node.submit(
                 session.home, commands.delete_queue(0, queue_uid, if_unused=False, if_empty=False)
             )
@@ -325,13 +324,15 @@ class KeptSubscriptions(Subscriptions):
         if self._consumer is not None:
             self._consumer.is_held = True
         known = self.session.node.metadata.mqtt.queue(self.queue_uid)
-        changed = {
-            key: value for key, value in added.items() if known is None or known.filters.get(key) != value
-        }
-        if changed:
-            yield from self._commit(changed, ())
-            self._use(changed)
-        # Also without a change: the last connection may have added the filter, and ended before its SUBACK.
+        is_new = known is None or any(known.filters.get(key) != value for key, value in added.items())
+        if is_new and self.session.context.pressure.is_low_on_memory:
+            raise Refusal(
+                Reason.SERVER_BUSY, "low on memory: no new filters of kept sessions until the alarm ends"
+            )
+        # An UNSUBSCRIBE of an earlier connection may be on its way, until a write of this one makes it void.
+        if is_new or (known is not None and known.generation != self.session.generation):
+            yield from self._commit(added, ())
+        self._use(added)
         yield from self._await_peers(self.session.node.metadata.revision)
         if retained:
             yield from self._copy_retained(Replay(self.session.service, self.session.vhost, retained))
@@ -354,10 +355,6 @@ class KeptSubscriptions(Subscriptions):
 
     def _commit(self, added: Mapping[str, Subscription], removed: Sequence[str]) -> "Script":
         session, metadata = self.session, self.session.node.metadata
-        if added and session.context.pressure.is_low_on_memory:
-            raise Refusal(
-                Reason.SERVER_BUSY, "low on memory: no new filters of kept sessions until the alarm ends"
-            )
         other = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
         is_foreign = other is not None and metadata.mqtt.queue(other.uid) is None
         if other is not None and is_foreign and (error := queue_error(session, other.name, "configure")):
@@ -367,6 +364,7 @@ class KeptSubscriptions(Subscriptions):
             session.vhost,
             session.client_id,
             session.uid,
+            generation=session.generation,
             group=session.home,
             arguments=session.service.queue_arguments,
             added=added,
