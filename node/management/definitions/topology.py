@@ -49,7 +49,7 @@ _IN_EVERY_VHOST = {
 }
 """The standard exchanges of AMQP 0-9-1 with their types."""
 _OF_MQTT_SESSION = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+")
-"""RabbitMQ exports these queues without their sessions. As plain queues they would fill, and nobody would consume."""
+"""RabbitMQ exports these queues without their sessions. They become plain queues, which nobody consumes."""
 
 
 class QueueSection(Section):
@@ -94,6 +94,8 @@ class QueueSection(Section):
         arguments = get_object(raw, "arguments")
         yield from ignored_queue_arguments(arguments)
         yield from _name_warnings(raw)
+        if _OF_MQTT_SESSION.fullmatch(raw["name"]):
+            yield "it comes without its MQTT session, so no client gets its messages: delete it"
         kind = str(raw.get("type") or "classic").removeprefix("rabbit_").removesuffix("_queue")
         if kind not in ("classic", arguments.get(TYPE)):
             yield f"'type' is not read: the argument {TYPE} sets the type"
@@ -108,10 +110,6 @@ class QueueSection(Section):
         vhost, name, arguments = entity["vhost"], entity["name"], exact_table(entity, "arguments")
         if not changes.strip_name(name):
             raise PreconditionFailed("a queue needs a name")
-        if _OF_MQTT_SESSION.fullmatch(name):
-            raise PreconditionFailed(
-                "it is part of an MQTT session: its client gets a new one when it subscribes"
-            )
         _check_name(entity, "name")
         check_queue_arguments(vhost, name, arguments, durable=entity["durable"], exclusive=False)
         commands: list[Command] = [

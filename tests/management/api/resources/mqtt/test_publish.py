@@ -67,7 +67,7 @@ def test_bad_input_gets_400(api: ApiDriver) -> None:
     assert {api("GET", f"mqtt/{path}").status for path in paths} == {400}
 
 
-def test_import_leaves_out_the_queues_of_rabbitmqs_sessions(api: ApiDriver) -> None:
+def test_import_warns_of_the_queues_of_rabbitmqs_sessions(api: ApiDriver) -> None:
     names = ("mqtt-subscription-door-17qos0", "mqtt-subscription-door-17qos1", "mqtt-subscription-log")
     binding = {"vhost": "/", "source": "amq.topic", "routing_key": "doors.#"}
     definitions = {
@@ -79,7 +79,6 @@ def test_import_leaves_out_the_queues_of_rabbitmqs_sessions(api: ApiDriver) -> N
         ],
     }
     remarks = api("POST", "definitions", definitions).json
-    assert [each["kind"] for each in remarks["left_out"]] == ["queue", "queue", "binding", "binding"]
-    assert remarks["no_effect"] == []
-    assert [each["name"] for each in api("GET", "queues").json] == [names[2]]
+    assert [each["kind"] for each in remarks["no_effect"]] == ["queue", "queue"]
+    assert remarks["left_out"] == []
     assert api("GET", "global-parameters/mqtt_port_to_vhost_mapping").json["value"] == {"1884": "/"}
