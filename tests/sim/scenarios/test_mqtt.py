@@ -92,3 +92,19 @@ def test_a_repeated_subscribe_waits_for_the_peers_too() -> None:
     publisher.publish("t", b"x", qos=1)
     fleet.wait(1_000)
     assert [each.kind for each in second.take()] == ["CONNACK", "SUBACK", "PUBLISH"]
+
+
+def test_a_connection_that_has_ended_takes_no_more_messages() -> None:
+    """Its SUBSCRIBE ends later. By then another connection may have settled them, and their entry may be gone."""
+    fleet = Fleet()
+    publisher, name = fleet.connect(), at_home_in(fleet, 1)
+    first = fleet.kept(name)
+    first.subscribe(("t", 1))
+    fleet.world.rules[1, 3].delay_ms = (300, 300)
+    first.socket.send(wire.subscribe(2, ("u", 1)))
+    publisher.publish("t", b"x", qos=1)
+    assert not first.take()
+    first.drop()
+    fleet.world.rules[1, 3].delay_ms = (0, 3)
+    fleet.wait(500)
+    assert [(each.payload, each.dup) for each in fleet.kept(name).take()] == [(b"x", False)]

@@ -91,7 +91,8 @@ class QueueConsumer(ClientConsumer):
 
     @property
     def credit(self) -> int:
-        return 0 if self.is_held else self._outbound.credit
+        """A connection that closes may have lost its deliveries to the next one."""
+        return 0 if self.is_held or self.session.mqtt.closing else self._outbound.credit
 
     def sent(self, consumer: int, count: int) -> None:
         """`Outbound` has counted them."""
