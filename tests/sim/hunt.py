@@ -15,6 +15,8 @@ from tests.cluster.raft.simulation import Simulation
 from tests.cluster.upgrades import failure as upgrade_failure
 from tests.sim.backups import failure as backup_failure
 from tests.sim.moves import failure as move_failure
+from tests.sim.mqtt.run import failure as mqtt_failure
+from tests.sim.mqtt.run import slow_link_failure
 from tests.sim.mutants import (
     backups,
     clocks,
@@ -23,6 +25,7 @@ from tests.sim.mutants import (
     general,
     members,
     moves,
+    mqtt,
     partitions,
     queues,
     read_ahead,
@@ -52,6 +55,8 @@ MUTANTS = {
     "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
+    "mqtt": mqtt.MUTANTS,
+    "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
     "backup": backups.MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
@@ -114,6 +119,8 @@ RUNS = {
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
     "moves": move_failure,
+    "mqtt": mqtt_failure,
+    "mqtt-lag": slow_link_failure,
     "relay": _relay_failure,
     "backup": backup_failure,
     "core": _core_failure,

@@ -192,6 +192,12 @@ class Faults:
             LinkRules(self.rng.choice(((20, 20), (0, 200), (0, 3_000))), is_ordered=self.rng.random() < 0.5),
         )
 
+    def slow_link_to(self, node: int) -> None:
+        if other := self._other(node):
+            self.world.note(f"n{other}", "link is slow", f"n{node}")
+            self.world.rules[other, node] = LinkRules((300, 300))
+            self._later((1_000, 3_000), lambda: self._restore_link(other, node))
+
     def small_frames_only(self, node: int) -> None:
         self._set_rules(node, LinkRules(bytes_max=400))
 

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 KEPT_S = 500_000
 """Longer than all jumps of the clocks in a run."""
 FAILURE = 0x80
-PACKET_IDS = 12
-"""So few that each names many messages."""
+PACKET_IDS = (3, 12)
+"""A client has so few that each names many messages."""
 PATIENCE_MS = 1_500
 """For CONNACK."""
 
@@ -45,6 +45,7 @@ class MqttClient:
         self.unacked: dict[int, Message | None] = {}
         self._has_session = self._is_deaf = False
         self._last_id = self._connect_ms = self._receive_max = 0
+        self._packet_ids = self.rng.choice(PACKET_IDS)
         self._acks_at_once = self.rng.random() < 0.5
         self._acks: deque[tuple[str, int]] = deque()  # that are due
         self._in_flight: set[int] = set()  # deliveries of this connection
@@ -87,7 +88,7 @@ class MqttClient:
 
     def publish(self, topic: str, qos: int, *, is_retained: bool = False) -> Message | None:
         """None: too many are in flight."""
-        packet_id = self._last_id % PACKET_IDS + 1
+        packet_id = self._last_id % self._packet_ids + 1
         if packet_id in self.unacked:
             return None
         is_resent = qos and self.expiry_s == KEPT_S
@@ -190,6 +191,7 @@ class MqttClient:
     # -- the server's packets --------------------------------------------------------------------------
 
     def _on_packet(self, socket: SimMqttClient, packet: Packet) -> None:
+        self.run.on_packet(socket.node)
         if socket is not self.socket or self._is_deaf:
             return
         self.note("gets", packet.kind, packet.packet_id, packet.reason, packet.payload, "dup" * packet.dup)

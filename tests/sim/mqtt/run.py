@@ -36,7 +36,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 class MqttRun(Run):
     def __init__(self, seed: int, mode: str = "safety", *, keep_trace: bool = False) -> None:
         super().__init__(seed, EVENTS[seed % 2], mode, keep_trace=keep_trace, has_fixed_members=seed % 2 == 1)
-        chance = random.Random(f"MQTT of {seed}")
+        self._chance = chance = random.Random(f"MQTT of {seed}")
         self.features, self.is_upgraded = [], False
         window, ids = chance.choice(((2, 5), (8, 20), (outbound.WINDOW_MAX, outbound.DERIVED_IDS)))
         self.limits.constants += [
@@ -46,6 +46,8 @@ class MqttRun(Run):
         ]
         self.limits.actor_ms = chance.choice((20, 40, 80))
         self.limits.fault_ms = max(self.limits.fault_ms, chance.choice((30, 100, 200)))
+        self.casts = chance.sample(("sessions", "retained", "shares", "wills"), 2)
+        self.crash_ratio = 0 if self.is_calm else chance.choice((0, 0.005, 0.02))
         self.clients: list[MqttClient] = []
         self._devices: list[Device] = []
         self._homes: dict[str, int] = {}  # the shard of each device
@@ -64,9 +66,8 @@ class MqttRun(Run):
         self._witness = Subscriber(self, "witness", ("#",), expiry_s=KEPT_S)
         self.actors.append(self._amqp)
         self._until(lambda: self._amqp.is_bound and self._witness.is_idle, "the witnesses are there")
-        casts = [self._cast_sessions, self._cast_retained, self._cast_shares, self._cast_wills]
-        for cast in self.rng.sample(casts, 2):
-            cast()
+        for cast in self.casts:
+            getattr(self, f"_cast_{cast}")()
         self.world.run(until_ms=self.world.now_ms + QUIET_MS)
 
     def _cast_sessions(self) -> None:
@@ -108,6 +109,18 @@ class MqttRun(Run):
         self._homes = {device.name: service.shard_of("/", device.name) for device in self._devices}
         Subscriber(self, "watcher", ("w/#",), expiry_s=0).restlessness = 0
         Subscriber(self, "brief", ("w/+",), expiry_s=1, qos=2)
+
+    def on_packet(self, node: int) -> None:
+        """A node has told a client something. It may crash right then, with all that it has not committed."""
+        if hasattr(self, "faults") and self._chance.random() < self.crash_ratio:
+            self.world.after(self._chance.choice((0, 0, 2)), lambda: self._crash(node))
+
+    def _crash(self, node: int) -> None:
+        if not self.faults.stopped and node in self.world.nodes:
+            self.changes["MQTT crashes at a packet"] += 1
+            self.faults.crash(node)
+            if self._chance.random() < 0.5:
+                self.faults.slow_link_to(node)  # so it may serve again before it has a peer's filters
 
     # -- what clients cannot see -----------------------------------------------------------------------
 
@@ -257,6 +270,14 @@ def _left(core: NodeCore) -> Iterator[str]:
 
 def run(seed: int, mode: str = "safety") -> Report:
     return MqttRun(seed, mode).execute()
+
+
+def slow_link_failure(seed: int) -> str:
+    """Connections last, but the nodes learn of things at different times."""
+    staged = MqttRun(2 * seed + 1)
+    staged.casts, staged.crash_ratio = ["sessions", "retained"], 0.002
+    staged.limits.faults, staged.limits.fault_ms = {"slow_link_to": 1}, 400
+    return staged.execute().failure
 
 
 def failure(seed: int) -> str:

@@ -22,7 +22,7 @@ Patch = pytest.MonkeyPatch
 Mutant = Callable[[Patch], None]
 
 
-def found_as(name: str) -> Callable[[Mutant], Mutant]:
+def found_as(name: str | tuple[str, ...]) -> Callable[[Mutant], Mutant]:
     def mark(mutant: Mutant) -> Mutant:
         mutant.found_as = name
         return mutant

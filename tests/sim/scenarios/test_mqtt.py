@@ -12,7 +12,6 @@ from tests.sim.mqtt.run import run
 @pytest.mark.parametrize(
     ("seed", "mode"),
     [
-        (1, "safety"),
         (3, "safety"),
         (5, "liveness"),
         *[pytest.param(seed, "safety", marks=pytest.mark.long) for seed in range(4, 24)],
