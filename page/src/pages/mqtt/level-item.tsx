@@ -24,7 +24,7 @@ export function LevelItem({ vhost, level, revision }: { vhost: string; level: Le
         <span>
           {level.retained
             ? <a href={linkTo(["mqtt", "topics"], { vhost, topic })} aria-current={topic === selected ? "true" : undefined}>{name}</a>
-            : name}
+            : <span onClick={() => setOpen(!isOpen)}>{name}</span>}
           {below > 0 && <small class="hint"> {count(below)}</small>}
         </span>
       </div>
