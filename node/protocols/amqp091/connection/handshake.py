@@ -47,6 +47,7 @@ CAPABILITIES: Final = (
 TLS_HANDSHAKE: Final = b"\x16\x03"
 """The first bytes of a TLS ClientHello."""
 
+MQTT_CONNECT: Final = b"\x10"
 EXTERNAL: Final = "EXTERNAL"
 """The client's certificate names the user (RFC 4422, appendix A)."""
 ANONYMOUS: Final = "ANONYMOUS"
@@ -103,6 +104,8 @@ def describe_header(header: bytes) -> str:
     """Why a protocol header is rejected, for the log."""
     if header.startswith(TLS_HANDSHAKE):
         return "it speaks TLS, and this port does not: see the setting amqps"
+    if header.startswith(MQTT_CONNECT) and b"MQ" in header:
+        return "it speaks MQTT, which has a port of its own: see the setting mqtt"
     return f"bad protocol header {erlang_bytes(header)}"
 
 

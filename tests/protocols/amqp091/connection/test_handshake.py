@@ -5,7 +5,7 @@ import pytest
 from node.errors import AmqpError
 from node.message.field_types import encode_table
 from node.protocols.amqp091.connection import handshake
-from node.protocols.amqp091.connection.handshake import AmqpOptions
+from node.protocols.amqp091.connection.handshake import AmqpOptions, describe_header
 from node.protocols.amqp091.wire.methods import ConnectionTuneOk
 
 OPTIONS = AmqpOptions()
@@ -78,3 +78,8 @@ def test_tune_ok_refuses(channel_max: int, frame_max: int, text: str) -> None:
 def test_tune_ok_takes_less_and_no_limit_where_there_is_none() -> None:
     handshake.check_tune_ok(OPTIONS, ConnectionTuneOk(1, 4096, 0))
     handshake.check_tune_ok(AmqpOptions(frame_max=0, channel_max=0), ConnectionTuneOk(0, 0, 0))
+
+
+def test_log_tells_an_mqtt_client_from_other_bytes() -> None:
+    assert "see the setting mqtt" in describe_header(b"\x10\x0c\x00\x04MQTT")
+    assert describe_header(b"\x10" * 8).startswith("bad protocol header")
