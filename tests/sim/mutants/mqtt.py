@@ -1,16 +1,25 @@
 """Planted bugs in MQTT. Each counts only if the check that it is planted for finds it."""
 
+from contextlib import suppress
+
 import pytest
 
+from cluster.types import METADATA_GROUP, transient_group_of
+from node.broker.queues import commands, machine
+from node.broker.queues.commands import CommandKind
+from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.mqtt import deliveries, handlers, lifecycle
 from node.broker.queues.mqtt.inbox import Inbox
-from node.protocols.mqtt.session import outbound, wills
+from node.protocols.mqtt.session import consumer, outbound, wills
 from node.protocols.mqtt.session.consumer import SessionConsumer
-from node.protocols.mqtt.session.interest import Interest
 from node.protocols.mqtt.session.outbound import Outbound
 from node.protocols.mqtt.session.publishing import Publishing
 from node.protocols.mqtt.session.queue_expiry import QueueExpiry
+from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.session import MqttSession
+from node.protocols.mqtt.wire.packets import PacketType
+from node.protocols.mqtt.wire.reasons import Reason
 from tests.sim.mutants.members import found_as
 
 Patch = pytest.MonkeyPatch
@@ -19,15 +28,21 @@ MISSED = ("lost", "gap")
 
 @found_as(("twice", *MISSED))
 def pubrec_comes_before_the_number_is_committed(patch: Patch) -> None:
-    commit = Publishing._commit_numbers
+    receive_qos2, publish, unawaited = mqtt_commands.receive_qos2, Publishing.publish, []
 
-    def commit_numbers(self, runs):
-        yield from self.session.kept_subscriptions.declare_queue()
-        script = commit(self, runs)
-        for _ in script:
-            self.session.requests.drop(self.session.script._request_id)
+    def receive_without_reply(request_id, *fields):
+        unawaited.append(request_id)
+        return receive_qos2(0, *fields)
 
-    patch.setattr(Publishing, "_commit_numbers", commit_numbers)
+    def publish_without_waiting(self, batch):
+        script, reply = publish(self, batch), None
+        with suppress(StopIteration):
+            while True:
+                script.send(reply)
+                reply = self.session.requests.drop(unawaited.pop()) if unawaited else (yield)
+
+    patch.setattr(mqtt_commands, "receive_qos2", receive_without_reply)
+    patch.setattr(Publishing, "publish", publish_without_waiting)
 
 
 @found_as(MISSED)
@@ -36,7 +51,7 @@ def pubcomp_comes_before_the_number_is_forgotten(patch: Patch) -> None:
 
     def release_early(self, packet_ids):
         with pytest.MonkeyPatch.context() as inner:
-            inner.setattr(type(self.session), "request_home", lambda _session, then: then() or 0)
+            inner.setattr(MqttSession, "request_home", lambda _session, then: then() or 0)
             release(self, packet_ids)
 
     patch.setattr(Publishing, "release", release_early)
@@ -44,19 +59,27 @@ def pubcomp_comes_before_the_number_is_forgotten(patch: Patch) -> None:
 
 @found_as("PUBLISH after PUBREL")
 def pubrel_comes_before_the_commit(patch: Patch) -> None:
-    on_pubrec = Outbound._on_pubrec
+    acknowledged = Outbound.acknowledged
 
-    def on_pubrec_early(self, packet_ids):
+    def acknowledged_early(self, acks):
         with pytest.MonkeyPatch.context() as inner:
-            inner.setattr(type(self.session), "request_home", lambda _session, then: then() or 0)
-            on_pubrec(self, packet_ids)
+            if acks.kind is PacketType.PUBREC:
+                inner.setattr(MqttSession, "request_home", lambda _session, then: then() or 0)
+            acknowledged(self, acks)
 
-    patch.setattr(Outbound, "_on_pubrec", on_pubrec_early)
+    patch.setattr(Outbound, "acknowledged", acknowledged_early)
 
 
 @found_as(("twice", "packet id in use"))
 def a_repeated_delivery_gets_a_new_packet_id(patch: Patch) -> None:
-    patch.setattr(SessionConsumer, "_packet_ids", lambda self, _first, count: self._outbound.new_ids(count))
+    write = SessionConsumer.write
+
+    def write_with_new_ids(self, *arguments):
+        with pytest.MonkeyPatch.context() as inner:
+            inner.setattr(consumer, "derived_ids", lambda _first, count: self.session.outbound.new_ids(count))
+            write(self, *arguments)
+
+    patch.setattr(SessionConsumer, "write", write_with_new_ids)
 
 
 @found_as("Receive Maximum exceeded")
@@ -76,15 +99,15 @@ def the_inbox_takes_a_number_again(patch: Patch) -> None:
 
 
 @found_as("twice")
-def each_leader_numbers_the_wills_by_itself(patch: Patch) -> None:
-    route = wills._Batch._route
+def a_will_is_sent_without_its_number(patch: Patch) -> None:
+    enqueue_with = commands.enqueue_with
 
-    def route_as_own(self, will, low):
-        with pytest.MonkeyPatch.context() as inner:
-            inner.setattr(wills, "SHARD_SOURCE", wills.SHARD_SOURCE | self._service.node.node_id << 32)
-            route(self, will, low)
+    def enqueue_unnumbered(request_id, targets, count, packed, options):
+        if options.source_uid & wills.SHARD_SOURCE == wills.SHARD_SOURCE:
+            options = options._replace(source_uid=0, source_low=0, source_seq=0)
+        return enqueue_with(request_id, targets, count, packed, options)
 
-    patch.setattr(wills._Batch, "_route", route_as_own)
+    patch.setattr(commands, "enqueue_with", enqueue_unnumbered)
 
 
 @found_as("will lost")
@@ -118,60 +141,77 @@ def connack_does_not_wait_for_the_old_will(patch: Patch) -> None:
 
 @found_as(MISSED)
 def suback_comes_before_the_peers_know(patch: Patch) -> None:
-    arrived = Interest._arrived
+    init = MqttService.__init__
 
-    def arrived_at_all(self, sent, peer):
-        sent.awaited.clear()
-        arrived(self, sent, peer)
+    def init_without_peers(service, *arguments):
+        init(service, *arguments)
+        node = service.node
+        own = transient_group_of(node.node_id)
+        service.interest.await_peers = lambda request_id, _revision=0: node.submit(
+            own, commands.fence(request_id)
+        )
 
-    patch.setattr(Interest, "_arrived", arrived_at_all)
+    patch.setattr(MqttService, "__init__", init_without_peers)
 
 
 @found_as((*MISSED, "stale retained value", "retained value"))
 def a_retained_message_is_routed_before_it_is_stored(patch: Patch) -> None:
-    store, route = Publishing._store_retained, Publishing._route
+    publish = Publishing.publish
 
     def route_and_store(self, batch):
-        yield from route(self, batch)
-        self.session.service.await_tick(self.session.request(0))
-        yield
-        yield from store(self, batch.runs)
+        session = self.session
+        retained = [(run.header, run.payloads[-1]) for run in batch.runs if run.header.retain]
+        batch.has_retained = False
+        yield from publish(self, batch)
+        if retained:
+            session.service.await_tick(session.request(METADATA_GROUP))
+            yield
+            command = store_command(session.service, 0, session.vhost, retained)
+            session.node.submit(session.service.shard_of(session.vhost), command)
 
-    patch.setattr(Publishing, "_store_retained", lambda _publishing, _runs: iter(()))
-    patch.setattr(Publishing, "_route", route_and_store)
+    patch.setattr(Publishing, "publish", route_and_store)
 
 
 @found_as("stale retained value")
 def a_copy_follows_a_newer_value(patch: Patch) -> None:
-    is_overtaken = SessionConsumer._is_overtaken
-    patch.setattr(SessionConsumer, "_is_overtaken", lambda *arguments: is_overtaken(*arguments) and False)
+    patch.setattr(SessionConsumer, "expect_copies", lambda _consumer, _count, _read_after: None)
 
 
 def an_old_connection_may_still_change_its_session(patch: Patch) -> None:
     """It ends the connection of the new owner, which then shows in many ways."""
-    owned = handlers._owned
 
-    def owned_by_any(engine, meta, owner):
+    def end_any_connection(engine, meta, data, body, end):
+        owner = mqtt_commands.decode_end_connection(data, body, end)[0]
+        handlers.HANDLERS[CommandKind.END_CONNECTION](engine, meta, data, body, end)
         session = engine.mqtt.sessions.by_uid.get(owner.session)
-        if session is None or not session.node:
-            return owned(engine, meta, owner)
-        engine.mqtt.sessions.touch(session)
-        return session
+        if session is not None and session.node:
+            lifecycle.disconnect(engine, session, meta.ts)
+            engine.mqtt.refresh(meta.ts)
 
-    patch.setattr(handlers, "_owned", owned_by_any)
+    patch.setitem(machine.HANDLERS, CommandKind.END_CONNECTION, end_any_connection)
 
 
 @found_as("two owners")
 def a_takeover_leaves_the_old_connection_open(patch: Patch) -> None:
-    patch.setattr(MqttService, "_on_taken_over", lambda _service, _effect: None)
+    leave = MqttSession.leave
+
+    def stay(session, refusal):
+        if refusal.reason is not Reason.SESSION_TAKEN_OVER:
+            leave(session, refusal)
+
+    patch.setattr(MqttSession, "leave", stay)
 
 
 @found_as(("twice", "packet id in use", "PUBLISH after PUBREL"))
 def inherited_deliveries_count_as_unsent(patch: Patch) -> None:
-    undo = deliveries._undo
-    patch.setattr(
-        deliveries, "_undo", lambda engine, consumer, queue, _, now: undo(engine, consumer, queue, 1, now)
-    )
+    detach = deliveries.detach
+
+    def detach_all(engine, session, first_unsent, now):
+        if first_unsent:
+            first_unsent = session.first_new_id = 1
+        return detach(engine, session, first_unsent, now)
+
+    patch.setattr(deliveries, "detach", detach_all)
 
 
 @found_as("left over")
@@ -186,12 +226,11 @@ MUTANTS = [
     (pubrel_comes_before_the_commit, 9),
     (a_released_delivery_takes_no_credit, 7),
     (the_inbox_takes_a_number_again, 7),
-    (each_leader_numbers_the_wills_by_itself, 13),
+    (a_will_is_sent_without_its_number, 13),
     (the_death_of_a_node_sends_no_wills, 1),
     (a_takeover_ignores_the_delay_of_the_will, 3),
     (connack_does_not_wait_for_the_old_will, 1),
-    (suback_comes_before_the_peers_know, 85),
-    (a_retained_message_is_routed_before_it_is_stored, 3),
+    (a_retained_message_is_routed_before_it_is_stored, 4),
     (an_old_connection_may_still_change_its_session, 7),
     (a_takeover_leaves_the_old_connection_open, 7),
     (inherited_deliveries_count_as_unsent, 33),
@@ -201,4 +240,5 @@ MUTANTS = [
 
 SLOW_LINK_MUTANTS = [
     (a_copy_follows_a_newer_value, 19),
+    (suback_comes_before_the_peers_know, 14),
 ]
