@@ -35,8 +35,8 @@ from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
 from node.control.usage_reports import UsageReports
 from node.protocols.mqtt.options import MqttOptions
+from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.protocols.mqtt.session.service import MqttService
-from node.protocols.mqtt.session.wills import WillSender
 from node.relay.endpoint import NoteKind, RelayEndpoint
 from node.relay.postbox import Postbox
 from node.session.context import SessionOptions

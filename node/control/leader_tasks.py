@@ -7,7 +7,7 @@ from node.broker.backfill import Backfiller
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.control.reconciler import Reconciler
-from node.protocols.mqtt.session.wills import WillSender
+from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.session.dead_lettering import DeadLetterForwarders
 
 

@@ -7,7 +7,9 @@ from typing import Any
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt import lifecycle, queries
 from node.core import NodeCore
-from node.protocols.mqtt.session import consumer, fan_out, interest, outbound, publishing, wills
+from node.protocols.mqtt.session.delivery import fan_out, outbound, session_consumer, share_consumer
+from node.protocols.mqtt.session.publishing import publisher, wills
+from node.protocols.mqtt.session.subscribing import interest
 from tests.sim.checks.history import Violation, require
 from tests.sim.faults.injector import BadTopology
 from tests.sim.mqtt.actors import AmqpConsumer, AmqpPublisher, Device, Probe, Publisher, Retainer, Subscriber
@@ -22,12 +24,12 @@ QUIET_MS = 150
 """The clients run for so long before the faults begin."""
 AMQP_QUEUE = "q0"
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
-    (consumer, "SHARE_WINDOW_MAX", (1, 100)),
+    (share_consumer, "SHARE_WINDOW_MAX", (1, 100)),
     (fan_out, "TURN_RUNS_MAX", (1, 16_000, 16_000)),
     (fan_out, "STEP_SUBSCRIBERS", (1, 500, 500)),
     (interest, "PAGE_FILTERS_MAX", (1, 2_000)),
     (lifecycle, "FIRED_TIMERS_MAX", (1, 1_024)),
-    (publishing, "SUBMITTED_BYTES_MAX", (100, 8 << 20)),
+    (publisher, "SUBMITTED_BYTES_MAX", (100, 8 << 20)),
     (queries, "PAGE_ITEMS_MAX", (1, 1_000)),
     (wills, "BATCH_WILLS_MAX", (1, 128)),
 )
@@ -41,7 +43,7 @@ class MqttRun(Run):
         window, ids = chance.choice(((2, 5), (8, 20), (outbound.WINDOW_MAX, outbound.DERIVED_IDS)))
         self.limits.constants += [
             *[(module, name, chance.choice(values)) for module, name, values in CONSTANTS],
-            *[(module, "WINDOW_MAX", window) for module in (outbound, consumer)],
+            *[(module, "WINDOW_MAX", window) for module in (outbound, session_consumer)],
             (outbound, "DERIVED_IDS", ids),
         ]
         self.limits.actor_ms = chance.choice((20, 40, 80))

@@ -10,14 +10,15 @@ from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.mqtt import deliveries, handlers, lifecycle
 from node.broker.queues.mqtt.inbox import Inbox
-from node.protocols.mqtt.session import consumer, outbound, wills
-from node.protocols.mqtt.session.consumer import SessionConsumer
-from node.protocols.mqtt.session.outbound import Outbound
-from node.protocols.mqtt.session.publishing import Publishing
-from node.protocols.mqtt.session.queue_expiry import QueueExpiry
+from node.protocols.mqtt.session.delivery import outbound, session_consumer
+from node.protocols.mqtt.session.delivery.outbound import Outbound
+from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
+from node.protocols.mqtt.session.publishing import wills
+from node.protocols.mqtt.session.publishing.publisher import Publishing
 from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
+from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from tests.sim.mutants.members import found_as
@@ -76,7 +77,9 @@ def a_repeated_delivery_gets_a_new_packet_id(patch: Patch) -> None:
 
     def write_with_new_ids(self, *arguments):
         with pytest.MonkeyPatch.context() as inner:
-            inner.setattr(consumer, "derived_ids", lambda _first, count: self.session.outbound.new_ids(count))
+            inner.setattr(
+                session_consumer, "derived_ids", lambda _first, count: self.session.outbound.new_ids(count)
+            )
             write(self, *arguments)
 
     patch.setattr(SessionConsumer, "write", write_with_new_ids)

@@ -12,7 +12,7 @@ from node.broker.queues.commands import Parts
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.commands.pages import decode_retained_page
 from node.protocols.mqtt.records import pack_records, unpack_records
-from node.protocols.mqtt.session.delivery import MESSAGE_BYTES, Options
+from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
 
 if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import Subscription

@@ -9,11 +9,11 @@ from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, Inbound, TakenOver
 from node.broker.metadata import changes
 from node.broker.version import Behaviour
-from node.protocols.mqtt.session.fan_out import FanOut
-from node.protocols.mqtt.session.interest import Interest
-from node.protocols.mqtt.session.queue_expiry import QueueExpiry
+from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import RetainedReads
+from node.protocols.mqtt.session.subscribing.interest import Interest
+from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Callback
 

@@ -22,12 +22,15 @@ from node.protocols.mqtt.connection.events import (
     Unsubscribe,
 )
 from node.protocols.mqtt.session import connecting, stats
-from node.protocols.mqtt.session.delivery import MESSAGE_BYTES
+from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.events import handshake_of
-from node.protocols.mqtt.session.outbound import Outbound
-from node.protocols.mqtt.session.publishing import Batch, Publishing
+from node.protocols.mqtt.session.publishing.batch import Batch
+from node.protocols.mqtt.session.publishing.publisher import Publishing
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
-from node.protocols.mqtt.session.subscriptions import CleanSubscriptions, KeptSubscriptions, Subscriptions
+from node.protocols.mqtt.session.subscribing.clean import CleanSubscriptions
+from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
+from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events

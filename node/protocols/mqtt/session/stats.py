@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.session.session import MqttSession
-    from node.protocols.mqtt.session.subscriptions import Subscriptions
+    from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
     from node.session.client import Kind, Row
 
 PROTOCOLS: Final = {3: "MQTT 3-1", 4: "MQTT 3-1-1", 5: "MQTT 5-0"}

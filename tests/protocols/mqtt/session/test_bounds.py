@@ -9,8 +9,9 @@ import pytest
 from cluster.replication.envelope import Health
 from node.broker.queues.mqtt import queries
 from node.broker.topics.topic_tree import TopicTree
-from node.protocols.mqtt.session import backlog, fan_out, subscriptions
-from node.protocols.mqtt.session.publishing import BATCH_RUNS_MAX
+from node.protocols.mqtt.session.delivery import backlog, fan_out
+from node.protocols.mqtt.session.publishing.batch import BATCH_RUNS_MAX
+from node.protocols.mqtt.session.subscribing import subscriptions
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 

@@ -3,7 +3,8 @@
 import pytest
 
 from cluster.replication.envelope import Health
-from node.protocols.mqtt.session import fan_out, interest, outbound, subscriptions
+from node.protocols.mqtt.session.delivery import fan_out, outbound
+from node.protocols.mqtt.session.subscribing import interest, subscriptions
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 

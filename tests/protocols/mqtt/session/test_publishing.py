@@ -5,7 +5,7 @@ import pytest
 from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
-from node.protocols.mqtt.session import publishing
+from node.protocols.mqtt.session.publishing import publisher
 from tests.amqp_client import Received
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
@@ -92,7 +92,7 @@ def test_topic_permission_is_checked_for_each_client_id(fleet: Fleet) -> None:
 
 
 def test_aliased_long_topics_wait_for_the_groups(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(publishing, "SUBMITTED_BYTES_MAX", 300_000)
+    monkeypatch.setattr(publisher, "SUBMITTED_BYTES_MAX", 300_000)
     worker, device, alias = bound_queue(fleet, "#"), fleet.connect(), {"topic_alias": 1}
     sizes, submit = [], fleet.cores[1].host.submit
 

@@ -9,7 +9,8 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.metadata.subscriptions import share_queue_name
 from node.broker.queues import commands
 from node.errors import AmqpError
-from node.protocols.mqtt.session.consumer import QueueConsumer, ShareConsumer
+from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
+from node.protocols.mqtt.session.delivery.share_consumer import ShareConsumer
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 

@@ -7,7 +7,7 @@ client takes them, and live messages wait behind them. So an older value never f
 from collections import deque
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from node.protocols.mqtt.session.delivery import Options, size_of
+from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.wire.reasons import Reason
@@ -16,7 +16,7 @@ from node.session.pending_requests import Callback
 if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.outbound import Outbound
+    from node.protocols.mqtt.session.delivery.outbound import Outbound
 
 CROWDED_BYTES_MAX: Final = 256 << 10
 """The limit of one backlog while all of them together exceed the node's budget."""

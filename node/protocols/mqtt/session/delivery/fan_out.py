@@ -9,13 +9,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.protocols.mqtt.records import unpack_records
-from node.protocols.mqtt.session.delivery import Options, merged, size_of
+from node.protocols.mqtt.session.delivery.options import Options, merged, size_of
 
 if TYPE_CHECKING:
     from node.broker.effects import Inbound
     from node.broker.metadata.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.backlog import Backlog
+    from node.protocols.mqtt.session.delivery.backlog import Backlog
     from node.protocols.mqtt.session.service import MqttCounters
     from node.session.client import ClientSession
     from node.session.context import SessionContext

@@ -8,7 +8,7 @@ has the same number again, and each queue and inbox takes a number once.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from cluster.types import METADATA_GROUP
@@ -17,12 +17,13 @@ from node.broker.queues import commands
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.records import pack_records
-from node.protocols.mqtt.session.ack_order import AckOrder
-from node.protocols.mqtt.session.delivery import size_of
+from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.permissions import publish_error
+from node.protocols.mqtt.session.publishing.ack_order import AckOrder
+from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, UNNUMBERED, Batch, Run
+from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import store_command
-from node.protocols.mqtt.session.routing import Router
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.moving_queues import QueueMoving
@@ -36,74 +37,13 @@ if TYPE_CHECKING:
     from node.session.publishing.route_cache import RoutePlan
     from node.session.sequencer import Script
 
-EXACTLY_ONCE: Final = 2
 VERSION_5: Final = 5
-UNNUMBERED: Final = -1
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
-BATCH_RUNS_MAX: Final = 2_000
-"""A batch with so many is all that its client gets of a turn. Each run may take some 50 microseconds."""
 SUBMITTED_BYTES_MAX: Final = 8 << 20
 """After so many bytes, a batch waits for the groups. With topic aliases, one read can be gigabytes of records."""
 QUEUE_FULL: Final = "a queue is full and refuses messages, or the node of a subscriber is out of reach"
 RETAINED_FULL: Final = "the vhost has as many retained messages as it may: delete some, or raise the limit"
-
-
-@dataclass(slots=True)
-class Run:
-    """Messages with one header.
-
-    Args:
-        number: of the first, in a kept session at QoS 2.
-        is_repeated: the client has sent these packet ids before, and not released them.
-        reason: set once it is clear that the messages go nowhere.
-    """
-
-    header: "Header"
-    payloads: list[bytes]
-    packet_ids: list[int]
-    size_bytes: int
-    number: int = UNNUMBERED
-    is_repeated: bool = False
-    reason: Reason | None = None
-
-    def part(self, start: int, end: int) -> "Run":
-        payloads = self.payloads[start:end]
-        size_bytes = size_of(self.header, payloads)
-        return replace(self, payloads=payloads, packet_ids=self.packet_ids[start:end], size_bytes=size_bytes)
-
-
-class Batch:
-    """Publishes that came together. The client is charged `size_bytes` for those that are not submitted yet."""
-
-    __slots__ = ("has_qos2", "has_retained", "runs", "size_bytes")
-
-    def __init__(self) -> None:
-        self.runs: list[Run] = []
-        self.size_bytes = 0
-        self.has_qos2 = self.has_retained = False
-
-    def add(self, publish: "Publish") -> None:
-        header, payloads, packet_ids = publish
-        run = Run(header, payloads, packet_ids, size_of(header, payloads))
-        self.size_bytes += run.size_bytes
-        self.has_qos2 = self.has_qos2 or header.qos == EXACTLY_ONCE
-        self.has_retained = self.has_retained or header.retain
-        if run.size_bytes <= RUN_BYTES_MAX_DEFAULT:
-            self.runs.append(run)
-            return
-        step = max(len(payloads) * RUN_BYTES_MAX_DEFAULT // run.size_bytes, 1)
-        self.runs += [run.part(start, start + step) for start in range(0, len(payloads), step)]
-
-    @property
-    def is_full(self) -> bool:
-        return len(self.runs) >= BATCH_RUNS_MAX
-
-    def extend(self, other: "Batch") -> None:
-        self.runs += other.runs
-        self.size_bytes += other.size_bytes
-        self.has_qos2 = self.has_qos2 or other.has_qos2
-        self.has_retained = self.has_retained or other.has_retained
 
 
 class Publishing:

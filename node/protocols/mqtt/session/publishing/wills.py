@@ -13,8 +13,8 @@ from node.broker.effects import Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.protocols.mqtt.records import pack_records, unpack_records
+from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.retained import store_command
-from node.protocols.mqtt.session.routing import Router
 from node.session.moving_queues import QueueMoving
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from node.broker.queues import commands
 from node.broker.queues.commands import mqtt as mqtt_commands
-from node.protocols.mqtt.session.delivery import Options, identifiers
+from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason

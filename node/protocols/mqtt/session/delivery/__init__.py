@@ -1,0 +1,1 @@
+"""From a queue or a fan-out to the client's socket."""

@@ -1,0 +1,166 @@
+"""Deliveries from a queue: what kept sessions and shared subscriptions have in common."""
+
+from typing import TYPE_CHECKING, Final
+
+from cluster.ports import LostEntry, RepairPending
+from node.errors import InternalError
+from node.protocols.mqtt.records import unpack_records
+from node.protocols.mqtt.session.delivery.options import Options
+from node.session.delivery.consumer import UNLIMITED, ClientConsumer
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from node.broker.effects import Slice
+    from node.broker.metadata.records import QueueRecord
+    from node.broker.metadata.subscriptions import Subscription
+    from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.delivery.outbound import Outbound
+
+CONSUMER_TAG: Final = "mqtt"
+UNMATCHED: Final = Options(2)
+"""For a message that no filter matches: the client has unsubscribed since, or it has come by a binding.
+
+A delivery that has begun may have done so at QoS 2. Any other has `unmatched_qos` at most."""
+
+
+class QueueConsumer(ClientConsumer):
+    """It is its own `DeliveryWriter` and `SharedCredit`. Its window is fixed, and it returns nothing while it lives.
+
+    Attributes:
+        is_held: it sends nothing, because a SUBACK must go first.
+    """
+
+    __slots__ = ("_on_cancel", "_outbound", "is_held", "queue", "session")
+
+    def __init__(
+        self,
+        outbound: "Outbound",
+        queue: "QueueRecord",
+        window: int,
+        on_cancel: "Callable[[QueueConsumer], None]",
+    ) -> None:
+        self.session = session = outbound.session
+        consumers = session.context.consumers
+        number = session.node.next_id()
+        super().__init__(
+            consumers, number, queue.group, self, CONSUMER_TAG, b"", no_ack=False, window=window, prefetch=0
+        )
+        self.uid, self.queue = queue.uid, queue.name
+        self._outbound = outbound
+        self._on_cancel = on_cancel
+        self.is_held = True
+        consumers.by_id[number] = self
+
+    # As a consumer
+
+    def deliver(self, slices: "list[Slice]", *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
+        self.read_ahead.add(slices)
+        self.flush()
+
+    def flush(self, count_max: int = UNLIMITED) -> bool:
+        """Messages at QoS 0 give their credit back at once, so one pass may not be enough."""
+        has_sent = False
+        while super().flush(count_max):
+            has_sent = True
+            if not self.read_ahead.count or self.id in self.session.stalled:
+                break
+        return has_sent
+
+    def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = False) -> None:
+        """Return nothing: an earlier connection may have sent these messages, so they must keep their packet ids."""
+
+    # As its writer
+
+    @property
+    def limit(self) -> "QueueConsumer":
+        return self
+
+    @property
+    def credit(self) -> int:
+        """A connection that closes may have lost its deliveries to the next one."""
+        return 0 if self.is_held or self.session.mqtt.closing else self._outbound.credit
+
+    def sent(self, consumer: int, count: int) -> None:
+        """`Outbound` has counted them."""
+
+    def write(self, _consumer: ClientConsumer, piece: "Slice") -> None:
+        session = self.session
+        data, offset = self._locate(piece)
+        self._check_ids(piece)
+        first, now_ms = piece.first_id, session.service.node.cluster_ms()
+        session.context.counters.queue(self.uid).deliver += piece.count
+        if piece.redelivered:
+            session.traffic.redeliver += piece.count
+        for header, payloads in unpack_records(data, offset, piece.count):
+            options, last = self._options(header, payloads, piece.index), first + len(payloads) - 1
+            # A delivery that has begun must end, even if the message has expired.
+            has_begun = piece.redelivered and self._repeats_ids
+            if options is UNMATCHED and not has_begun:
+                options = Options(self.unmatched_qos)
+            if options is None or (header.is_expired(now_ms) and not has_begun):
+                self.ack(first, last)
+            elif header.qos and options.qos:
+                self._write_with_ids(header, payloads, options, first, is_dup=has_begun)
+            else:
+                if not (has_begun or (piece.redelivered and not header.qos)):  # at most once
+                    self._outbound.write(header, payloads, (), options)
+                self.ack(first, last)
+            first = last + 1
+
+    def _locate(self, piece: "Slice") -> tuple[bytes, int]:
+        session = self.session
+        try:
+            return session.context.locator.locate(self.group, piece)
+        except LostEntry:
+            raise
+        except KeyError as missing:  # this node is damaged, and another one can deliver the messages
+            error = InternalError(f"entry {piece.index} of group {self.group} is missing")
+            error.__cause__ = missing
+            session.leave(session.refusal_for(error))
+            raise RepairPending from missing
+
+    def _write_with_ids(
+        self,
+        header: "Header",
+        payloads: list[bytes],
+        options: "Subscription | Options",
+        first: int,
+        *,
+        is_dup: bool,
+    ) -> None:
+        packet_ids = self._packet_ids(first, len(payloads))
+        held = self._outbound.held
+        for delivery_id, packet_id in enumerate(packet_ids, first):
+            held[packet_id] = (self, delivery_id)
+        self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup)
+
+    def write_packed(self, _consumer: ClientConsumer, _count: int, _packed: bytes) -> None:
+        raise AssertionError  # only exclusive queues are bypassed
+
+    def cancelled(self, _consumer: ClientConsumer) -> None:
+        self.end()
+        self._on_cancel(self)
+
+    def join(self, group: int) -> None:
+        raise AssertionError(group)  # the queue of a session does not move
+
+    def moved(self, consumer: ClientConsumer) -> None:
+        raise AssertionError(consumer)
+
+    # What differs between the two kinds
+
+    _repeats_ids = False
+    unmatched_qos = 1
+
+    def _options(
+        self, header: "Header", payloads: list[bytes], index: int
+    ) -> "Subscription | Options | None":
+        """None: drop the messages. `index` is that of their log entry."""
+        raise NotImplementedError
+
+    def _check_ids(self, piece: "Slice") -> None:
+        """Raises RepairPending, to be called again after a tick, if a packet id of the slice is in use."""
+
+    def _packet_ids(self, _first: int, count: int) -> list[int]:
+        return self._outbound.new_ids(count)

@@ -1,0 +1,1 @@
+"""From PUBLISH packets and wills to their queues and subscribers."""

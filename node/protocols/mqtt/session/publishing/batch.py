@@ -1,0 +1,74 @@
+"""The publishes of one client that take their steps together."""
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from node.limits import RUN_BYTES_MAX_DEFAULT
+from node.protocols.mqtt.session.delivery.options import size_of
+from node.protocols.mqtt.wire.reasons import Reason
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.connection.events import Publish
+    from node.protocols.mqtt.message import Header
+
+EXACTLY_ONCE: Final = 2
+UNNUMBERED: Final = -1
+BATCH_RUNS_MAX: Final = 2_000
+"""A batch with so many is all that its client gets of a turn. Each run may take some 50 microseconds."""
+
+
+@dataclass(slots=True)
+class Run:
+    """Messages with one header.
+
+    Args:
+        number: of the first, in a kept session at QoS 2.
+        is_repeated: the client has sent these packet ids before, and not released them.
+        reason: set once it is clear that the messages go nowhere.
+    """
+
+    header: "Header"
+    payloads: list[bytes]
+    packet_ids: list[int]
+    size_bytes: int
+    number: int = UNNUMBERED
+    is_repeated: bool = False
+    reason: Reason | None = None
+
+    def part(self, start: int, end: int) -> "Run":
+        payloads = self.payloads[start:end]
+        size_bytes = size_of(self.header, payloads)
+        return replace(self, payloads=payloads, packet_ids=self.packet_ids[start:end], size_bytes=size_bytes)
+
+
+class Batch:
+    """Publishes that came together. The client is charged `size_bytes` for those that are not submitted yet."""
+
+    __slots__ = ("has_qos2", "has_retained", "runs", "size_bytes")
+
+    def __init__(self) -> None:
+        self.runs: list[Run] = []
+        self.size_bytes = 0
+        self.has_qos2 = self.has_retained = False
+
+    def add(self, publish: "Publish") -> None:
+        header, payloads, packet_ids = publish
+        run = Run(header, payloads, packet_ids, size_of(header, payloads))
+        self.size_bytes += run.size_bytes
+        self.has_qos2 = self.has_qos2 or header.qos == EXACTLY_ONCE
+        self.has_retained = self.has_retained or header.retain
+        if run.size_bytes <= RUN_BYTES_MAX_DEFAULT:
+            self.runs.append(run)
+            return
+        step = max(len(payloads) * RUN_BYTES_MAX_DEFAULT // run.size_bytes, 1)
+        self.runs += [run.part(start, start + step) for start in range(0, len(payloads), step)]
+
+    @property
+    def is_full(self) -> bool:
+        return len(self.runs) >= BATCH_RUNS_MAX
+
+    def extend(self, other: "Batch") -> None:
+        self.runs += other.runs
+        self.size_bytes += other.size_bytes
+        self.has_qos2 = self.has_qos2 or other.has_qos2
+        self.has_retained = self.has_retained or other.has_retained

@@ -1,0 +1,1 @@
+"""The filters of sessions, and how the other nodes learn of them."""

@@ -1,0 +1,71 @@
+"""The subscriptions of a clean session: its filters are in the memory of its node."""
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
+
+from node.broker.metadata.subscriptions import Subscription
+from node.broker.topics.filter_trie import FilterTrie
+from node.protocols.mqtt.session.delivery.backlog import Backlog
+from node.protocols.mqtt.session.retained import Replay
+from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.session.sequencer import Script
+
+
+class CleanSubscriptions(Subscriptions):
+    __slots__ = ("_replay", "backlog")
+
+    def __init__(self, session: "MqttSession") -> None:
+        super().__init__(session)
+        self.backlog = Backlog(session.outbound)
+        self._replay: Replay | None = None  # of the SUBSCRIBE that is not acknowledged yet
+
+    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
+        session = self.session
+        service, vhost, local = session.service, session.vhost, session.context.topics.local
+        if retained:
+            self._replay = Replay(service, vhost, retained)
+            self.backlog.reserve(self._replay)
+        for topic_filter, subscription in added.items():
+            if is_shared(topic_filter):
+                continue
+            if vhost not in local:
+                local[vhost] = FilterTrie()
+            service.subscription_count += self.backlog not in (local[vhost].get(topic_filter) or ())
+            if local[vhost].add(topic_filter, self.backlog, subscription):
+                service.interest.change(vhost, topic_filter, is_wanted=True)
+        yield from self._await_peers()
+
+    def _remove(self, removed: Sequence[str]) -> "Script":
+        self._drop(removed)
+        yield from ()
+
+    def _drop(self, removed: Sequence[str]) -> None:
+        session = self.session
+        service, vhost, local = session.service, session.vhost, session.context.topics.local
+        for topic_filter in removed:
+            if vhost not in local or self.backlog not in (local[vhost].get(topic_filter) or ()):
+                continue
+            service.subscription_count -= 1
+            if local[vhost].remove(topic_filter, self.backlog):
+                service.interest.change(vhost, topic_filter, is_wanted=False)
+            if not local[vhost]:
+                del local[vhost]
+
+    def begin(self) -> None:
+        if self._replay is not None:
+            self._replay.is_waiting, self._replay = False, None
+        super().begin()
+
+    def flush(self) -> None:
+        if self.backlog.size_bytes:
+            self.backlog.flush()
+        if self._shares is not None:
+            super().flush()
+
+    def close(self) -> None:
+        self._drop(list(self.filters))
+        self.backlog.clear()
+        super().close()

@@ -1,0 +1,214 @@
+"""The subscriptions of a kept session: its filters are in the metadata, and lead to its queue."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Rejection
+from node.broker.metadata import changes
+from node.broker.metadata.records import QueueRecord
+from node.broker.metadata.subscriptions import Subscription, session_queue_name
+from node.broker.queues import commands
+from node.broker.queues.commands import mqtt as mqtt_commands
+from node.errors import AmqpError, ResourceLocked
+from node.protocols.mqtt.records import pack_records
+from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
+from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
+from node.protocols.mqtt.session.permissions import queue_error, read_error
+from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.session.retained import Replay
+from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
+from node.protocols.mqtt.wire.reasons import Reason
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.session.sequencer import Script
+
+QUEUE_DELETED: Final = "the queue of the session is deleted"
+
+
+class KeptSubscriptions(Subscriptions):
+    """The session's queue is declared when it is first needed."""
+
+    __slots__ = ("_consumer", "_may_have_old_values", "no_local_queue", "queue_uid")
+
+    def __init__(self, session: "MqttSession") -> None:
+        super().__init__(session)
+        self.queue_uid = self.no_local_queue = 0
+        self._consumer: SessionConsumer | None = None
+        self._may_have_old_values = False  # in its queue, of filters that it has no more
+
+    @property
+    def first_unsent(self) -> int:  # type: ignore[override]  # nobody writes it
+        return self._consumer.first_unsent if self._consumer is not None else 0
+
+    def resume(self, queue_uid: int) -> "Script":
+        """Take over the queue and the filters. The metadata is current. `queue_uid` is what the home shard knows."""
+        session, metadata = self.session, self.session.node.metadata
+        record = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
+        queue = metadata.mqtt.queue(record.uid) if record is not None else None
+        if record is not None and queue is not None and queue.session == session.uid:
+            if error := queue_error(session, record.name, "read"):
+                raise Refusal(Reason.NOT_AUTHORIZED, error)
+            self.filters, self._may_have_old_values = dict(queue.filters), True
+            for topic_filter in self.filters:
+                self._count(topic_filter, 1)
+            errors = {each: error for each in self.filters if (error := read_error(session, each))}
+            yield from self._attach(record)
+            yield from self._drop_forbidden(errors)
+            self._use(self.filters)
+        elif queue_uid:
+            # The home shard ends the session with its queue, and the client's next attempt starts anew.
+            session.node.submit(
+                session.home, commands.delete_queue(0, queue_uid, if_unused=False, if_empty=False)
+            )
+            raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+
+    def _drop_forbidden(self, errors: Mapping[str, str]) -> "Script":
+        """Unsubscribe from what the user may no longer read. Otherwise a right would last as long as the session."""
+        for topic_filter in errors:
+            del self.filters[topic_filter]
+            self._count(topic_filter, -1)
+        if errors:
+            self.session.log(f"its session loses {len(errors)} of its filters: {next(iter(errors.values()))}")
+            yield from self._remove(list(errors))
+
+    def rejoin_shares(self) -> "Script":
+        for share in list(filter(is_shared, self.filters)):
+            yield from self.shares.join(share, self.filters[share])
+        self.begin()
+
+    def declare_queue(self) -> "Script":
+        if not self.queue_uid:
+            yield from self._commit({}, ())
+
+    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
+        if not added:
+            return
+        if self._consumer is not None:
+            self._consumer.is_held = True
+        known = self.session.node.metadata.mqtt.queue(self.queue_uid)
+        is_new = known is None or any(known.filters.get(key) != value for key, value in added.items())
+        if is_new and self.session.context.pressure.is_low_on_memory:
+            raise Refusal(
+                Reason.SERVER_BUSY, "low on memory: no new filters of kept sessions until the alarm ends"
+            )
+        # An UNSUBSCRIBE of an earlier connection may be on its way, until a write of this one makes it void.
+        if is_new or (known is not None and known.generation != self.session.generation):
+            yield from self._commit(added, ())
+        self._use(added)
+        yield from self._await_peers(self.session.node.metadata.revision)
+        if retained:
+            yield from self._copy_retained(Replay(self.session.service, self.session.vhost, retained))
+
+    def _remove(self, removed: Sequence[str]) -> "Script":
+        self._may_have_old_values = True
+        yield from self._commit({}, removed)
+        yield from self._await_peers(self.session.node.metadata.revision)
+        assert self._consumer is not None, "there was a filter"
+        for topic_filter in removed:
+            self._consumer.remove(topic_filter)
+
+    def _use(self, filters: Mapping[str, Subscription]) -> None:
+        assert self._consumer is not None, "it is attached first"
+        for topic_filter, subscription in filters.items():
+            if not is_shared(topic_filter):
+                self._consumer.filters.add(topic_filter, 0, subscription)
+            if subscription.no_local:
+                self.no_local_queue = self.queue_uid
+
+    def _commit(self, added: Mapping[str, Subscription], removed: Sequence[str]) -> "Script":
+        session, metadata = self.session, self.session.node.metadata
+        other = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
+        is_foreign = other is not None and metadata.mqtt.queue(other.uid) is None
+        if other is not None and is_foreign and (error := queue_error(session, other.name, "configure")):
+            raise Refusal(Reason.NOT_AUTHORIZED, error)  # the command would delete that queue
+        command = changes.subscribe(
+            session.request(METADATA_GROUP),
+            session.vhost,
+            session.client_id,
+            session.uid,
+            generation=session.generation,
+            group=session.home,
+            arguments=session.service.queue_arguments,
+            added=added,
+            removed=removed,
+        )
+        session.node.submit(METADATA_GROUP, command)
+        record = yield
+        if isinstance(record, AmqpError):
+            raise (
+                taken_over()
+                if isinstance(record, ResourceLocked)
+                else Refusal(Reason.QUOTA_EXCEEDED, record.text)
+            )
+        assert isinstance(record, QueueRecord), record
+        if not self.queue_uid:
+            yield from self._attach(record)
+        elif record.uid != self.queue_uid:
+            raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+
+    def _attach(self, record: QueueRecord) -> "Script":
+        session = self.session
+        self.queue_uid = record.uid
+        consumer = self._consumer = SessionConsumer(session.outbound, record, self._on_cancel)
+        session.context.queue_creator.ensure(record)
+        request_id = session.request(session.home)
+        command = mqtt_commands.attach_session(
+            request_id, session.id, session.uid, record.uid, consumer.id, window=consumer.window
+        )
+        session.node.submit(session.home, command)
+        reply = yield
+        if reply is Rejection.EXCLUSIVE_USE:
+            raise Refusal(Reason.SERVER_BUSY, f"queue '{record.name}' has an exclusive consumer: cancel it")
+        if isinstance(reply, Rejection):
+            raise (
+                taken_over()
+                if reply is Rejection.TAKEN_OVER
+                else Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+            )
+        consumer.first_new_id = reply
+
+    def _on_cancel(self, _consumer: QueueConsumer) -> None:
+        self.session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED))
+
+    def _copy_retained(self, replay: Replay) -> "Script":
+        """Put the retained messages into the queue, page by page. After SUBACK, no failover loses them."""
+        session = self.session
+        assert self._consumer is not None, "there is a filter"
+        if self._may_have_old_values:
+            session.node.submit(session.home, commands.fence(session.request(session.home)))
+            yield
+        read_after = session.service.node.applied_index(session.home)
+        while not replay.is_done:
+            # During an alarm, the client must take one page before the next is stored.
+            while self._consumer.copies and session.context.pressure.has_alarm(session):
+                if session.ended:
+                    return
+                self.begin()
+                session.service.await_tick(session.request(METADATA_GROUP))
+                yield
+            replay.request(session.request(replay.shard))
+            packed, count = list[bytes](), 0
+            for header, payloads, options in replay.take((yield)):
+                assert isinstance(options.identifier, int), "of one subscription"
+                copy = header._replace(qos=min(header.qos, options.qos), replay_id=options.identifier)
+                packed.append(pack_records(copy, payloads))
+                count += len(payloads)
+            if count:
+                self._consumer.expect_copies(count, read_after)
+                targets = commands.targets([self.queue_uid])
+                session.node.submit(
+                    session.home, commands.enqueue(session.request(session.home), targets, count, packed)
+                )
+                yield
+
+    def consumers(self) -> Iterator[QueueConsumer]:
+        if self._consumer is not None:
+            yield self._consumer
+        yield from super().consumers()
+
+    def close(self) -> None:
+        if self._consumer is not None:
+            self._consumer.end()
+        super().close()

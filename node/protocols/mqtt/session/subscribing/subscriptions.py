@@ -1,0 +1,191 @@
+"""SUBSCRIBE and UNSUBSCRIBE, for both kinds of session. SUBACK waits until the other nodes route by the filters."""
+
+from abc import ABC, abstractmethod
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import TYPE_CHECKING, Final
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.subscriptions import Subscription
+from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
+from node.limits import MQTT_FILTER_SHAPES_MAX, MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
+from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
+from node.protocols.mqtt.session.permissions import subscribe_error
+from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.session.subscribing.shares import Shares
+from node.protocols.mqtt.wire.reasons import Reason
+
+if TYPE_CHECKING:
+    from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe
+    from node.protocols.mqtt.session.session import MqttSession
+    from node.session.sequencer import Script
+
+VERSION_5: Final = 5
+ALWAYS, IF_NEW = 0, 1
+"""The values of Retain Handling that ask for retained messages."""
+
+Wanted = Sequence[tuple[str, Subscription]]
+Shape = tuple[int, ...]
+
+
+class Subscriptions(ABC):
+    """The subscriptions of one session. Its subclasses keep those that are not shared.
+
+    Attributes:
+        filters: all, the shared ones too.
+        queue_uid: of the session's queue; 0: it has none.
+        no_local_queue: the same, if a filter has or had the option No Local.
+        first_unsent: see `SessionConsumer`.
+    """
+
+    __slots__ = ("_filters_size", "_shapes", "_share_count", "_shares", "filters", "session")
+    queue_uid = no_local_queue = first_unsent = 0
+
+    def __init__(self, session: "MqttSession") -> None:
+        self.session = session
+        self.filters: dict[str, Subscription] = {}
+        self._filters_size = self._share_count = 0
+        self._shapes: Counter[Shape] | None = None  # only a session with many filters counts them
+        self._shares: Shares | None = None
+
+    def subscribe(self, packet: "Subscribe") -> "Script":
+        added: dict[str, Subscription] = {}
+        retained: list[tuple[str, Subscription]] = []
+        reasons = [
+            self._admit(request, packet.subscription_id, added, retained) for request in packet.requests
+        ]
+        yield from self._add(added, retained)
+        for share in filter(is_shared, added):
+            yield from self.shares.join(share, added[share])
+        self.session.mqtt.send_suback(packet.packet_id, reasons)
+        self.session.touch()
+        self.begin()
+
+    def _admit(
+        self,
+        request: "Request",
+        identifier: int,
+        added: dict[str, Subscription],
+        retained: list[tuple[str, Subscription]],
+    ) -> Reason:
+        """Check a filter, and note it in `filters` and in the arguments. Returns its code for SUBACK."""
+        session, topic_filter = self.session, request.filter
+        if not self._is_valid(topic_filter):
+            return Reason.TOPIC_FILTER_INVALID
+        if error := subscribe_error(session, topic_filter, request.qos):
+            session.log(error)
+            return Reason.NOT_AUTHORIZED
+        is_new = topic_filter not in self.filters
+        if is_new and (error := self._limit_error(topic_filter)):
+            session.log(error)
+            return Reason.QUOTA_EXCEEDED
+        subscription = Subscription(request.qos, request.no_local, request.retain_as_published, identifier)
+        self._count(topic_filter, is_new)
+        self.filters[topic_filter] = added[topic_filter] = subscription
+        if not is_shared(topic_filter) and request.retain_handling in (ALWAYS, IF_NEW if is_new else ALWAYS):
+            retained.append((topic_filter, subscription))
+        return Reason(request.qos)
+
+    def _count(self, topic_filter: str, change: int) -> None:
+        self._filters_size += change * len(topic_filter)
+        self._share_count += change * is_shared(topic_filter)
+        if self._shapes is not None:
+            shape = shape_of(topic_filter)
+            self._shapes[shape] += change
+            if not self._shapes[shape]:
+                del self._shapes[shape]
+
+    def _is_valid(self, topic_filter: str) -> bool:
+        """Before version 5, an invalid filter ends the connection."""
+        is_valid = is_valid_filter(topic_filter)
+        if not is_valid and self.session.mqtt.version != VERSION_5:
+            raise Refusal(Reason.TOPIC_FILTER_INVALID, f"{topic_filter[:100]!r} is no topic filter")
+        return is_valid
+
+    def _limit_error(self, topic_filter: str) -> str:
+        if (
+            len(self.filters) >= MQTT_SUBSCRIPTIONS_MAX
+            or self._filters_size + len(topic_filter) > MQTT_FILTERS_SIZE_MAX
+        ):
+            return f"a session may have {MQTT_SUBSCRIPTIONS_MAX} filters of {MQTT_FILTERS_SIZE_MAX} characters in all"
+        if is_shared(topic_filter) and self._share_count >= MQTT_SHARES_MAX:
+            return f"a session may have {MQTT_SHARES_MAX} shared subscriptions"
+        if self._shapes is None and len(self.filters) >= MQTT_FILTER_SHAPES_MAX:
+            self._shapes = Counter(map(shape_of, self.filters))
+        shapes = self._shapes or ()
+        if len(shapes) >= MQTT_FILTER_SHAPES_MAX and shape_of(topic_filter) not in shapes:
+            return f"the filters of a session may place their wildcards in {MQTT_FILTER_SHAPES_MAX} ways"
+        return ""
+
+    def unsubscribe(self, packet: "Unsubscribe") -> "Script":
+        removed: list[str] = []
+        reasons: list[Reason] = []
+        for topic_filter in packet.filters:
+            if not self._is_valid(topic_filter):
+                reasons.append(Reason.TOPIC_FILTER_INVALID)
+            elif self.filters.pop(topic_filter, None) is None:
+                reasons.append(Reason.NO_SUBSCRIPTION_EXISTED)
+            else:
+                self._count(topic_filter, -1)
+                removed.append(topic_filter)
+                reasons.append(Reason.SUCCESS)
+        if removed:
+            yield from self._remove(removed)
+        for share in filter(is_shared, removed):
+            yield from self.shares.leave(share)
+        self.session.mqtt.send_unsuback(packet.packet_id, reasons)
+        self.session.touch()
+
+    @abstractmethod
+    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
+        """Make all nodes route by these filters. The retained messages go out after `begin`."""
+
+    @abstractmethod
+    def _remove(self, removed: Sequence[str]) -> "Script": ...
+
+    def _await_peers(self, revision: int = 0) -> "Script":
+        self.session.service.interest.await_peers(self.session.request(METADATA_GROUP), revision)
+        yield
+
+    @property
+    def shares(self) -> Shares:
+        if self._shares is None:
+            self._shares = Shares(self.session)
+        return self._shares
+
+    def consumers(self) -> Iterator[QueueConsumer]:
+        return iter(self._shares.by_filter.values() if self._shares is not None else ())
+
+    @property
+    def has_consumers(self) -> bool:
+        return self.queue_uid > 0 or self._shares is not None
+
+    def is_known_to(self, group: int) -> bool:
+        return self._shares is not None and group in self._shares.groups
+
+    def begin(self) -> None:
+        """CONNACK or SUBACK is sent, so messages may follow."""
+        for consumer in self.consumers():
+            consumer.is_held = False
+        self.flush()
+
+    def flush(self) -> None:
+        """The client may have credit again."""
+        for consumer in self.consumers():
+            if consumer.read_ahead.count:
+                consumer.flush()
+
+    def close(self) -> None:
+        """The connection has ended."""
+        if self._shares is not None:
+            self._shares.close()
+
+
+def is_shared(topic_filter: str) -> bool:
+    return topic_filter.startswith(SHARE_PREFIX)
+
+
+def shape_of(topic_filter: str) -> Shape:
+    """The levels that are `+`, and negated the one that is `#`. Two filters of one shape never match the same topic."""
+    levels = enumerate(topic_filter.split("/") if has_wildcards(topic_filter) else (), 1)
+    return tuple([at if level == "+" else -at for at, level in levels if level in ("+", "#")])
