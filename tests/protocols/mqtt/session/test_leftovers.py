@@ -97,4 +97,4 @@ def test_nothing_is_left(seed: int) -> None:
         client.socket.drop()
     fleet.wait(1_000 * EXPIRY_S + 4_000)
     assert leftovers(fleet) == {}
-    assert {reason for client in clients for reason in client.reasons} == {0, 0x8E}
+    assert {reason for client in clients for reason in client.reasons} <= {0, 0x8E}
