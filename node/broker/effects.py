@@ -171,7 +171,7 @@ class SessionOpened(NamedTuple):
         received: (packet id, number) of the client's QoS 2 messages that wait for PUBREL, oldest first.
         released: packet ids that wait for PUBCOMP, oldest first.
         has_will_pending: a will of this client id is due, and may not have reached its targets yet.
-        generation: the time of the entry, which is no lower for any later connection.
+        generation: higher than that of every earlier connection.
     """
 
     session: int

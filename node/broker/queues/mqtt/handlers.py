@@ -38,6 +38,7 @@ def open_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     session.expiry_s, session.will_delay_s = command.expiry_s, command.will_delay_s
     session.will, session.will_ts, session.ends_ts = command.will, 0, 0
     sessions.own(session, meta.origin, command.connection)
+    generation = sessions.new_uid(meta.ts) if is_present else session.uid
     sessions.touch(session)
     if engine.effects.is_awaited(meta, command.request_id):
         opened = SessionOpened(
@@ -48,7 +49,7 @@ def open_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
             tuple((session.received or {}).items()),
             tuple(session.released or ()),
             has_will_pending=client in engine.mqtt.wills.pending,
-            generation=meta.ts,
+            generation=generation,
         )
         engine.effects.reply(meta, command.request_id, opened)
 

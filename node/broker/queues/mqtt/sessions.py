@@ -57,11 +57,14 @@ class Sessions:
         return sessions.get(client_id) if sessions else None
 
     def create(self, vhost: int, client_id: str, user: str, now: int) -> Session:
-        """The uid follows from the time. So a shard that a recovery has set back does not give one twice."""
-        self.last_uid = max(self.last_uid + 1, now << 16)
-        session = Session(self.last_uid, vhost, client_id, user)
+        session = Session(self.new_uid(now), vhost, client_id, user)
         self.add(session)
         return session
+
+    def new_uid(self, now: int) -> int:
+        """It follows from the time. So a shard that a recovery has set back does not give one twice."""
+        self.last_uid = max(self.last_uid + 1, now << 16)
+        return self.last_uid
 
     def add(self, session: Session) -> None:
         # Sessions mostly come with equal users and vhosts. Sharing the objects saves a sixth of their memory.

@@ -93,6 +93,11 @@ class Connection:
         return self._state is _OPEN
 
     @property
+    def has_reason_codes(self) -> bool:
+        """Whether the client can be told that a single request has failed, and why."""
+        return self.version == 5
+
+    @property
     def closing(self) -> bool:
         """True: close the socket when the output has gone."""
         return self._state is _CLOSED

@@ -70,6 +70,15 @@ def test_qos_2_is_repeated_at_another_node_after_a_crash(fleet: Fleet) -> None:
     assert watcher.messages() == consumed(fleet, worker) == [("t", b"x")]
 
 
+def test_refused_repetition_frees_its_packet_id(fleet: Fleet) -> None:
+    watcher, device = fleet.subscriber("#"), fleet.kept("a")
+    device.publish("old", qos=2)
+    fleet.change(changes.set_topic_permission(0, "guest", "/", "amq.topic", "new", ".*"))
+    assert kinds(device.publish("old", qos=2, dup=True)) == [("PUBREC", 0x87)]
+    fleet.kept("a", node=2).publish("new", qos=2)
+    assert [topic for topic, _ in watcher.messages()] == ["old", "new"]
+
+
 def test_full_queue_refuses_by_a_code_or_by_closing(fleet: Fleet) -> None:
     bound_queue(fleet, "t", {"x-max-length": 1, "x-overflow": "reject-publish"})
     device, old = fleet.connect(), fleet.connect(version=4)

@@ -9,6 +9,7 @@ has the same number again, and each queue and inbox takes a number once.
 
 from collections.abc import Iterator
 from dataclasses import replace
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from cluster.types import METADATA_GROUP
@@ -37,13 +38,17 @@ if TYPE_CHECKING:
     from node.session.publishing.route_cache import RoutePlan
     from node.session.sequencer import Script
 
-VERSION_5: Final = 5
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
 SUBMITTED_BYTES_MAX: Final = 8 << 20
 """After so many bytes, a batch waits for the groups. With topic aliases, one read can be gigabytes of records."""
 QUEUE_FULL: Final = "a queue is full and refuses messages, or the node of a subscriber is out of reach"
 RETAINED_FULL: Final = "the vhost has as many retained messages as it may: delete some, or raise the limit"
+
+
+class Wait(Enum):
+    BARRIER = auto()
+    MOVE = auto()
 
 
 class Publishing:
@@ -109,7 +114,7 @@ class Publishing:
             refusal = self._check_permissions(batch)
             if batch.has_qos2:
                 batch.runs = [part for run in batch.runs for part in self._by_repetition(run)]
-                if self.session.mqtt.version == VERSION_5 and len(self._received) > MQTT_RECEIVE_MAX:
+                if self.session.mqtt.has_reason_codes and len(self._received) > MQTT_RECEIVE_MAX:
                     text = f"more than {MQTT_RECEIVE_MAX} messages at QoS 2 wait for PUBREL"
                     raise Refusal(Reason.RECEIVE_MAXIMUM_EXCEEDED, text)
             if batch.has_retained:
@@ -137,7 +142,7 @@ class Publishing:
                 continue
             if not (error := publish_error(session, session.vhost, topic)):
                 self._allowed = (topic, version)
-            elif run.header.qos and session.mqtt.version == VERSION_5:
+            elif run.header.qos and session.mqtt.has_reason_codes:
                 run.reason = Reason.NOT_AUTHORIZED
                 session.log(error)
             else:
@@ -147,13 +152,17 @@ class Publishing:
 
     def _by_repetition(self, run: Run) -> Iterator[Run]:
         """Note the packet ids of a run at QoS 2. A repeated one becomes a run of its own."""
-        received, start = self._received, 0
-        is_kept = self.session.is_kept
+        session, received, start = self.session, self._received, 0
+        is_kept = session.is_kept
         for position, packet_id in enumerate(run.packet_ids if run.header.qos == EXACTLY_ONCE else ()):
             if packet_id not in received:
                 if run.reason is None:
                     received[packet_id] = UNNUMBERED if is_kept else 0
                 continue
+            if is_kept and run.reason is not None:  # a refusal frees the id for another message
+                del received[packet_id]
+                forget = mqtt_commands.forget_received(0, session.id, session.uid, [packet_id])
+                session.node.submit(session.home, forget)
             if start < position:
                 yield run.part(start, position)
             start = position + 1
@@ -215,29 +224,28 @@ class Publishing:
         for run in batch.runs:
             while wait := self._try_route(batch, run, low, is_current=is_current):
                 self._submit()
-                (context.moves.wait if wait is QueueMoving else session.node.barrier)(
-                    session.request(METADATA_GROUP)
-                )
+                begin = context.moves.wait if wait is Wait.MOVE else session.node.barrier
+                begin(session.request(METADATA_GROUP))
                 yield
-                is_current = is_current or wait is not QueueMoving
+                is_current = is_current or wait is Wait.BARRIER
             if size_bytes - batch.size_bytes > SUBMITTED_BYTES_MAX:
                 self._submit()
                 size_bytes, self._wake_id = batch.size_bytes, session.request(METADATA_GROUP)
                 yield
         self._submit()
 
-    def _try_route(self, batch: Batch, run: Run, low: int, *, is_current: bool) -> object:
-        """Returns what the run must wait for: QueueMoving, or else a read barrier if it is true."""
+    def _try_route(self, batch: Batch, run: Run, low: int, *, is_current: bool) -> Wait | None:
+        """Returns what the run must wait for; None: it is routed."""
         session, header = self.session, run.header
         if run.reason is not None:
             self._answer(run, run.reason)
-            return False
+            return None
         if not is_current and session.context.topics.is_behind:
-            return True
+            return Wait.BARRIER
         try:
             plan = self._router.plan(header, session.subscriptions.no_local_queue if session.is_kept else 0)
         except QueueMoving:
-            return QueueMoving
+            return Wait.MOVE
         is_delivered = not session.is_kept and session.service.fan_out.deliver(
             session.vhost, header, run.payloads, run.size_bytes, session
         )
@@ -247,13 +255,13 @@ class Publishing:
         elif is_delivered:
             self._answer(run, Reason.SUCCESS)
         elif header.qos and not is_current:  # a binding that was made on another node may not be here yet
-            return True
+            return Wait.BARRIER
         else:
             self.traffic.drop_unroutable += len(run.payloads)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
         self._router.count(header, plan, len(run.payloads))
         self._count(header, len(run.payloads), run.size_bytes)
-        return False
+        return None
 
     def _bundle(self, run: Run, plan: "RoutePlan", low: int) -> None:
         header, acks = run.header, self._ack_order
@@ -308,7 +316,7 @@ class Publishing:
         session = self.session
         is_refused = reason is Reason.IMPLEMENTATION_SPECIFIC_ERROR
         is_numbered = qos == EXACTLY_ONCE and session.is_kept
-        if (reason >= Reason.UNSPECIFIED_ERROR and session.mqtt.version != VERSION_5) or (
+        if (reason >= Reason.UNSPECIFIED_ERROR and not session.mqtt.has_reason_codes) or (
             is_refused and is_numbered
         ):
             session.leave(Refusal(Reason.QUOTA_EXCEEDED, QUEUE_FULL if is_refused else RETAINED_FULL))

@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.subscriptions import Subscription
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from node.protocols.mqtt.session.session import MqttSession
     from node.session.sequencer import Script
 
-VERSION_5: Final = 5
 ALWAYS, IF_NEW = 0, 1
 """The values of Retain Handling that ask for retained messages."""
 
@@ -98,7 +97,7 @@ class Subscriptions(ABC):
     def _is_valid(self, topic_filter: str) -> bool:
         """Before version 5, an invalid filter ends the connection."""
         is_valid = is_valid_filter(topic_filter)
-        if not is_valid and self.session.mqtt.version != VERSION_5:
+        if not is_valid and not self.session.mqtt.has_reason_codes:
             raise Refusal(Reason.TOPIC_FILTER_INVALID, f"{topic_filter[:100]!r} is no topic filter")
         return is_valid
 
