@@ -55,6 +55,14 @@ class NotThePeerError(RefusedError):
     """Whoever listens at this address has not proved to be the peer."""
 
 
+class EndedWithoutProofError(ConnectionResetError):
+    """The callee has ended the call in order, but its proof has not arrived.
+
+    An older release ends a call for another node right after its headers, and `grpc.aio` drops the headers of a call
+    whose status it sees first.
+    """
+
+
 async def handshake(
     identity: PeerIdentity, node: int, channel: Channel, lane: pb.Lane, on_hint: OnHint
 ) -> tuple[Call, pb.HelloReply]:
@@ -123,10 +131,12 @@ async def _authenticate_with(
         raise ConnectionResetError(f"no challenge but {await first_call.code()}")
     proof = prove_call(secret, challenge, claim)
     call: Call = exchange(metadata=((CLAIM_KEY, claim), (PROOF_KEY, proof)))
-    headers = await call.initial_metadata()
+    # A callee that ends the call at once repeats its headers in the trailers, which cannot get lost.
+    headers = await call.initial_metadata() or await call.trailing_metadata()
     answer, proof = _header(headers, ANSWER_KEY), _header(headers, PROOF_KEY)
-    if not proof and await call.code() is not grpc.StatusCode.UNAUTHENTICATED:
-        raise ConnectionResetError("the stream ended before the proof")
+    if not proof and (code := await call.code()) is not grpc.StatusCode.UNAUTHENTICATED:
+        error = EndedWithoutProofError if code is grpc.StatusCode.OK else ConnectionResetError
+        raise error("the stream ended before the proof")
     node = verify_answer(secret, challenge, claim, answer, proof)
     if node is None:
         return None

@@ -13,7 +13,7 @@ from cluster.membership.bootstrap import DiscoveryReply
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.replication.version import incompatibility
 from cluster.roster import Profile, Roster
-from cluster.transport.handshake import RefusedError, authenticate, check_reply
+from cluster.transport.handshake import EndedWithoutProofError, RefusedError, authenticate, check_reply
 from cluster.transport.hello import ANYBODY, JOIN, PROTOCOL, PeerIdentity, describe_self, discovery_reply_in
 from cluster.wire import peer_pb2 as pb
 
@@ -59,7 +59,10 @@ async def call_join(
     Raises:
         RefusedError, ConnectionError, grpc.aio.AioRpcError
     """
-    call = await authenticate(identity, channel, node=ANYBODY, peer=ANYBODY, lane=JOIN)
+    try:
+        call = await authenticate(identity, channel, node=ANYBODY, peer=ANYBODY, lane=JOIN)
+    except EndedWithoutProofError:
+        raise RefusedError(NO_JOIN_CALL) from None
     if (await call.initial_metadata()).get(JOIN_KEY) is None:
         raise RefusedError(NO_JOIN_CALL)
     hello = pb.Hello(

@@ -204,6 +204,7 @@ class PeerServicer:
             return admission.claim
         if target != self._identity.node:
             await context.send_initial_metadata(proved)
+            context.set_trailing_metadata(proved)
             # Perhaps an attacker relays the call of a peer to this node. It must get no more.
             if self._identity.node != ANYBODY:
                 self._warn(f"ended a call of node {node} at {connection}", f"it looks for node {target}")

@@ -1,6 +1,8 @@
 """Calls to a node's cluster port by hand, as a node makes them or nearly so."""
 
 import grpc
+import pytest
+from grpc.aio._call import StreamStreamCall
 
 from cluster.transport.authentication import CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, make_claim, prove_call
 from cluster.transport.hello import EXCHANGE, SERVICE
@@ -31,3 +33,13 @@ async def proved_call(
     """A call of a node that knows the secret."""
     given, claim = await challenge(channel), make_claim(node, target, lane)
     return call_with(channel, claim, prove_call(secret, given, claim))
+
+
+def lose_headers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Have the status of each call overtake its headers, as it may in `grpc.aio` if the callee ends at once."""
+
+    async def initial_metadata(call: StreamStreamCall) -> grpc.aio.Metadata:
+        await call.code()
+        return grpc.aio.Metadata()
+
+    monkeypatch.setattr(StreamStreamCall, "initial_metadata", initial_metadata)

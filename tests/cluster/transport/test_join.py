@@ -7,7 +7,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
+from grpc.aio._call import StreamStreamCall
 
 from cluster.membership import roster_changes
 from cluster.membership.bootstrap import BootstrapRecord
@@ -15,11 +17,13 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.version import FIRST
 from cluster.roster import Departure, Profile, Roster
 from cluster.transport import resolver, servicer
+from cluster.transport.authentication import PROOF_KEY
 from cluster.transport.hello import ANYBODY, PeerIdentity
 from cluster.transport.join import NO_JOIN_CALL, JoinReply
 from cluster.transport.network import Network
 from cluster.transport.seeds import NO_ANSWER, Seed, Seeds
 from node.net.tls.ca import CertificateAuthority
+from tests.cluster.transport.caller import lose_headers
 from tests.cluster.transport.test_certificates import HOST, make
 from tests.cluster.transport.test_discovery import QUIET, RECORD, identity
 from tests.cluster.transport.test_network import free_ports, until
@@ -126,8 +130,9 @@ def test_refused_node_gets_the_reason(fields: dict[str, Any], name: str, cluster
     asyncio.run(run())
 
 
-def test_older_release_is_named_as_such(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It takes the join call for one that looks for another node."""
+@pytest.mark.parametrize("are_headers_lost", [False, True])
+def test_older_release_is_named_as_such(are_headers_lost: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It takes the join call for one that looks for another node, and has no proof in its trailers."""
 
     async def run() -> None:
         ports = free_ports(1)
@@ -136,7 +141,15 @@ def test_older_release_is_named_as_such(monkeypatch: pytest.MonkeyPatch) -> None
             for _ in range(10):  # the end of the call races with the hello
                 assert list((await seeds.inquire([(HOST, ports[0])])).values()) == [NO_JOIN_CALL]
 
+    async def trailers_of_older_release(call: StreamStreamCall) -> grpc.aio.Metadata:
+        trailers = await trailers_as_sent(call)
+        return grpc.aio.Metadata() if PROOF_KEY in trailers else trailers
+
+    trailers_as_sent = StreamStreamCall.trailing_metadata
     monkeypatch.setattr(servicer, "JOIN", None)
+    monkeypatch.setattr(StreamStreamCall, "trailing_metadata", trailers_of_older_release)
+    if are_headers_lost:
+        lose_headers(monkeypatch)
     asyncio.run(run())
 
 

@@ -18,7 +18,7 @@ from cluster.transport.codec import to_bytes
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
-from tests.cluster.transport.caller import PATH, SECRET, call_with, challenge, proved_call
+from tests.cluster.transport.caller import PATH, SECRET, call_with, challenge, lose_headers, proved_call
 from tests.cluster.transport.test_network import End, free_ports, until
 
 HELLO = hello_frame(PeerIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString()
@@ -254,8 +254,13 @@ def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
     assert times[1] - times[0] >= 0.08
 
 
-def test_an_address_of_another_node_is_named(caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize("are_headers_lost", [False, True])
+def test_an_address_of_another_node_is_named(
+    are_headers_lost: bool, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Two entries of the list of peers were exchanged."""
+    if are_headers_lost:
+        lose_headers(monkeypatch)
 
     async def run() -> None:
         ports = free_ports(3)
