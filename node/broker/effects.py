@@ -172,6 +172,8 @@ class SessionOpened(NamedTuple):
         released: packet ids that wait for PUBCOMP, oldest first.
         has_will_pending: a will of this client id is due, and may not have reached its targets yet.
         generation: higher than that of every earlier connection.
+        pinned_qos: (delivery id, QoS) of the deliveries that were in flight when the filters last changed.
+        removed_qos: the highest of the filters that the session has removed; -1: there was none.
     """
 
     session: int
@@ -182,6 +184,8 @@ class SessionOpened(NamedTuple):
     released: tuple[int, ...]
     has_will_pending: bool
     generation: int = 0
+    pinned_qos: tuple[tuple[int, int], ...] = ()
+    removed_qos: int = -1
 
 
 class Rope:

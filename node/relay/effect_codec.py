@@ -66,6 +66,7 @@ def _encode_reply(
     elif isinstance(value, SessionOpened):
         numbers += (OPENED, request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
         numbers += (len(value.released), *value.released, value.has_will_pending, value.generation)
+        numbers += (len(value.pinned_qos), *chain.from_iterable(value.pinned_qos), value.removed_qos + 1)
     elif isinstance(value, bytes | Rope):
         numbers += (BLOB, request_id, len(blobs))
         blobs.append(bytes(value))
@@ -106,9 +107,14 @@ def _got(take: Next) -> Reply:
 
 def _opened(take: Next) -> Reply:
     request_id, head = take(), (take(), bool(take()), take(), take())
-    received = tuple([(take(), take()) for _ in range(take())])
+    received = _pairs(take)
     released = tuple([take() for _ in range(take())])
-    return Reply(request_id, SessionOpened(*head, received, released, bool(take()), take()))
+    opened = SessionOpened(*head, received, released, bool(take()), take(), _pairs(take), take() - 1)
+    return Reply(request_id, opened)
+
+
+def _pairs(take: Next) -> tuple[tuple[int, int], ...]:
+    return tuple([(take(), take()) for _ in range(take())])
 
 
 _PLAIN_TAGS: Final[dict[type, int]] = {
@@ -121,7 +127,7 @@ _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     DONE: lambda take: Reply(take(), None),
     COUNT: lambda take: Reply(take(), take()),
     REJECTED: lambda take: Reply(take(), REJECTIONS[take()]),
-    OVERFLOWED: lambda take: Reply(take(), Overflowed(tuple([(take(), take()) for _ in range(take())]))),
+    OVERFLOWED: lambda take: Reply(take(), Overflowed(_pairs(take))),
     GOT: _got,
     STATE: lambda take: Reply(take(), QueueState(take(), take())),
     DELIVER: _deliver,

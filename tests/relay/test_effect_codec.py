@@ -34,6 +34,7 @@ EFFECTS = [
     Rewound(11),
     Reply(12, SessionOpened(1 << 59, True, 7, 9, ((3, 8), (1, 7)), (65535, 2), has_will_pending=False)),
     Reply(13, SessionOpened(1, False, 0, 1, (), (), has_will_pending=True, generation=9)),
+    Reply(13, SessionOpened(1, True, 7, 1, (), (), False, 9, pinned_qos=((4, 2), (9, 0)), removed_qos=0)),
     Reply(14, b""),
     Reply(15, b"page"),
     TakenOver(16, is_deleted=True),

@@ -85,6 +85,7 @@ VALID = [
     mqtt.forget_received(REQUEST_ID, 1, 1, [4]),
     mqtt.release_qos2(REQUEST_ID, 1, 1, 5, [(1, 1), (2, 2)]),
     mqtt.forget_released(1, 1, [1]),
+    mqtt.pin_qos(1, 1, 1, {1: 2}, 1),
     mqtt.await_will(REQUEST_ID, 5, "c"),
     mqtt.wills_done(1),
     mqtt.store_retained(REQUEST_ID, 5, [mqtt.Retained("a/b", packed(1, 2), 9)], count_max=2, bytes_max=99),

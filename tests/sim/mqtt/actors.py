@@ -115,13 +115,7 @@ class Subscriber(MqttClient):
     def take(self, message: Message, packet: Packet) -> None:
         assert self.socket is not None
         where = f"{message} at {self.name}"
-        qos = min(message.qos, self.receiver.qos)
-        # What has outlasted both its filter and its connection goes at QoS 1.
-        is_left = not any(span.is_acked and span.matches(message.topic) for span in self.spans.values())
-        may_be_lower = is_left and self.is_fickle and self.expiry_s and self.group is None
-        require(
-            packet.qos in (qos, min(qos, 1) if may_be_lower else qos), "wrong QoS", f"{where}: {packet.qos}"
-        )
+        require(packet.qos == min(message.qos, self.receiver.qos), "wrong QoS", f"{where}: {packet.qos}")
         if self.group is not None or 0 < self.expiry_s < KEPT_S:
             self.receiver.arrivals[message] += (
                 1  # at QoS 1, what a member has not acknowledged goes to another

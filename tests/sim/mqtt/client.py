@@ -50,7 +50,7 @@ class MqttClient:
         self._acks: deque[tuple[str, int]] = deque()  # that are due
         self._in_flight: set[int] = set()  # deliveries of this connection
         self._received: dict[int, bytes] = {}  # at QoS 2, until PUBREL
-        self._delivered: dict[tuple[int, bytes], int] = {}  # the QoS, by packet id and payload
+        self._delivered: set[tuple[int, bytes]] = set()
         run.clients.append(self)
         run.world.after(self.rng.randint(0, 50), self._act)
 
@@ -248,23 +248,22 @@ class MqttClient:
     def _on_publish(self, packet: Packet) -> None:
         message = self.history.message_of(packet.topic, packet.payload)
         packet_id, where = packet.packet_id, f"{message} at {self.name}"
-        earlier_qos = self._delivered.get((packet_id, packet.payload), 0) if packet.dup else 0
-        is_repeated = earlier_qos > 0
+        is_repeated = packet.dup and (packet_id, packet.payload) in self._delivered
         if packet.qos:
             require(packet_id not in self._in_flight, "packet id in use", where)
             self._in_flight.add(packet_id)
             require(len(self._in_flight) <= self._receive_max, "Receive Maximum exceeded", where)
             self._acks.append(("PUBACK" if packet.qos == 1 else "PUBREC", packet_id))
-            self._delivered[packet_id, packet.payload] = packet.qos
+            self._delivered.add((packet_id, packet.payload))
         if packet.qos == 2:
             if packet_id in self._received:
                 require(self._received[packet_id] == packet.payload, "packet id in use", where)
                 require(packet.dup, "repeated without DUP", where)
             # A stored value comes once for each SUBSCRIBE, so it may have had this id before.
             require(
-                packet_id in self._received or earlier_qos < 2 or packet.retain, "PUBLISH after PUBREL", where
+                packet_id in self._received or not is_repeated or packet.retain, "PUBLISH after PUBREL", where
             )
-            is_repeated = packet_id in self._received or earlier_qos == 1
+            is_repeated = packet_id in self._received
             self._received[packet_id] = packet.payload
         if is_repeated:
             self.history.seen[f"MQTT deliveries repeated at QoS {packet.qos}"] += 1

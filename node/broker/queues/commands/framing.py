@@ -78,6 +78,7 @@ class CommandKind(IntEnum):
     ANNOUNCE = 50
     EXPIRE_QUEUE = 51
     HAND_OVER = 52
+    PIN_QOS = 53
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

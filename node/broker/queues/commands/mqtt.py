@@ -6,7 +6,7 @@ sends it, and then has the reply `Rejection.TAKEN_OVER`.
 """
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from node.broker.queues.commands.consuming import decode_settle, settle
@@ -29,6 +29,7 @@ _OPEN = struct.Struct(">QQQBII")
 _OWNER = struct.Struct(">QQQ")  # request id, connection, session
 _ATTACH = struct.Struct(">QQQQQQ")
 _END = struct.Struct(">QQQBIQ")
+_PIN = struct.Struct(">QQQb")
 _LIST = struct.Struct(">QQIB")
 _STORE = struct.Struct(">QQQQQQ")
 _READ = struct.Struct(">QQI")
@@ -147,6 +148,28 @@ def end_connection(
 def decode_end_connection(data: bytes, body: int, end: int) -> tuple[Owner, bool, int, int]:
     request_id, connection, session, has_will, expiry_s, first_unsent = _decode_fixed(_END, data, body, end)
     return Owner(request_id, connection, session), bool(has_will), expiry_s, first_unsent
+
+
+def pin_qos(
+    request_id: int, connection: int, session: int, pinned_qos: Mapping[int, int], removed_qos: int
+) -> Parts:
+    """Replace these two fields of later `SessionOpened`, before the session's filters change. The reply is None."""
+    pins = pack_numbers("Q", pinned_qos) + pack_numbers("B", pinned_qos.values())
+    return frame(CommandKind.PIN_QOS, _PIN.pack(request_id, connection, session, removed_qos) + pins)
+
+
+def decode_pin_qos(data: bytes, body: int, end: int) -> tuple[Owner, dict[int, int], int]:
+    reader = FieldReader(data, body, end)
+    request_id, connection, session, removed_qos = reader.fixed(_PIN)
+    delivery_ids, levels = reader.numbers("Q"), reader.numbers("B")
+    if (
+        reader.has_more
+        or len(delivery_ids) != len(levels)
+        or max(levels, default=0) > 2
+        or not -1 <= removed_qos <= 2
+    ):
+        raise MalformedCommand
+    return Owner(request_id, connection, session), dict(zip(delivery_ids, levels, strict=True)), removed_qos
 
 
 def delete_session(request_id: int, vhost: int, client_id: str) -> Parts:

@@ -27,7 +27,8 @@ def checksums(state: MqttState, start: int, size: int) -> tuple[dict[int, int], 
 
 
 def _of_session(session: Session) -> int:
-    sizes = struct.pack(">III", len(session.will), len(session.received or ()), len(session.released or ()))
+    parts = (session.will, session.received, session.released, session.pinned_qos)
+    sizes = struct.pack(">IIII", *[len(part or ()) for part in parts])
     names = f"{session.client_id}\0{session.user}".encode("utf-8", "surrogateescape")
     return zlib.crc32(session_head(session) + sizes + names)
 

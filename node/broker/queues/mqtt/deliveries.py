@@ -46,6 +46,8 @@ def detach(engine: Engine, session: Session, first_unsent: int, now: int) -> Que
     session.first_new_id = consumer.next_id
     if consumer.unacked:
         _hold(engine, consumer, queue, _holder_key(session))
+    else:
+        session.pinned_qos = None
     queue.used_ts = now
     queue.consumers.activate_next()
     engine.dirty.touch(queue.uid)

@@ -50,6 +50,8 @@ def open_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
             tuple(session.released or ()),
             has_will_pending=client in engine.mqtt.wills.pending,
             generation=generation,
+            pinned_qos=tuple((session.pinned_qos or {}).items()),
+            removed_qos=session.removed_qos,
         )
         engine.effects.reply(meta, command.request_id, opened)
 
@@ -107,6 +109,13 @@ def end_connection(engine: Engine, meta: Meta, data: bytes, body: int, end: int)
         if not has_will:
             session.will = b""
         lifecycle.disconnect(engine, session, meta.ts, first_unsent=first_unsent)
+        engine.effects.reply(meta, owner.request_id)
+
+
+def pin_qos(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    owner, pinned_qos, removed_qos = mqtt.decode_pin_qos(data, body, end)
+    if (session := _owned(engine, meta, owner)) is not None:
+        session.pinned_qos, session.removed_qos = pinned_qos or None, removed_qos
         engine.effects.reply(meta, owner.request_id)
 
 
@@ -236,6 +245,7 @@ HANDLERS: dict[int, Handler] = {
         (CommandKind.OPEN_SESSION, open_session),
         (CommandKind.ATTACH_SESSION, attach_session),
         (CommandKind.END_CONNECTION, end_connection),
+        (CommandKind.PIN_QOS, pin_qos),
         (CommandKind.DELETE_SESSION, delete_session),
         (CommandKind.LIST_SESSIONS, queries.list_sessions),
         (CommandKind.RECEIVE_QOS2, receive_qos2),

@@ -18,7 +18,7 @@ from node.broker.queues.mqtt.wills import Client, DueWill, Request
 
 _PREFIX = b"T"
 _COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (_PREFIX + bytes((section,)) for section in range(5))
-_SESSION_VALUE = struct.Struct(">QHQIQIQQQQQ")
+_SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
 
 
 def all_rows(state: MqttState) -> list[tuple[bytes, bytes]]:
@@ -100,18 +100,20 @@ def _session_row(uid: int, session: Session | None) -> Row:
     key = _SESSION + U64.pack(uid)
     if session is None:
         return key, None
-    received, released = session.received or {}, session.released or {}
+    received, released, pinned = session.received or {}, session.released or {}, session.pinned_qos or {}
     parts = [
         pack_text(session.client_id),
         pack_text(session.user),
         session_head(session),
         pack_blob(session.will),
     ]
-    if received or released:
+    if received or released or pinned:
         parts += (
             pack_numbers("H", received),
             pack_numbers("Q", received.values()),
             pack_numbers("H", released),
+            pack_numbers("Q", pinned),
+            pack_numbers("B", pinned.values()),
         )
     return key, b"".join(parts)
 
@@ -130,6 +132,7 @@ def session_head(session: Session) -> bytes:
         session.consumer,
         session.first_new_id,
         session.next_number,
+        session.removed_qos,
     )
 
 
@@ -147,11 +150,13 @@ def _read_session(state: MqttState, key: FieldReader, value: FieldReader) -> Non
         session.consumer,
         session.first_new_id,
         session.next_number,
+        session.removed_qos,
     ) = value.fixed(_SESSION_VALUE)
     session.will = value.blob()
     if value.has_more:
         session.received = dict(zip(value.numbers("H"), value.numbers("Q"), strict=True)) or None
         session.released = dict.fromkeys(value.numbers("H")) or None
+        session.pinned_qos = dict(zip(value.numbers("Q"), value.numbers("B"), strict=True)) or None
     state.sessions.add(session)
 
 

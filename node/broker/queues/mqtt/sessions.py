@@ -24,7 +24,9 @@ class Session:
     consumer: int = 0  # of the owner, on that queue
     first_new_id: int = 1  # deliveries below this id were made to earlier connections
     next_number: int = 1  # of the client's next QoS 2 message
-    # Most sessions never use QoS 2, and two empty dicts would add a third to their memory.
+    removed_qos: int = -1  # see `SessionOpened`
+    # Most sessions never need these, and empty dicts would add half to their memory.
+    pinned_qos: dict[int, int] | None = None  # delivery id -> QoS, while any delivery is unacked
     received: dict[int, int] | None = None  # packet id -> number, until PUBREL
     released: dict[int, None] | None = None  # packet ids until PUBCOMP, oldest first
 

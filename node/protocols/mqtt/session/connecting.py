@@ -120,7 +120,7 @@ def _resume(session: "MqttSession", opened: SessionOpened) -> "Script":
         session.publishing.resume(opened.next_number, dict(opened.received))
     session.node.barrier(session.request(METADATA_GROUP))
     yield
-    yield from session.kept_subscriptions.resume(opened.queue_uid)
+    yield from session.kept_subscriptions.resume(opened)
 
 
 def _accept(session: "MqttSession", packet: "Connect", opened: SessionOpened) -> "Script":

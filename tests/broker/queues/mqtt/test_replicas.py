@@ -55,6 +55,7 @@ def draw(rng: random.Random, machine: QueueMachine, node: int, ts: int) -> Parts
             mqtt.forget_received(1, *owner, rng.sample(range(9), 5)),
             mqtt.release_qos2(1, *owner, consumer, [(some_id, rng.randrange(9))]),
             mqtt.forget_released(*owner, rng.sample(range(9), 5)),
+            mqtt.pin_qos(1, *owner, {some_id: rng.randint(0, 2)}, rng.randint(-1, 2)),
             mqtt.end_connection(1, *owner, has_will=True, **ending),
         )
     )

@@ -122,6 +122,20 @@ def test_qos2_state_outlives_the_node() -> None:
     assert shard.open().opened[1:6] == (True, QUEUE, 4, ((9, 1), (6, 3)), (30, 20))
 
 
+def test_pinned_qos_lasts_while_a_delivery_is_unacked() -> None:
+    shard = Shard()
+    client = shard.subscriber(node=2)
+    shard.ask(mqtt.pin_qos(1, *client.owner, {1: 2, 3: 0}, 1), 2)
+    shard.end(2)
+    client = shard.open()
+    assert (client.opened.pinned_qos, client.opened.removed_qos) == (((1, 2), (3, 0)), 1)
+    shard.attach(client)
+    shard.submit(commands.settle(client.connection, [(1, 3)]))
+    shard.close(client, first_unsent=4)
+    opened = shard.open().opened
+    assert (opened.pinned_qos, opened.removed_qos) == ((), 1)
+
+
 def test_operator_deletes_a_session() -> None:
     shard = Shard()
     client = shard.subscriber(node=2, will=WILL, will_delay_s=30)

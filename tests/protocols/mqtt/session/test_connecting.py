@@ -47,8 +47,13 @@ def test_late_unsubscribe_of_the_old_connection_is_void(
 ) -> None:
     old, late = fleet.kept("a", node=2), []
     old.subscribe(("t", 1))
+    submit = fleet.cores[2].submit
     with monkeypatch.context() as patch:
-        patch.setattr(fleet.cores[2], "submit", lambda _group, parts: late.append(parts))
+        patch.setattr(
+            fleet.cores[2],
+            "submit",
+            lambda group, parts: submit(group, parts) if group else late.append(parts),
+        )
         old.send(wire.unsubscribe(2, "t"))
     new = fleet.kept("a", node=3)
     new.subscribe(("t", 1))

@@ -126,6 +126,57 @@ def test_message_that_outlasts_its_filter_keeps_its_qos(qos: int) -> None:
     assert [each.qos for each in device.send()] == [qos]
 
 
+def change_qos(device: Device, qos: int | None) -> None:
+    """None: unsubscribe."""
+    (reply,) = device.send(wire.unsubscribe(2, "t") if qos is None else wire.subscribe(2, ("t", qos)))
+    assert reply.kind == ("UNSUBACK" if qos is None else "SUBACK")
+
+
+@pytest.mark.parametrize(("before", "after"), [(1, 0), (1, 2), (1, None), (2, 0), (2, 1), (2, None)])
+def test_delivery_is_repeated_at_the_qos_at_which_it_began(
+    fleet: Fleet, before: int, after: int | None
+) -> None:
+    device, publisher = fleet.kept("a", node=2), fleet.connect()
+    device.subscribe(("t", before))
+    publisher.publish("t", qos=2)
+    (sent,) = device.take()
+    change_qos(device, after)
+    fleet.kill(2)
+    for node in (1, 3):
+        repeated = [(each.packet_id, each.qos, each.dup) for each in fleet.kept("a", node=node).take()]
+        assert repeated == [(sent.packet_id, before, True)]
+
+
+@pytest.mark.parametrize("node", [1, 2, 3, 4, 5])
+def test_inherited_delivery_that_waits_for_credit_keeps_its_qos(node: int) -> None:
+    """One batch is in flight at two levels when the filter changes again. Two of the nodes have it by the relay."""
+    fleet = Fleet(5)
+    device = fleet.kept("a", properties={"receive_maximum": 2})
+    device.subscribe(("t", 1))
+    fleet.connect().send(burst("t", 4, 2))
+    first, _ = device.take()
+    change_qos(device, 2)
+    assert [each.qos for each in device.send(wire.ack("PUBACK", first.packet_id))] == [2]
+    device.drop()
+    device = fleet.kept("a", node=node, properties={"receive_maximum": 1})
+    assert device.messages() == [("t", b"1")]
+    change_qos(device, 0)
+    device.drop()
+    repeated = [(each.payload, each.qos) for each in fleet.kept("a").take()]
+    assert repeated == [(b"1", 1), (b"2", 2), (b"3", 0)]
+
+
+@pytest.mark.parametrize("qos", [0, 1, 2])
+def test_message_that_outlasts_its_filter_and_its_connection_keeps_its_qos(fleet: Fleet, qos: int) -> None:
+    device = fleet.kept("a")
+    device.subscribe(("t", qos))
+    device.socket.set_writable(is_writable=False)
+    fleet.connect().publish("t", qos=2)
+    device.send(wire.unsubscribe(2, "t"))
+    device.drop()
+    assert [each.qos for each in fleet.kept("a", node=2).take()] == [qos]
+
+
 def test_unsent_messages_are_no_duplicates(fleet: Fleet) -> None:
     device = fleet.kept("a", properties={"receive_maximum": 1})
     device.subscribe(("t", 1))

@@ -1,11 +1,11 @@
 """Deliveries from a queue: what kept sessions and shared subscriptions have in common."""
 
+from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Final
 
 from cluster.ports import LostEntry, RepairPending
 from node.errors import InternalError
 from node.protocols.mqtt.records import unpack_records
-from node.protocols.mqtt.session.delivery.options import Options
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 
 if TYPE_CHECKING:
@@ -15,20 +15,17 @@ if TYPE_CHECKING:
     from node.broker.metadata.records import QueueRecord
     from node.broker.metadata.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
+    from node.protocols.mqtt.session.delivery.options import Options
     from node.protocols.mqtt.session.delivery.outbound import Outbound
 
 CONSUMER_TAG: Final = "mqtt"
-UNMATCHED: Final = Options(2)
-"""For a message that no filter matches: the client has unsubscribed since, or it has come by a binding.
-
-A delivery that has begun may have done so at QoS 2. Any other has `unmatched_qos` at most."""
 
 
-class QueueConsumer(ClientConsumer):
+class QueueConsumer(ClientConsumer, ABC):
     """It is its own `DeliveryWriter` and `SharedCredit`. Its window is fixed, and it returns nothing while it lives.
 
     Attributes:
-        is_held: it sends nothing, because a SUBACK must go first.
+        is_held: it sends nothing, because a SUBACK must go first, or its filters are about to change.
     """
 
     __slots__ = ("_on_cancel", "_outbound", "is_held", "queue", "session")
@@ -86,18 +83,16 @@ class QueueConsumer(ClientConsumer):
 
     def write(self, _consumer: ClientConsumer, piece: "Slice") -> None:
         session = self.session
-        data, offset = self._locate(piece)
         self._check_ids(piece)
+        messages = self._read(piece)
         first, now_ms = piece.first_id, session.service.node.cluster_ms()
         session.context.counters.queue(self.uid).deliver += piece.count
         if piece.redelivered:
             session.traffic.redeliver += piece.count
-        for header, payloads in unpack_records(data, offset, piece.count):
-            options, last = self._options(header, payloads, piece.index), first + len(payloads) - 1
+        for header, payloads in messages:
+            options, last = self._options(header, payloads, piece.index, first), first + len(payloads) - 1
             # A delivery that has begun must end, even if the message has expired.
             has_begun = piece.redelivered and self._repeats_ids
-            if options is UNMATCHED and not has_begun:
-                options = Options(self.unmatched_qos)
             if options is None or (header.is_expired(now_ms) and not has_begun):
                 self.ack(first, last)
             elif header.qos and options.qos:
@@ -108,10 +103,11 @@ class QueueConsumer(ClientConsumer):
                 self.ack(first, last)
             first = last + 1
 
-    def _locate(self, piece: "Slice") -> tuple[bytes, int]:
+    def _read(self, piece: "Slice") -> "list[tuple[Header, list[bytes]]]":
+        """The messages of a slice. Those of one item go with the same options."""
         session = self.session
         try:
-            return session.context.locator.locate(self.group, piece)
+            data, offset = session.context.locator.locate(self.group, piece)
         except LostEntry:
             raise
         except KeyError as missing:  # this node is damaged, and another one can deliver the messages
@@ -119,6 +115,7 @@ class QueueConsumer(ClientConsumer):
             error.__cause__ = missing
             session.leave(session.refusal_for(error))
             raise RepairPending from missing
+        return unpack_records(data, offset, piece.count)
 
     def _write_with_ids(
         self,
@@ -151,13 +148,12 @@ class QueueConsumer(ClientConsumer):
     # What differs between the two kinds
 
     _repeats_ids = False
-    unmatched_qos = 1
 
+    @abstractmethod
     def _options(
-        self, header: "Header", payloads: list[bytes], index: int
+        self, header: "Header", payloads: list[bytes], index: int, first_id: int
     ) -> "Subscription | Options | None":
         """None: drop the messages. `index` is that of their log entry."""
-        raise NotImplementedError
 
     def _check_ids(self, piece: "Slice") -> None:
         """Raises RepairPending, to be called again after a tick, if a packet id of the slice is in use."""

@@ -1,16 +1,17 @@
 """Deliveries from the queue of a kept session.
 
 A stored message is the same for all its queues. So the options of a delivery come from the filters that the session has
-when it is sent.
+when it is sent. But a delivery must be repeated at the QoS at which it has begun. So before the filters change, the QoS
+of each delivery in flight is pinned in the home shard.
 """
 
 import zlib
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
-from cluster.ports import RepairPending
+from cluster.ports import LostEntry, RepairPending
 from node.broker.topics.filter_trie import FilterTrie
-from node.protocols.mqtt.session.delivery.consumer import UNMATCHED, QueueConsumer
+from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, derived_ids
 
@@ -33,9 +34,10 @@ class SessionConsumer(QueueConsumer):
     Attributes:
         copies: of retained messages, that this connection has put into the queue.
         first_new_id: the deliveries below this id are inherited; 0: not known yet.
+        pinned_qos, removed_qos: see `SessionOpened`.
     """
 
-    __slots__ = ("_live", "_reads", "_removed_qos", "copies", "filters", "first_new_id")
+    __slots__ = ("_live", "_reads", "copies", "filters", "first_new_id", "pinned_qos", "removed_qos")
     _repeats_ids = True
 
     def __init__(
@@ -43,7 +45,8 @@ class SessionConsumer(QueueConsumer):
     ) -> None:
         super().__init__(outbound, queue, WINDOW_MAX, on_cancel)
         self.first_new_id = 0
-        self._removed_qos = -1  # the highest of the filters that this connection has removed
+        self.pinned_qos: dict[int, int] = {}
+        self.removed_qos = -1
         self.filters: FilterTrie[int, Subscription] = FilterTrie()  # each under the key 0
         self.copies = 0
         # While there are any: the log indexes after which they were read, and by topic the index and a checksum of the
@@ -56,15 +59,32 @@ class SessionConsumer(QueueConsumer):
         """The deliveries from this id on were never sent to the client; 0: not known."""
         return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
 
-    @property
-    def unmatched_qos(self) -> int:  # type: ignore[override]  # nobody writes it
-        """A client must not get a higher QoS than it has asked for: it may not implement that."""
-        return 1 if self._removed_qos < 0 else self._removed_qos
+    def pin(self) -> None:
+        """Make `pinned_qos` hold the deliveries that the client may have got and has not acknowledged.
 
-    def remove(self, topic_filter: str) -> None:
-        if (removed := self.filters.get(topic_filter)) is not None:
-            self._removed_qos = max(self._removed_qos, removed[0].qos)
-            self.filters.remove(topic_filter, 0)
+        Raises:
+            RepairPending: a message must come from another node. Call this again after a tick.
+        """
+        outbound, next_id = self._outbound, self.read_ahead.next_id
+        pinned = self.pinned_qos = {each: qos for each, qos in self.pinned_qos.items() if each >= next_id}
+        for packet_id, (consumer, delivery_id) in outbound.held.items():
+            if consumer is self:
+                pinned[delivery_id] = outbound.stages[packet_id]
+        inherited = [
+            piece
+            for piece in self.read_ahead.peek(self.read_ahead.count)
+            if piece.first_id < self.first_new_id and piece.first_id not in pinned
+        ]
+        for position, piece in enumerate(inherited):
+            try:
+                headers = [header for header, payloads in self._read(piece) for _ in payloads]
+            except LostEntry:
+                continue
+            except RepairPending:
+                self.session.node.fetch_records(self.group, inherited[position:])
+                raise
+            for delivery_id, header in enumerate(headers, piece.first_id):
+                pinned[delivery_id] = self._present_options(header).qos
 
     def expect_copies(self, count: int, read_after: int) -> None:
         """What is in the queue up to the log index `read_after` is not newer than these copies."""
@@ -72,27 +92,41 @@ class SessionConsumer(QueueConsumer):
         if self._reads[-1:] != (read_after,):
             self._reads += (read_after,)
 
+    def _read(self, piece: "Slice") -> "list[tuple[Header, list[bytes]]]":
+        messages = super()._read(piece)
+        if self.pinned_qos and piece.first_id < self.first_new_id:  # each may have a QoS of its own
+            return [(header, [payload]) for header, payloads in messages for payload in payloads]
+        return messages
+
     def _options(
-        self, header: "Header", payloads: list[bytes], index: int
+        self, header: "Header", payloads: list[bytes], index: int, first_id: int
     ) -> "Subscription | Options | None":
         if header.replay_id >= 0:
             if self._is_overtaken(header.topic, payloads, index):
                 return None
+        elif self.copies and header.retain and not header.share_uid:
+            self._live[header.topic] = (index, zlib.crc32(payloads[-1]))
+        options, qos = self._present_options(header), self.pinned_qos.get(first_id)
+        return options if qos is None else options._replace(qos=qos)
+
+    def _present_options(self, header: "Header") -> "Subscription | Options":
+        if header.replay_id >= 0:
             return Options(header.qos, retain_as_published=True, identifier=header.replay_id)
         if header.share_uid:
             return self._options_of_share(header.share_uid)
-        if self.copies and header.retain:
-            self._live[header.topic] = (index, zlib.crc32(payloads[-1]))
         options: Subscription | Options | None = None
         for matched in self.filters.matching(header.topic):
             options = matched[0] if options is None else merged(options, matched[0])
-        return UNMATCHED if options is None else options
+        if options is not None:
+            return options
+        # It has outlasted its filter, or come by a binding. A client may not implement more than it has asked for.
+        return Options(1 if self.removed_qos < 0 else self.removed_qos)
 
     def _options_of_share(self, uid: int) -> "Subscription | Options":
+        """Only a delivery at QoS 2 is handed over from a shared subscription."""
         queue, filters = self.session.node.metadata.mqtt.queue(uid), self.session.subscriptions.filters
-        return next(
-            (filters[share] for share in (queue.filters if queue else ()) if share in filters), Options(2)
-        )
+        shares = [filters[share] for share in (queue.filters if queue else ()) if share in filters]
+        return shares[0]._replace(qos=2) if shares else Options(2)
 
     def _is_overtaken(self, topic: str, payloads: list[bytes], index: int) -> bool:
         """Of copies. Those of an earlier connection always go: it may have sent them."""

@@ -51,7 +51,9 @@ class ShareConsumer(QueueConsumer):
     def moved(self, consumer: ClientConsumer) -> None:
         self.join(consumer.group)
 
-    def _options(self, _header: "Header", _payloads: list[bytes], _index: int) -> "Subscription":
+    def _options(
+        self, _header: "Header", _payloads: list[bytes], _index: int, _first_id: int
+    ) -> "Subscription":
         return self.subscription
 
     @property

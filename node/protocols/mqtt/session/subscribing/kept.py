@@ -3,8 +3,9 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from cluster.ports import RepairPending
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Rejection
+from node.broker.effects import Rejection, SessionOpened
 from node.broker.metadata import changes
 from node.broker.metadata.records import QueueRecord
 from node.broker.metadata.subscriptions import Subscription, session_queue_name
@@ -30,20 +31,21 @@ QUEUE_DELETED: Final = "the queue of the session is deleted"
 class KeptSubscriptions(Subscriptions):
     """The session's queue is declared when it is first needed."""
 
-    __slots__ = ("_consumer", "_may_have_old_values", "no_local_queue", "queue_uid")
+    __slots__ = ("_consumer", "_may_have_old_values", "_pinned_below", "no_local_queue", "queue_uid")
 
     def __init__(self, session: "MqttSession") -> None:
         super().__init__(session)
         self.queue_uid = self.no_local_queue = 0
         self._consumer: SessionConsumer | None = None
         self._may_have_old_values = False  # in its queue, of filters that it has no more
+        self._pinned_below = 1  # the delivery id up to which this connection has pinned the QoS
 
     @property
     def first_unsent(self) -> int:  # type: ignore[override]  # nobody writes it
         return self._consumer.first_unsent if self._consumer is not None else 0
 
-    def resume(self, queue_uid: int) -> "Script":
-        """Take over the queue and the filters. The metadata is current. `queue_uid` is what the home shard knows."""
+    def resume(self, opened: SessionOpened) -> "Script":
+        """Take over the queue and the filters. The metadata is current."""
         session, metadata = self.session, self.session.node.metadata
         record = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
         queue = metadata.mqtt.queue(record.uid) if record is not None else None
@@ -55,12 +57,17 @@ class KeptSubscriptions(Subscriptions):
                 self._count(topic_filter, 1)
             errors = {each: error for each in self.filters if (error := read_error(session, each))}
             yield from self._attach(record)
-            yield from self._drop_forbidden(errors)
+            assert self._consumer is not None, "it is attached"
+            self._consumer.pinned_qos, self._consumer.removed_qos = (
+                dict(opened.pinned_qos),
+                opened.removed_qos,
+            )
             self._use(self.filters)
-        elif queue_uid:
+            yield from self._drop_forbidden(errors)
+        elif opened.queue_uid:
             # The home shard ends the session with its queue, and the client's next attempt starts anew.
             session.node.submit(
-                session.home, commands.delete_queue(0, queue_uid, if_unused=False, if_empty=False)
+                session.home, commands.delete_queue(0, opened.queue_uid, if_unused=False, if_empty=False)
             )
             raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
 
@@ -93,6 +100,8 @@ class KeptSubscriptions(Subscriptions):
             raise Refusal(
                 Reason.SERVER_BUSY, "low on memory: no new filters of kept sessions until the alarm ends"
             )
+        if is_new and self._consumer is not None:
+            yield from self._pin_qos(self._consumer, self._consumer.removed_qos)
         # An UNSUBSCRIBE of an earlier connection may be on its way, until a write of this one makes it void.
         if is_new or (known is not None and known.generation != self.session.generation):
             yield from self._commit(added, ())
@@ -102,12 +111,40 @@ class KeptSubscriptions(Subscriptions):
             yield from self._copy_retained(Replay(self.session.service, self.session.vhost, retained))
 
     def _remove(self, removed: Sequence[str]) -> "Script":
-        self._may_have_old_values = True
+        consumer = self._consumer
+        assert consumer is not None, "there was a filter"
+        self._may_have_old_values = consumer.is_held = True
+        levels = [found[0].qos for each in removed if (found := consumer.filters.get(each)) is not None]
+        yield from self._pin_qos(consumer, max([consumer.removed_qos, *levels]))
         yield from self._commit({}, removed)
         yield from self._await_peers(self.session.node.metadata.revision)
-        assert self._consumer is not None, "there was a filter"
         for topic_filter in removed:
-            self._consumer.remove(topic_filter)
+            consumer.filters.remove(topic_filter, 0)
+
+    def _pin_qos(self, consumer: SessionConsumer, removed_qos: int) -> "Script":
+        """Commit what later connections cannot tell from the changed filters. The consumer is held."""
+        session = self.session
+        if consumer.first_unsent <= self._pinned_below and removed_qos == consumer.removed_qos:
+            return
+        if consumer.first_new_id > self._pinned_below:  # the inherited deliveries may be on their way
+            session.node.submit(session.home, commands.fence(session.request(session.home)))
+            yield
+        while True:
+            try:
+                consumer.pin()
+                break
+            except RepairPending:
+                if session.ended:
+                    raise taken_over() from None
+                session.service.await_tick(session.request(METADATA_GROUP))
+            yield
+        session.context.consumers.submit_settlements(session.home)
+        request_id = session.request(session.home)
+        command = mqtt_commands.pin_qos(request_id, session.id, session.uid, consumer.pinned_qos, removed_qos)
+        session.node.submit(session.home, command)
+        if (yield) is Rejection.TAKEN_OVER:
+            raise taken_over()
+        self._pinned_below, consumer.removed_qos = consumer.first_unsent, removed_qos
 
     def _use(self, filters: Mapping[str, Subscription]) -> None:
         assert self._consumer is not None, "it is attached first"

@@ -132,6 +132,7 @@ class Subscriptions(ABC):
             yield from self._remove(removed)
         for share in filter(is_shared, removed):
             yield from self.shares.leave(share)
+        self.begin()
         self.session.mqtt.send_unsuback(packet.packet_id, reasons)
         self.session.touch()
 
@@ -163,7 +164,7 @@ class Subscriptions(ABC):
         return self._shares is not None and group in self._shares.groups
 
     def begin(self) -> None:
-        """CONNACK or SUBACK is sent, so messages may follow."""
+        """CONNACK or SUBACK is sent, or filters are removed. So messages may follow."""
         for consumer in self.consumers():
             consumer.is_held = False
         self.flush()
