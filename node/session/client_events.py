@@ -29,7 +29,7 @@ class Handshake(NamedTuple):
 
 def login_checked(session: "ClientSession", handshake: Handshake, rejection: str | None = None) -> None:
     """user.authentication.success, or .failure with the logged reason `rejection`."""
-    if not has_subscribers(session):
+    if not emits_events(session):
         return
     user = session.user[:NAME_BYTES_MAX]
     headers = _socket(session, handshake) | {
@@ -45,7 +45,7 @@ def login_checked(session: "ClientSession", handshake: Handshake, rejection: str
 
 
 def connection_created(session: "ClientSession", handshake: Handshake) -> None:
-    if not has_subscribers(session):
+    if not emits_events(session):
         return
     local = session.local
     headers = {
@@ -64,11 +64,11 @@ def connection_created(session: "ClientSession", handshake: Handshake) -> None:
 
 
 def connection_closed(session: "ClientSession", handshake: Handshake) -> None:
-    if has_subscribers(session):
+    if emits_events(session):
         publish(session, "connection.closed", _connection(session, handshake))
 
 
-def has_subscribers(session: "ClientSession") -> bool:
+def emits_events(session: "ClientSession") -> bool:
     return session.node.metadata.topology.has_event_bindings and not session.is_internal
 
 

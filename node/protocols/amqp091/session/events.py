@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Any
 
 from node.broker.events import pid, table_terms
-from node.session.client_events import Handshake, connection_name, has_subscribers, publish
+from node.session.client_events import Handshake, connection_name, emits_events, publish
 
 if TYPE_CHECKING:
     from node.protocols.amqp091.connection.connection import Connection
@@ -19,19 +19,19 @@ def handshake_of(amqp: "Connection") -> Handshake:
 
 
 def channel_created(session: "ClientSession", channel_id: int, number: int) -> None:
-    if has_subscribers(session):
+    if emits_events(session):
         publish(session, "channel.created", _channel(session, channel_id, number))
 
 
 def channel_closed(session: "ClientSession", channel_id: int, number: int) -> None:
-    if has_subscribers(session):
+    if emits_events(session):
         publish(session, "channel.closed", _channel(session, channel_id, number))
 
 
 def consumer_created(
     session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
 ) -> None:
-    if not has_subscribers(session):
+    if not emits_events(session):
         return
     method = holders[consumer.id].consume_method
     assert method is not None, "it was made by basic.consume"
@@ -48,7 +48,7 @@ def consumer_deleted(
     session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
 ) -> None:
     """consumer.deleted, however the consumer has ended."""
-    if has_subscribers(session):
+    if emits_events(session):
         publish(session, "consumer.deleted", _consumer(session, channel_id, consumer, holders))
 
 

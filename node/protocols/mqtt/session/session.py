@@ -207,7 +207,7 @@ class MqttSession(ClientSession):
             self.context.pressure.charge(self, batch.size_bytes)
             self.script.handle(batch)
 
-    def _in_turn(self, start: Callable[[], Script | None], count: int, filters: Iterable[str] = ()) -> None:
+    def _in_order(self, start: Callable[[], Script | None], count: int, filters: Iterable[str] = ()) -> None:
         """Run a request with `count` filters or packet ids behind the earlier ones."""
         task = Task(start, count * MESSAGE_BYTES + sum(map(len, filters)))
         self.charge(task.size_bytes)
@@ -239,14 +239,14 @@ class MqttSession(ClientSession):
                 self.script.run(connecting.connect(self, event))
             case Subscribe():
                 filters = [request.filter for request in event.requests]
-                self._in_turn(lambda: self.subscriptions.subscribe(event), len(filters), filters)
+                self._in_order(lambda: self.subscriptions.subscribe(event), len(filters), filters)
             case Unsubscribe():
-                self._in_turn(
+                self._in_order(
                     lambda: self.subscriptions.unsubscribe(event), len(event.filters), event.filters
                 )
             case Acks():
-                self._in_turn(
-                    lambda: self.publishing.release_in_turn(event.packet_ids), len(event.packet_ids)
+                self._in_order(
+                    lambda: self.publishing.release_in_order(event.packet_ids), len(event.packet_ids)
                 )
             case Disconnect(has_will, expiry_s):
                 self.has_will = has_will

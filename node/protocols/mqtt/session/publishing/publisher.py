@@ -350,7 +350,7 @@ class Publishing:
             self.release(packet_ids)
         return is_ready
 
-    def release_in_turn(self, packet_ids: list[int]) -> "Script":
+    def release_in_order(self, packet_ids: list[int]) -> "Script":
         """Take any other PUBREL. Later requests wait for it, so a client cannot have any number in flight."""
         session = self.session
         self.release(packet_ids)
