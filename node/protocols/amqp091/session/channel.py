@@ -15,7 +15,6 @@ from node.broker.queues import commands
 from node.errors import AmqpError, HardError, InternalError, NotFound
 from node.protocols.amqp091.connection.events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.protocols.amqp091.session.events import consumer_deleted
-from node.protocols.amqp091.session.pending_release import PendingRelease
 from node.protocols.amqp091.wire import codec
 from node.protocols.amqp091.wire.methods import (
     BasicCancel,
@@ -27,6 +26,7 @@ from node.protocols.amqp091.wire.methods import (
 from node.session.counters import Traffic
 from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
+from node.session.pending_requests import Callback
 from node.session.publishing.publish import publish
 from node.session.sequencer import Script, Sequencer
 
@@ -208,7 +208,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
             request_id = 0
             if is_awaited:
                 self.in_flight += 1
-                release = PendingRelease(session, self.answer_received)
+                release = Callback(lambda _: self.answer_received(), session)
                 request_id = session.requests.issue(release, group, has_deadline=False)
             session.node.submit(
                 group, (*leaving.get(group, ()), *commands.close_session(request_id, self.id))

@@ -33,7 +33,6 @@ from node.protocols.amqp091.session import events as amqp_events
 from node.protocols.amqp091.session import stats
 from node.protocols.amqp091.session.channel import ChannelHooks, ChannelSession
 from node.protocols.amqp091.session.dispatch import start
-from node.protocols.amqp091.session.pending_release import PendingRelease
 from node.protocols.amqp091.session.settle import settle
 from node.protocols.amqp091.wire.methods import (
     ChannelOpen,
@@ -47,6 +46,7 @@ from node.session import client_events, connection_limits
 from node.session.access_control import vhost_error
 from node.session.client import ClientSession
 from node.session.flow_control.accounting import charged_bytes
+from node.session.pending_requests import Callback
 from node.session.ports import NOT_LOOPBACK, CheckLogin, Fault, LoginRefused
 from node.session.token_scopes import Identity, is_token
 
@@ -174,7 +174,7 @@ class AmqpSession(ClientSession):
 
     def _await_release(self, group: int) -> int:
         self._releases += 1
-        return self.requests.issue(PendingRelease(self, self._released), group, has_deadline=False)
+        return self.requests.issue(Callback(lambda _: self._released(), self), group, has_deadline=False)
 
     def _released(self) -> None:
         self._releases -= 1
@@ -404,7 +404,7 @@ class AmqpSession(ClientSession):
             self.may_own = False
             request_id = 0
             if not self.ended and self._closing is not None and self._closing.error is None:
-                release = PendingRelease(self, self._finish)
+                release = Callback(lambda _: self._finish(), self)
                 request_id = self.requests.issue(release, METADATA_GROUP, has_deadline=False)
             self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
             if request_id:
