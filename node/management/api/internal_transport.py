@@ -1,9 +1,10 @@
 """What the internal clients of the HTTP API have in place of a socket."""
 
 import asyncio
+from abc import ABC, abstractmethod
 
 
-class InternalTransport(asyncio.Transport):
+class InternalTransport(asyncio.Transport, ABC):
     """The transport of `peer`, the node's side of a connection. `host`: the caller's address.
 
     A subclass is the client. It gets the node's bytes in `writelines`.
@@ -49,5 +50,6 @@ class InternalTransport(asyncio.Transport):
             self._on_abort()
             asyncio.get_running_loop().call_soon(self._peer.connection_lost, None)
 
+    @abstractmethod
     def _on_abort(self) -> None:
-        raise NotImplementedError
+        """The connection has ended."""

@@ -18,6 +18,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import show_payload
 from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of, read_page
+from node.message import codec
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, unpack_records
 from node.protocols.mqtt.session.retained import store_command
@@ -30,8 +31,6 @@ from node.system.cooperative import yield_if_due
 TRUNCATE_BYTES_DEFAULT: Final = 4096
 LEVELS_MAX: Final = 500
 """That one command reads."""
-_LENGTHS_BYTES: Final = 8
-"""A record begins with the sizes of its head and its body."""
 
 
 class RetainedParams(PageParams):
@@ -146,7 +145,7 @@ async def _messages(topics: _Topics, topic_filter: str, after: str, truncate: in
             offset = 0
             for _ in range(count):
                 [(header, [payload])] = unpack_records(records, offset, 1)
-                offset += _LENGTHS_BYTES + int.from_bytes(records[offset : offset + 4]) + len(payload)
+                offset = codec.skip(records, offset, 1)
                 if not topics.error_for(header.topic):
                     yield header.topic, _show(header, payload, truncate)
                 await yield_if_due()
