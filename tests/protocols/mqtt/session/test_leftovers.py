@@ -14,6 +14,7 @@ TOPICS = ("x", "x/y", "z/y")
 FILTERS = (*TOPICS, "#", "+/y", "$share/g/x/#", "$share/h/+/y")
 ANSWERS = {"PUBREC": "PUBREL", "PUBREL": "PUBCOMP"}
 EXPIRY_S = 2
+TAKEN_OVER = 0x8E
 
 
 class Careless:
@@ -86,7 +87,9 @@ def leftovers(fleet: Fleet) -> dict[tuple[int, str], object]:
 def test_nothing_is_left(seed: int) -> None:
     rng, fleet = random.Random(seed), Fleet((3, 1, 5)[seed % 3], session_expiry_s_max=EXPIRY_S)
     clients: list[Careless] = []
-    for _ in range(200):
+    for step in range(1_000):
+        if step >= 200 and any(TAKEN_OVER in client.reasons for client in clients):
+            break
         connected = [client for client in clients if client.socket.is_open]
         if not connected or rng.random() < 0.1:
             clients.append(Careless(fleet, rng))
@@ -97,4 +100,4 @@ def test_nothing_is_left(seed: int) -> None:
         client.socket.drop()
     fleet.wait(1_000 * EXPIRY_S + 4_000)
     assert leftovers(fleet) == {}
-    assert {reason for client in clients for reason in client.reasons} <= {0, 0x8E}
+    assert {reason for client in clients for reason in client.reasons} == {0, TAKEN_OVER}
