@@ -18,7 +18,12 @@ UNMEASURED_FREE_BYTES = 1 << 40
 
 
 class UsageReports:
-    """Attributes: stored_bytes, free_bytes: set from outside. They measure a local replica, and `Usage.free`."""
+    """The usage of this node, and what the others report.
+
+    Attributes:
+        stored_bytes, free_bytes: set from outside. They measure a local replica, and `Usage.free`.
+        overflowed: messages that length limits have pushed out, in the shards that this node led then.
+    """
 
     def __init__(self, host: Host, shards: Mapping[int, QueueMachine], postbox: Postbox) -> None:
         self._host = host
@@ -27,6 +32,7 @@ class UsageReports:
         self._usage = host.membership.lifecycle.usage
         self.stored_bytes: Callable[[int], int] = lambda _: 0
         self.free_bytes: Callable[[], int] = lambda: UNMEASURED_FREE_BYTES
+        self.overflowed = 0
         self._applied: dict[int, int] = {}  # by shard, at the last report
         self._reported_ms = host.now_ms
         self._sizes_due_ms = 0
@@ -38,7 +44,8 @@ class UsageReports:
         is_due = host.now_ms >= self._sizes_due_ms
         if is_due:
             self._sizes_due_ms = host.now_ms + SIZES_MS
-        for shard in self._shards:
+        for shard, machine in self._shards.items():
+            self.overflowed += machine.take_overflowed() * host.groups[shard].leads
             if is_due or shard not in usage.stored:
                 usage.stored[shard] = self.stored_bytes(shard)
         numbers = [max(self.free_bytes(), 0)]

@@ -46,6 +46,7 @@ class Engine:
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued`, once for each queue.
+        overflowed: the messages that length limits have pushed out since `QueueMachine.take_overflowed`.
     """
 
     def __init__(self, effects: EffectBuffer, queues: dict[int, Queue], expired: Iterable[int]) -> None:
@@ -73,7 +74,7 @@ class Engine:
         self.starved: dict[int, None] = {}
         self.unsaved_runs = 0
         self.settled: dict[int, int] = {}
-        self.enqueued = 0
+        self.enqueued = self.overflowed = 0
         self.version = 0
         self._now = 0
         self._slices_left = 0
@@ -118,7 +119,9 @@ class Engine:
             self.unfinished.pop(uid, None)
         if queue.ready_count:
             if queue.is_limited:
+                before = queue.ready_count
                 queue.enforce_length_limits(now)
+                self.overflowed += before - queue.ready_count
             if queue.is_timed:
                 queue.expire(now, is_served=True)
         elif consumers.reading_ahead and (consumers.with_credit or consumers.pending_gets):

@@ -356,6 +356,11 @@ class QueueMachine:
         count, self._engine.enqueued = self._engine.enqueued, 0
         return count
 
+    def take_overflowed(self) -> int:
+        """Return how many messages the length limits of the queues have pushed out since the last call."""
+        count, self._engine.overflowed = self._engine.overflowed, 0
+        return count
+
     def take_flows(self) -> dict[int, QueueFlow]:
         """Return by uid the flow of the queues whose consumers have acked messages since the last call.
 

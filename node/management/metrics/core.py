@@ -74,6 +74,11 @@ def _node(core: NodeCore) -> list[Metric]:
             "Connections paused because partially received messages fill the input budget.",
             core.frontend.waiting_count,
         ),
+        _counter(
+            "messages_overflowed",
+            "Oldest messages that full queues have dropped or dead-lettered, in the shards that this node led.",
+            core.usage_reports.overflowed,
+        ),
         Metric(
             "queue_moves",
             "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",

@@ -198,13 +198,15 @@ def test_packet_id_in_use_holds_back_its_next_message(fleet: Fleet, monkeypatch:
     assert [each.packet_id for each in device.send(wire.ack("PUBACK", 1))] == [1]
 
 
-def test_absent_device_keeps_the_newest_messages() -> None:
-    fleet = Fleet(1, session_messages_max=2)
+def test_absent_device_keeps_the_newest_messages_and_one_node_counts_the_others() -> None:
+    fleet = Fleet(3, session_messages_max=2)
     device = fleet.kept("a")
     device.subscribe(("t", 1))
     device.drop()
     fleet.connect().send(burst("t", 5, 1))
     assert fleet.kept("a").messages() == [("t", b"3"), ("t", b"4")]
+    fleet.wait(2_000)
+    assert sorted(core.usage_reports.overflowed for core in fleet.cores.values()) == [0, 0, 3]
 
 
 def test_message_goes_only_to_nodes_that_want_it(fleet: Fleet) -> None:
