@@ -20,7 +20,7 @@ test("empty parameters are omitted", () => {
 });
 
 test("setQuery does not undo a navigation that is in progress", () => {
-  location.hash = "#/overview"; // hashchange has not fired yet
+  location.hash = "#/overview"; // popstate has not fired yet
   setQuery({ last: "3m" });
   assert.equal(location.hash, "#/overview?last=3m");
 });

@@ -1,5 +1,5 @@
 /** A debounced search box bound to a query parameter of the URL. `/` focuses it, Escape clears it. */
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { route, setQuery } from "../state/router";
 
 const DEBOUNCE_MS = 150;
@@ -23,7 +23,8 @@ export function Search({ name, label, isFirst = false }: { name: string; label: 
     document.addEventListener("keydown", focusOnSlash);
     return () => document.removeEventListener("keydown", focusOnSlash);
   }, [isFirst]);
-  useEffect(() => () => clearTimeout(timer.current), []);
+  // Also a layout effect: the cleanup of another comes a frame late, and the search would go to the next page.
+  useLayoutEffect(() => () => clearTimeout(timer.current), []);
 
   function search(value: string, delayMs: number) {
     setPending(value);

@@ -19,7 +19,7 @@ export interface Live<T> {
 /**
  * Call `load` on mount, when `key` changes, and after each round of the watch stream; poll while the stream is down.
  *
- * @param intervalMs poll at this interval instead of watching; null: load once.
+ * @param intervalMs poll at this interval instead of watching; null: load once, and again only if the node was unreachable.
  */
 export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: string, intervalMs?: number | null): Live<T> {
   const [state, setState] = useState<Omit<Live<T>, "reload">>({ value: null, error: null, at: 0 });
@@ -30,21 +30,23 @@ export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: strin
     const controller = new AbortController();
     let timer: ReturnType<typeof setTimeout> | undefined;
     let unsubscribe = () => {};
-    /** Returns whether the node responded. A 4xx counts: the stream reports when it turns into a 200. */
-    async function attempt(signal: AbortSignal): Promise<boolean> {
+    /** Returns the HTTP status: 0 if the node was unreachable, null for an error that is not the API's. */
+    async function attempt(signal: AbortSignal): Promise<number | null> {
       try {
         const value = await latestLoad.current(signal);
         if (!controller.signal.aborted) setState({ value, error: null, at: Date.now() });
-        return true;
+        return 200;
       } catch (error) {
         if (!controller.signal.aborted) setState((old) => ({ ...old, error: error as Error }));
-        return error instanceof ApiError && error.status >= 400 && error.status < 500;
+        return error instanceof ApiError ? error.status : null;
       }
     }
     async function refresh() {
       const signal = trackedSignal(controller.signal, false);
-      const isAnswered = await attempt(signal);
-      if (controller.signal.aborted || intervalMs === null) return;
+      const status = await attempt(signal);
+      if (controller.signal.aborted || (intervalMs === null && status !== 0)) return;
+      // A 4xx counts: the stream reports when it turns into a 200.
+      const isAnswered = status !== null && status >= 200 && status < 500;
       if (intervalMs === undefined && isAnswered) unsubscribe = subscribe(signal, () => attempt(trackedSignal(controller.signal, true)), scheduleRefresh);
       else timer = setTimeout(refresh, intervalMs ?? POLL_INTERVAL_MS);
     }

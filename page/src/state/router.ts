@@ -12,7 +12,8 @@ export interface Route {
 
 export const route = signal(parse(location.hash));
 
-addEventListener("hashchange", () => {
+// Not `hashchange`, which comes a task later: until then, input would go to the page that the user has left.
+addEventListener("popstate", () => {
   route.value = parse(location.hash);
 });
 
@@ -33,7 +34,7 @@ export function linkTo(path: readonly string[], query: Record<string, string> = 
 
 /** Update the current page's query without adding an entry to the browser's history. */
 export function setQuery(changed: Record<string, string>): void {
-  // Not `route`: after a click on a link, `hashchange` may not have fired yet.
+  // Not `route`: after a click on a link, some browsers fire `popstate` late.
   const { path, query } = parse(location.hash);
   history.replaceState(null, "", linkTo(path, { ...query, ...changed }));
   route.value = parse(location.hash);

@@ -42,12 +42,21 @@ export function subscribe(signal: AbortSignal, onRound: () => void, onDisconnect
   const subscriber = { urls: loads.get(signal)?.urls ?? new Set<string>(), onRound, onDisconnect };
   const isNew = ![...subscriber.urls].every((url) => watchedUrls().includes(url));
   subscribers.add(subscriber);
-  if (isNew || stream === null) scheduleRestart();
+  if (isNew || stream === null) {
+    // The stream may have polled before this load, or for another user: it must not deliver another round.
+    closeStream();
+    scheduleRestart();
+  }
   return () => subscribers.delete(subscriber);
 }
 
 function watchedUrls(): string[] {
   return [...new Set([...subscribers].flatMap((each) => [...each.urls]))];
+}
+
+function closeStream(): void {
+  stream?.abort();
+  stream = null;
 }
 
 function scheduleRestart(): void {
@@ -85,7 +94,6 @@ function fallBackToPolling(isUrgent: boolean): void {
 
 // A hidden tab costs the node nothing. It refreshes as soon as it is visible again.
 document.addEventListener("visibilitychange", () => {
-  stream?.abort();
-  stream = null;
+  closeStream();
   if (!document.hidden) fallBackToPolling(true);
 });

@@ -1,6 +1,6 @@
 /** A form in a card, with its submit button, success message and errors. */
 import type { ComponentChildren } from "preact";
-import { useEffect, useId, useRef } from "preact/hooks";
+import { useId, useLayoutEffect, useRef } from "preact/hooks";
 import { useAction } from "../../state/action";
 import { t } from "../../i18n";
 
@@ -19,8 +19,8 @@ export function FormCard({ title, action, onSave, isInner = false, children }: P
   const { error, fields, state, run, clearFieldError } = useAction();
   const hasFieldErrors = Object.keys(fields).length > 0;
   const form = useRef<HTMLFormElement>(null);
-  // Focus the first invalid field: it may be far above the button.
-  useEffect(() => form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus(), [state]);
+  // Focus the first invalid field: it may be far above the button. At once, or it would interrupt typing.
+  useLayoutEffect(() => form.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus(), [state]);
   return (
     <form
       ref={form}
