@@ -1,8 +1,10 @@
 """Runs the scenarios of page/browser/ in a real Chromium, against a cluster that the calling test prepares."""
 
 import os
+import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -12,8 +14,13 @@ from integration.harness import HOST, Node
 
 PAGE = Path(__file__).parents[2] / "page"
 CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
+WITHOUT_NETLINK = (sys.executable, str(Path(__file__).with_name("without_netlink.py")))
 CONTROL = "control "
 """Starts a line of output in which a scenario requests a command."""
+PROBLEM = re.compile(r"^problem (.*)", re.MULTILINE)
+FAILURE = re.compile(r"^not ok \d+ - (.*)\n(?:  .*\n)*?  error: (.*(?:\n    .*)*)", re.MULTILINE)
+"""The name and the error of a failed test, in TAP."""
+ERROR_SIZE_MAX = 300
 
 needs_browser = pytest.mark.skipif(
     CHROMIUM is None or shutil.which("npm") is None, reason="there is no Chromium, or no npm"
@@ -23,7 +30,7 @@ needs_browser = pytest.mark.skipif(
 def run_scenario(
     scenario: str, node: Node, commands: Mapping[str, Callable[[], object]] | None = None, **variables: str
 ) -> None:
-    """Run page/browser/SCENARIO.test.ts against a node. Raises AssertionError with its output.
+    """Run page/browser/SCENARIO.test.ts against a node. Raises AssertionError with a summary and its output.
 
     Args:
         commands: what the scenario can request with `control` of page/browser/harness.ts.
@@ -36,7 +43,7 @@ def run_scenario(
     )
     output: list[str] = []
     with subprocess.Popen(
-        ["node", f"{built}/{scenario}.test.mjs"],
+        [*WITHOUT_NETLINK, "node", "--test-reporter=tap", f"{built}/{scenario}.test.mjs"],
         env={**os.environ, **variables, "PAGE": f"http://{HOST}:{node.http}/", "CHROMIUM": str(CHROMIUM)},
         cwd=PAGE,
         stdin=subprocess.PIPE,
@@ -44,11 +51,37 @@ def run_scenario(
         stderr=subprocess.STDOUT,
         text=True,
     ) as process:
-        assert process.stdin is not None and process.stdout is not None
-        for line in process.stdout:
-            output.append(line)
-            if line.startswith(CONTROL):
-                (commands or {})[line.removeprefix(CONTROL).strip()]()
-                process.stdin.write("done\n")
-                process.stdin.flush()
-    assert process.returncode == 0, "".join(output)
+        try:
+            _converse(process, commands or {}, output)
+        except BaseException:
+            process.terminate()  # it may be waiting for a command that has failed
+            raise
+    if process.returncode != 0:
+        text = "".join(output)
+        raise AssertionError(f"{scenario}: {summarize(text)}\n{text}")
+
+
+def _converse(
+    process: "subprocess.Popen[str]", commands: Mapping[str, Callable[[], object]], output: list[str]
+) -> None:
+    assert process.stdin is not None and process.stdout is not None
+    for line in process.stdout:
+        output.append(line)
+        if line.startswith(CONTROL):
+            commands[line.removeprefix(CONTROL).strip()]()
+            process.stdin.write("done\n")
+            process.stdin.flush()
+
+
+def summarize(output: str) -> str:
+    """One line, for pytest's short summary: the first test that failed, and the problems that the browser saw.
+
+    The tests of a scenario build on each other, so later failures say little.
+    """
+    failure = FAILURE.search(output)
+    if failure is None:
+        summary = f"no test failed, and the output ends with: {output[-ERROR_SIZE_MAX:]}"
+    else:
+        error = " ".join(failure[2].removeprefix("|-").split())
+        summary = f'"{failure[1]}" failed: {error[:ERROR_SIZE_MAX]}'
+    return " ".join(f"{summary}; problems: {' | '.join(PROBLEM.findall(output)) or 'none'}".split())

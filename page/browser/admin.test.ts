@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { checkPage, openAndLogIn, page, problems } from "./harness";
+import { checkPage, expectFailedRequest, openAndLogIn, page, problems } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const NAME = "<img src=x onerror=alert(1)>";
@@ -29,6 +29,7 @@ test("a pattern shows what it finds while somebody types it", async () => {
   await below.getByText("Exchanges").waitFor({ state: "detached" });
   await write.fill("(");
   await below.getByText("invalid pattern '(': missing )").waitFor();
+  await expectFailedRequest(400, "/api/matches/");
   await write.fill("^jobs$|^amq.default$");
   await below.getByText("Exchanges: 1 (amq.default)").waitFor();
   await page.getByRole("button", { name: "Set permissions" }).click();
@@ -52,6 +53,7 @@ test("what is wrong with a limit stands beside it, and the others are set", asyn
   await form.getByLabel("Channels per node").fill("many");
   await form.getByRole("button", { name: "Save" }).click();
   await form.getByText("value must be an integer").waitFor();
+  await expectFailedRequest(400, "/api/user-limits/");
   assert.equal(await form.getByLabel("Connections").inputValue(), "5");
   await form.getByLabel("Channels per node").fill("");
   await form.getByRole("button", { name: "Save" }).click();
@@ -88,7 +90,8 @@ test("whoever deletes a virtual host sees how much would be lost", async () => {
   );
   await question.getByRole("button", { name: "Delete virtual host" }).click();
   await page.getByRole("heading", { name: "Virtual hosts" }).waitFor();
-  await page.getByRole("link", { name: "shop" }).waitFor({ state: "detached" });
+  await page.getByRole("link", { name: NAME }).waitFor();
+  assert.equal(await page.getByRole("link", { name: "shop" }).count(), 0);
 });
 
 test("a policy is refused beside the field that is wrong, and shows the queues that it is for", async () => {
@@ -103,6 +106,7 @@ test("a policy is refused beside the field that is wrong, and shows the queues t
   await page.getByLabel("max-length", { exact: true }).fill("1000");
   await page.getByRole("button", { name: "Save" }).click();
   await page.locator(".field", { has: ttl }).getByText('"an hour" is not a valid message TTL').waitFor();
+  await expectFailedRequest(400, "/api/policies/");
   assert.equal(await ttl.evaluate((field) => field === document.activeElement), true);
   await ttl.fill("3600000");
   await page.locator(".field", { has: ttl }).getByText("= 60 min").waitFor();
@@ -152,7 +156,4 @@ test("an import shows what would change, and then changes it", async () => {
   await page.getByText("Nothing would change.").waitFor();
 });
 
-test("the console has no errors, and no other host was contacted", () => {
-  // The browser logs each 400. Here they are the expected validation errors.
-  assert.deepEqual(problems.filter((each) => !each.includes("status of 400")), []);
-});
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

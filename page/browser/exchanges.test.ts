@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, openAndLogIn, openTab, page, problems } from "./harness";
+import { checkPage, expectFailedRequest, openAndLogIn, openTab, page, problems } from "./harness";
 
 /** Runs as a script wherever a name is not escaped. */
 const SCRIPT = "<img src=x onerror=alert(1)>";
@@ -28,7 +28,7 @@ test("a binding has conditions, and a message shows which queue took it", async 
   await form.getByRole("textbox", { name: "Queue" }).fill("absent");
   await form.getByRole("button", { name: "Bind" }).click();
   await form.getByText("no queue 'absent' in vhost '/'").waitFor();
-  assert.match(problems.pop() ?? "", /404/);  // the browser logs each error response
+  await expectFailedRequest(404, "/q/absent");
   await form.getByRole("textbox", { name: "Queue" }).fill(SCRIPT);
   await form.getByLabel("Headers to match").fill(`kind=${SCRIPT}`);
   await form.getByRole("button", { name: "Bind" }).click();
@@ -57,6 +57,7 @@ test("the queue has the same binding, and removes it after a confirmation", asyn
 
 test("an exchange is deleted after a confirmation, and is no longer in the list", async () => {
   await page.getByRole("link", { name: "Exchanges" }).click();
+  await page.getByRole("link", { name: "amq.topic" }).waitFor();
   await checkPage("exchanges");
   await page.getByRole("link", { name: SCRIPT }).click();
   await page.getByRole("button", { name: "Delete exchange" }).click();

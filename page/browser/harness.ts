@@ -4,15 +4,16 @@
  * Environment: PAGE, the URL; CHROMIUM, the executable; PICTURES, an optional folder for screenshots.
  */
 import assert from "node:assert/strict";
-import { once } from "node:events";
+import { EventEmitter, once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import { after, before } from "node:test";
+import { after, before, beforeEach } from "node:test";
 import { chromium, type Browser, type Page } from "playwright-core";
 
 const { PAGE = "", CHROMIUM = "", PICTURES } = process.env;
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
+const TIMEOUT_MS = 20_000;
 const VARIANTS = [
   { name: "light", colorScheme: "light", width: 1200 },
   { name: "dark", colorScheme: "dark", width: 1200 },
@@ -22,7 +23,9 @@ const VARIANTS = [
 
 let browser: Browser;
 export let page: Page;
-/** Errors in the console, scripts that have run, and requests to other hosts. */
+let currentTest = "";
+const reports = new EventEmitter();
+/** Errors in the console, scripts that have run, and requests to other hosts. Each says when and where it came. */
 export const problems: string[] = [];
 
 before(async () => {
@@ -31,17 +34,35 @@ before(async () => {
     args: ["--disable-background-networking", "--disable-component-update", "--disable-sync"],
   });
   page = await browser.newPage({ locale: "en" });
-  page.setDefaultTimeout(20_000);
-  page.on("console", (message) => message.type() === "error" && problems.push(message.text()));
-  page.on("pageerror", (error) => problems.push(error.message));
-  page.on("dialog", (dialog) => problems.push(`a script has run: ${dialog.message()}`));
-  page.on("request", (request) => isOwn(request.url()) || problems.push(`asks another host: ${request.url()}`));
+  page.setDefaultTimeout(TIMEOUT_MS);
+  // For a request that has failed, the text has the status or the network error, and the location is its URL.
+  page.on("console", (message) => message.type() === "error" && report(message.text(), message.location().url));
+  page.on("pageerror", (error) => report(error.stack?.split("\n", 3).join(" ") || error.message, page.url()));
+  page.on("dialog", (dialog) => report(`a script has run: ${dialog.message()}`, page.url()));
+  page.on("request", (request) => isOwn(request.url()) || report("asks another host", request.url()));
 });
 
+beforeEach(({ name }) => { currentTest = name; });
+
 after(async () => {
+  for (const problem of problems) console.log(`problem ${problem}`); // for integration/page/browser.py
   await browser.close();
   process.stdin.unref();
 });
+
+function report(what: string, url: string): void {
+  problems.push(`${what} at ${url.replace(PAGE, "/")} during "${currentTest}"`.replace(/\s+/g, " "));
+  reports.emit("problem");
+}
+
+/** Wait for a request that the test makes fail, and take it out of `problems`. `url` is a part of its URL. */
+export async function expectFailedRequest(status: number | `net::${string}`, url: string): Promise<void> {
+  const text = typeof status === "number" ? `status of ${status}` : status;
+  const find = () => problems.findIndex((each) => each.includes(text) && each.includes(url));
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  while (find() < 0) await once(reports, "problem", { signal }).catch(() => assert.fail(`no ${text} at ${url}`));
+  problems.splice(find(), 1);
+}
 
 /** Downloads have blob URLs. */
 function isOwn(url: string): boolean {
@@ -84,6 +105,8 @@ export async function checkPage(name: string): Promise<void> {
   for (const { name: variant, colorScheme, width } of VARIANTS) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 900 });
+    // Charts follow the size and the colours in the frame after the change, and are drawn by the end of the next.
+    await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
     await page.evaluate(AXE);
     const violations = await page.evaluate<string[]>(
       "axe.run().then(({ violations }) => violations.map(({ id, nodes }) => `${id}: ${nodes.map((each) => each.html)}`))",

@@ -1,7 +1,7 @@
 /** An administrator drains a node of four, sees why the drain waits, cancels it, is refused, and drains another. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, control, openAndLogIn, page, problems } from "./harness";
+import { checkPage, control, expectFailedRequest, openAndLogIn, page, problems } from "./harness";
 
 const row = (node: string) => page.locator("table.members tr").filter({ has: page.getByRole("link", { name: node }) });
 const moves = () => page.getByRole("list", { name: "Moves" });
@@ -34,7 +34,7 @@ test("a refusal says why", async () => {
   await drain("n2");
   await row("n2").getByText(/could keep the 4 replicas/).waitFor();
   await checkPage("drain-refused");
-  assert.match(problems.splice(0).join(), /^[^,]*400/);
+  await expectFailedRequest(400, "/n2/drain");
 });
 
 test("a drained node leaves the table", async () => {

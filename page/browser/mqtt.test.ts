@@ -34,6 +34,7 @@ test("a connection leads to its session, which shows its subscriptions and can b
   await checkPage("mqtt-session");
   assert.equal(await page.locator("img").count(), 0);
   await confirm("Delete session");
+  await page.getByRole("link", { name: "door-1" }).waitFor();
   await page.getByRole("searchbox").fill("door-2");
   await page.getByRole("link", { name: "door-1" }).waitFor({ state: "detached" });
   await page.getByRole("row", { name: "door-2 guest disconnected" }).waitFor();

@@ -71,7 +71,7 @@ test("a node dies, others lead its shards, and the page says what to do until it
   await alarms.getByText(`Node ${VICTIM} is unreachable.`).waitFor();
   await alarms.getByText("restart it").waitFor();
   await page.getByText(new RegExp(`^${VICTIM} until `)).first().waitFor();
-  await page.locator(".tiles strong", { hasText: VICTIM }).waitFor({ state: "detached" });
+  await page.locator(".tiles strong", { hasText: VICTIM }).first().waitFor({ state: "detached" });
   await checkPage("failover");
   await control("start");
   await page.getByText("No alarms.").waitFor();

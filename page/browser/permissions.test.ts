@@ -1,7 +1,7 @@
 /** The page offers what tags and permissions allow, and nothing else. integration/page/test_page_queues.py sets the users up. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, control, logOut, openAndLogIn, openTab, page, problems } from "./harness";
+import { checkPage, control, expectFailedRequest, logOut, openAndLogIn, openTab, page, problems } from "./harness";
 
 const FORBIDDEN = "You do not have permission to do this.";
 
@@ -24,6 +24,7 @@ test("a user without a vhost sees why, and sees a queue as soon as it is allowed
   await openAndLogIn("#/queues/%2F/tea", undefined, "anna");
   await page.getByText("You have no access to any virtual host.").waitFor();
   await page.getByText(FORBIDDEN).waitFor();
+  await expectFailedRequest(401, "/api/queues/%2F/tea");
   await isWatched; // so the node pushes the change, and the page does not poll
   await control("let anna in");
   await page.getByRole("heading", { name: "Settings" }).waitFor();
@@ -57,6 +58,7 @@ test("the graph of one vhost is never shown under the name of another", async ()
   await page.locator(".node", { hasText: "kitchen" }).waitFor();
   await open("exchanges/closed");
   await page.getByText(FORBIDDEN, { exact: true }).waitFor();
+  await expectFailedRequest(401, "/closed");
   assert.equal(await page.locator(".node").count(), 0);
 });
 
@@ -131,6 +133,4 @@ test("an exclusive queue offers nothing that only its connection may do", async 
   await assertAbsent("Danger zone", "Pause consumers");
 });
 
-test("the console has no errors but the 401s", () => {
-  assert.deepEqual(problems.filter((each) => !each.includes("status of 401")), []);
-});
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));
