@@ -56,6 +56,7 @@ class ClientSocket(asyncio.Protocol):
         "_is_behind",
         "_is_ending",
         "_listener",
+        "_pause_timer",
         "_read_bytes",
         "_read_s",
         "_received",
@@ -76,6 +77,7 @@ class ClientSocket(asyncio.Protocol):
         self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
         self._read_bytes = 0
         self._read_s = 0.0
+        self._pause_timer: asyncio.TimerHandle | None = None  # see `_pause_for`
         start = (asyncio.get_running_loop().time(), 0)
         self._received, self._sent = ByteCounter(start), ByteCounter(start)
         self._close_timer: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
@@ -160,9 +162,12 @@ class ClientSocket(asyncio.Protocol):
         self._read_bytes, self._read_s = 0, 0.0
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():
             self._transport.pause_reading()
-            asyncio.get_running_loop().call_later(pause_s, self._end_pause)
+            if self._pause_timer is not None:
+                self._pause_timer.cancel()
+            self._pause_timer = asyncio.get_running_loop().call_later(pause_s, self._end_pause)
 
     def _end_pause(self) -> None:
+        self._pause_timer = None
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():
             self._transport.resume_reading()
 
@@ -180,9 +185,10 @@ class ClientSocket(asyncio.Protocol):
         return self._transport.get_write_buffer_size() if self._transport is not None else 0
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
-        if self._close_timer is not None:
-            self._close_timer.cancel()
-        self._close_timer = self._transport = None
+        for timer in (self._close_timer, self._pause_timer):
+            if timer is not None:
+                timer.cancel()
+        self._close_timer = self._pause_timer = self._transport = None
         self._listener.closed(self.conn)
 
     def write(self, chunks: list[bytes]) -> None:

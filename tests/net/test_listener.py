@@ -3,14 +3,14 @@
 import asyncio
 import contextlib
 import errno
+import fcntl
 import logging
 import socket
 from collections.abc import Awaitable, Callable
-from itertools import pairwise
+from itertools import count, pairwise
 from typing import cast
 
 import pytest
-import uvloop
 
 from node.config.addresses import Address, parse_networks
 from node.errors import InternalError
@@ -23,6 +23,7 @@ from node.session.frontend import Frontend
 from node.session.ports import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.system.file_descriptors import Budget
 from tests.leftovers import nothing_left_of
+from tests.net.loops import LOOPS, run
 
 
 class Recorder:
@@ -230,11 +231,18 @@ async def _connections_are_bounded() -> None:
 
 async def _reserve_is_kept_from_clients() -> None:
     """Above the share of clients one is refused at once, and let in again when another one has gone."""
+    lowest = 900  # among the low descriptors, the garbage collector and other threads open gaps at any time
+
+    class High(socket.socket):
+        def accept(self) -> tuple[socket.socket, object]:
+            client, peer = super().accept()
+            with client:
+                return socket.socket(fileno=fcntl.fcntl(client, fcntl.F_DUPFD_CLOEXEC, lowest)), peer
+
     server = Server()
-    await server.listener.start([server.socket])
+    await server.listener.start([High(fileno=server.socket.detach())])
     first, second, third = [socket.socket() for _ in range(3)]
-    with socket.socket() as lowest_free:
-        shares = Budget(999, 8, 8, reserve_from=lowest_free.fileno() + 1)
+    shares = Budget(999, 8, 8, reserve_from=lowest + 1)
     with first, second, third, pytest.MonkeyPatch.context() as patch:
         patch.setattr(acceptor, "budget", lambda: shares)
         first.connect(("127.0.0.1", server.port))
@@ -327,8 +335,23 @@ async def _ended_connections_leave_nothing() -> None:
     server.listener.close()
 
 
+async def _connection_that_ends_in_its_pause_leaves_nothing() -> None:
+    """After a read that took long, a client is not read for as long again."""
+    server = Server()
+    await server.listener.start([server.socket])
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("node.net.client_socket.perf_counter", count(0, 3600).__next__)
+        with nothing_left_of("node.net"), socket.create_connection(("127.0.0.1", server.port)) as client:
+            client.sendall(b"slow")
+            await server.until(lambda: bool(server.frontend.received))
+            server.listener.execute([Abort(1, "it is slow")])
+            await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
+    server.listener.close()
+
+
 SCENARIOS = [
     _ended_connections_leave_nothing,
+    _connection_that_ends_in_its_pause_leaves_nothing,
     _bytes_go_both_ways,
     _a_ping_is_answered_without_a_turn,
     _client_closes_first_after_close_ok,
@@ -345,15 +368,11 @@ SCENARIOS = [
 ]
 
 
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("loop", LOOPS)
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__.strip("_"))
 def test_sockets(scenario: Callable[[], Awaitable[None]], loop: str) -> None:
     """Each scenario on both event loops: uvloop's transports are not asyncio's."""
-    coroutine = scenario()
-    if loop == "uvloop":
-        uvloop.run(coroutine)  # type: ignore[arg-type]
-    else:
-        asyncio.run(coroutine)  # type: ignore[arg-type]
+    run(scenario(), loop)
 
 
 def test_fault_of_the_node_goes_to_the_log(caplog: pytest.LogCaptureFixture) -> None:
@@ -380,16 +399,20 @@ def _has_ipv6() -> bool:
 def test_every_address_means_both_families(host: str, caller: str, shown: str) -> None:
     """A client of IPv4 has its own address, and no mapped one."""
 
-    async def run() -> None:
+    async def scenario(port: int) -> None:
         server = Server()
         server.socket.close()
-        await server.listener.start(listen(Address(host, server.port), "amqp"))
-        with socket.create_connection((caller, server.port)):
+        await server.listener.start(listen(Address(host, port), "amqp"))
+        with socket.create_connection((caller, port)):
             await server.until(lambda: bool(server.frontend.calls))
         assert server.frontend.calls == [("connect", 1, shown, True)]
         server.listener.close()
 
-    uvloop.run(run())
+    with socket.socket(socket.AF_INET6) as reserved:  # a port that is free in both families, and stays so
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+        reserved.bind(("::", 0))
+        run(scenario(reserved.getsockname()[1]))
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::"])

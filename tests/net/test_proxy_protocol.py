@@ -3,14 +3,13 @@
 import asyncio
 import contextlib
 import ssl
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
 
 import pytest
-import uvloop
 
 from node.net import proxy_protocol
+from tests.net.loops import run
 from tests.net.test_listener import Server
 from tests.net.test_proxy_header import SIX, TLVS, packed, v2
 from tests.net.tls.test_transport import Server as TlsServer
@@ -18,10 +17,6 @@ from tests.net.tls.test_transport import leave
 
 HEADER = b"PROXY TCP4 192.0.2.7 192.0.2.1 4000 5672\r\n"
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-
-
-def run(scenario: Coroutine[Any, Any, None]) -> None:
-    uvloop.run(asyncio.wait_for(scenario, 30))
 
 
 @contextlib.asynccontextmanager

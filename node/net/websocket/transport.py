@@ -82,11 +82,11 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         "_is_behind",
         "_is_paused",
         "_is_remote",
-        "_is_resting",
         "_linger_timer",
         "_parse_s",
         "_pong",
         "_request",
+        "_rest_timer",
         "_shared",
         "_socket",
     )
@@ -104,7 +104,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         self._frames = Protocol(Side.SERVER, max_size=None, logger=LIBRARY_LOG)
         self._is_remote = True
         self._is_paused = False  # by the client's protocol
-        self._is_resting = False  # see `PARSE_S_MAX`
+        self._rest_timer: asyncio.TimerHandle | None = None  # see `PARSE_S_MAX`
         self._parse_s = 0.0
         self._is_behind = False  # True: the client does not read as fast as it is written to
         self._pong = b""  # waits while the client is behind
@@ -137,8 +137,9 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._shared.cancel_timeout(self)
-        if self._linger_timer is not None:
-            self._linger_timer.cancel()
+        for timer in (self._linger_timer, self._rest_timer):
+            if timer is not None:
+                timer.cancel()
         dispose(self._frames)
         self._release_client(exc)
 
@@ -205,12 +206,15 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
     def _charge(self, spent_s: float) -> None:
         self._parse_s += spent_s
         if self._parse_s >= PARSE_S_MAX:
-            self._parse_s, self._is_resting = 0.0, True
+            self._parse_s = 0.0
             self._socket.pause_reading()
-            asyncio.get_running_loop().call_later(spent_s if spent_s >= PARSE_S_MAX else 0.0, self._end_rest)
+            if self._rest_timer is not None:
+                self._rest_timer.cancel()
+            rest_s = spent_s if spent_s >= PARSE_S_MAX else 0.0
+            self._rest_timer = asyncio.get_running_loop().call_later(rest_s, self._end_rest)
 
     def _end_rest(self) -> None:
-        self._is_resting = False
+        self._rest_timer = None
         if not self._is_paused:
             self.resume_reading()
 
@@ -252,7 +256,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     def resume_reading(self) -> None:
         self._is_paused = False
-        if not self._is_resting and not self._socket.is_closing():
+        if self._rest_timer is None and not self._socket.is_closing():
             self._socket.resume_reading()
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:

@@ -11,13 +11,13 @@ from base64 import b64encode
 from collections.abc import Awaitable, Callable
 
 import pytest
-import uvloop
 
 from node.config.addresses import Address
 from node.management.http.server import AdminServer, build
 from node.net.sockets import listen
 from tests.leftovers import nothing_left_of
 from tests.management.api.client import ApiDriver
+from tests.net.loops import run
 
 LOGIN = f"Authorization: Basic {b64encode(b'guest:right').decode()}\r\n"
 PUBLISH = "POST /api/exchanges/%2F/amq.default/publish HTTP/1.1\r\nHost: here\r\n"
@@ -129,5 +129,5 @@ def test_broken_request_leaks_nothing(
         finally:
             await server.close()
 
-    uvloop.run(measure())
+    run(measure())
     assert not [record for record in caplog.records if record.exc_info]

@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import ClassVar, cast
 
 import pytest
-import uvloop
 
 from node.config.settings import load
 from node.net.tls import handshakes
 from node.net.tls.ca import CertificateAuthority
 from node.net.tls.contexts import TlsContexts
+from tests.net.loops import LOOPS, run
 
 HOST = "127.0.0.1"
 
@@ -170,7 +170,10 @@ async def _stalled_handshakes_block_no_client(directory: Path) -> None:
     """The longest silent ones are cut if there are too many, and each after its time."""
     server = Server(directory)
     await server.start()
-    stalled = [await asyncio.open_connection(HOST, server.port) for _ in range(20)]
+    with pytest.MonkeyPatch.context() as patch:  # only for those who are to run out of time
+        patch.setattr("node.net.tls.transport.TIMEOUT_S", 1.0)
+        stalled = [await asyncio.open_connection(HOST, server.port) for _ in range(20)]
+        assert await stalled[9][0].read() == b""  # it has made room for the last one
     assert await server.echo() == b"hello"
     assert [await reader.read() for reader, _ in stalled] == [b""] * 20
     for _, writer in stalled:
@@ -188,13 +191,11 @@ SCENARIOS = [
 ]
 
 
-@pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
+@pytest.mark.parametrize("loop", LOOPS)
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__.strip("_"))
 def test_tls(
     scenario: Callable[[Path], Awaitable[None]], loop: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each scenario on both event loops: uvloop's transports are not asyncio's."""
     monkeypatch.setattr(handshakes, "HANDSHAKES_MAX", 10)
-    monkeypatch.setattr("node.net.tls.transport.TIMEOUT_S", 1.0)
-    run = uvloop.run if loop == "uvloop" else asyncio.run
-    run(scenario(tmp_path))  # type: ignore[arg-type]
+    run(scenario(tmp_path), loop)

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 from collections.abc import AsyncIterator
+from itertools import count
 
 import pytest
 from websockets.frames import Frame, Opcode
@@ -12,10 +13,11 @@ from websockets.protocol import Protocol, Side
 from node.net.client_socket import BEHIND_BYTES
 from node.net.websocket import transport
 from node.net.websocket.transport import WebSockets, WebSocketTransport
-from node.session.ports import Close, PauseReading, ResumeReading, Write
+from node.session.ports import Abort, Close, PauseReading, ResumeReading, Write
 from tests.leftovers import nothing_left_of
+from tests.net.loops import run
 from tests.net.test_listener import Server
-from tests.net.test_proxy_protocol import HEADER, Streams, connected, run, until_cut
+from tests.net.test_proxy_protocol import HEADER, Streams, connected, until_cut
 from tests.net.websocket.test_upgrade import request
 
 
@@ -193,6 +195,19 @@ def test_requests_that_never_end_are_bounded_in_time_and_number(
             monkeypatch.setattr(transport, "REQUEST_TIMEOUT_S", 0.01)
             async with connected(server, b"GET") as (slow, _):
                 await until_cut(slow)
+
+    run(scenario())
+
+
+def test_nothing_is_left_of_a_websocket_that_ends_in_its_rest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(transport, "perf_counter", count(0, 3600).__next__)
+
+    async def scenario() -> None:
+        async with serving() as server:
+            with nothing_left_of("node.net"):
+                async with opened(server, request() + frame(b"a")):
+                    server.listener.execute([Abort(1, "it is slow")])
+                await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
 
     run(scenario())
 
