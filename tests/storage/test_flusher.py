@@ -107,16 +107,13 @@ def test_what_finds_no_space_is_written_when_there_is_some(
     may_flush = threading.Event()
     flush = DeltaWriter.flush
     monkeypatch.setattr(DeltaWriter, "flush", lambda *args: (may_flush.wait(), flush(*args)))
-    turns = 2 * SEGMENTS
+    turns, journal = 2 * SEGMENTS, harness.environment.journal
     for turn in range(1, turns + 1):
         write = GroupWrite(1, entries=[entry(turn, b"x" * (SEGMENT_BYTES - 8192))])
         harness.writer.submit(harness.note(write), [write])
-        for _ in range(20):
-            harness.run()
-    journal = harness.environment.journal
-    while harness.durable[-1] < SEGMENTS or journal.is_appending:
-        harness.run()
-    assert harness.durable[-1] < turns
+        while journal.is_appending:  # turns that come meanwhile would share one record
+            harness.wait()
+    assert harness.durable[-1] == SEGMENTS
     assert harness.writer._prepared is not None and not journal.reserve(SEGMENT_BYTES)
     may_flush.set()
     while harness.durable[-1] < turns:
