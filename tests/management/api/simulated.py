@@ -1,6 +1,8 @@
-"""The HTTP API of each node of a simulated cluster. The simulation runs while a request is open."""
+"""The HTTP API of each node of a simulated cluster. The simulation runs while a request waits for it."""
 
 import asyncio
+import selectors
+from collections.abc import Callable
 from functools import partial
 from typing import Any, cast
 
@@ -15,6 +17,34 @@ from node.system.log_buffer import LogBuffer
 from tests.management.api.client import ApiDriver, Response
 from tests.management.test_status import status_of
 from tests.sim.cluster import SimCluster
+from tests.sim.world import START_MS, World
+
+
+class SimulatedLoop(asyncio.SelectorEventLoop):
+    """It has the world's clock and no threads, and runs the world only when it has nothing else to do.
+
+    So a seed gives the same run, however many time slices a request takes on this machine.
+    """
+
+    def __init__(self, world: World) -> None:
+        class Selector(selectors.DefaultSelector):
+            def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+                ready = super().select(0)
+                if not ready and timeout != 0:
+                    world.run(until_ms=world.now_ms + 2)
+                return ready
+
+        self._world = world
+        super().__init__(Selector())
+
+    def time(self) -> float:
+        return (self._world.now_ms - START_MS) / 1000  # a larger float is too coarse for the timers
+
+    def run_in_executor(self, executor: Any, func: Callable[..., Any], *args: Any) -> Any:
+        async def run() -> Any:
+            return func(*args)
+
+        return self.create_task(run())
 
 
 class SimulatedApi(ApiDriver):
@@ -48,15 +78,11 @@ class SimulatedApi(ApiDriver):
             return None
         return [part async for part in answer_peer(self._others[node].here, query)]
 
-    async def request(
+    def __call__(
         self, method: str, path: str, body: Any = None, *, user: str | None = "guest", **headers: str
     ) -> Response:
-        world = self.cluster.world
-        response = asyncio.ensure_future(super().request(method, path, body, user=user, **headers))
-        while not response.done():
-            world.run(until_ms=world.now_ms + 2)
-            await asyncio.sleep(0)
-        return response.result()
+        with asyncio.Runner(loop_factory=partial(SimulatedLoop, self.cluster.world)) as runner:
+            return runner.run(self.request(method, path, body, user=user, **headers))
 
 
 def apis_of(cluster: SimCluster) -> dict[int, SimulatedApi]:

@@ -14,6 +14,7 @@ from node.broker.metadata import changes
 from node.management.api.resources.messages import remote_search, search
 from node.management.stats import queue_reader
 from node.management.stats.sampler import sample
+from node.system import cooperative
 from tests.management.api.simulated import SimulatedApi, apis_of
 from tests.sim.cluster import SimClient, SimCluster
 
@@ -102,6 +103,17 @@ def test_all_nodes_answer_alike(cluster: Cluster, path: str, monkeypatch: pytest
     # The rates of the counters decay from one request to the next.
     bodies = [re.sub(rb'"rate":[0-9.]+', b"", each.body) for each in responses]
     assert bodies == [bodies[0]] * len(bodies)
+
+
+def test_the_simulation_does_not_depend_on_the_speed_of_the_machine(monkeypatch: pytest.MonkeyPatch) -> None:
+    ends_ms = set()
+    for slice_s in (-1.0, 3600.0):
+        monkeypatch.setattr(cooperative, "TIME_SLICE_S", slice_s)
+        cluster = Cluster()
+        for path in ("queues?page=1&name=q&use_regex=true", f"{QUEUE}/messages"):
+            assert cluster.far("GET", path).status == 200
+        ends_ms.add(cluster.sim.world.now_ms)
+    assert len(ends_ms) == 1
 
 
 def test_the_numbers_are_the_true_ones(cluster: Cluster) -> None:
