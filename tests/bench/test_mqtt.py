@@ -60,7 +60,9 @@ def _through_a_broker(copies: Callable[[int], int]) -> Figures:
     with socket.create_server(("127.0.0.1", 0)) as server:
         thread = threading.Thread(target=serve, args=[server], daemon=True)
         thread.start()
-        settings: Settings = {"size": 64, "window": 1, "warmup": 0.01, "seconds": 0.05, "drain": 1}
+        settings: Settings = {"size": 64, "window": 1, "warmup": 0.01, "seconds": 0.05}
+        if not copies(0):
+            settings["drain"] = 1  # this long the generator waits for what is lost
         return generator.run("mqtt", [f"127.0.0.1:{server.getsockname()[1]}"], settings)
 
 

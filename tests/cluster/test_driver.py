@@ -1,7 +1,6 @@
 """The loop around a core: one turn for all that came in together, ticks without bursts, and an end on failure."""
 
 import asyncio
-import time
 
 import pytest
 
@@ -223,16 +222,22 @@ def test_a_commit_that_came_in_time_wakes_nobody() -> None:
 def test_missed_ticks_are_not_made_up_for() -> None:
     """A process that stood still must not count its own pause as the silence of others."""
 
-    async def run() -> int:
+    async def run() -> list[int]:
         core = RecordingCore()
+        loop, now_s = asyncio.get_running_loop(), 0.0
+        loop.time = lambda: now_s
         driver = Shells(core).driver
         driver.start()
-        time.sleep(TICK_S * 6)
-        await asyncio.sleep(TICK_S * 1.5)
+        counts = []
+        for periods in (6.5, 0.75, 0.5):
+            now_s += periods * TICK_S
+            for _ in range(10):
+                await asyncio.sleep(0)
+            counts.append(core.calls.count("tick"))
         driver.stop()
-        return core.calls.count("tick")
+        return counts
 
-    assert asyncio.run(run()) in (1, 2)
+    assert asyncio.run(run()) == [1, 1, 2]
 
 
 @pytest.mark.parametrize("call", ["receive 2", "persisted 1", "tick", "flush"])

@@ -1,6 +1,8 @@
 """`/api/watch` streams the responses for several paths whenever they change."""
 
+import asyncio
 import json
+import math
 from typing import Any
 from urllib.parse import quote
 
@@ -14,10 +16,12 @@ from tests.management.api.client import ApiDriver
 
 @pytest.fixture
 def api(monkeypatch: pytest.MonkeyPatch) -> ApiDriver:
-    monkeypatch.setattr(server_sent_events, "EVERY_S", 0)
-    monkeypatch.setattr(server_sent_events, "SHARE_MAX", 1)
-    monkeypatch.setattr(server_sent_events, "STREAM_S", 0.2)
+    """Each round checks the login, and only that moves the clock: a stream has three rounds on any machine."""
     api_client = ApiDriver()
+    monkeypatch.setattr(asyncio.BaseEventLoop, "time", lambda _: len(api_client.node.status.asked) / 1000)
+    monkeypatch.setattr(server_sent_events, "EVERY_S", 0)
+    monkeypatch.setattr(server_sent_events, "SHARE_MAX", math.inf)
+    monkeypatch.setattr(server_sent_events, "STREAM_S", 0.0025)
     api_client.alone.declare("jobs")
     api_client.add_user("mia", "management", vhost="/")
     return api_client
@@ -38,7 +42,7 @@ def test_response_is_sent_once_unless_it_changes(api: ApiDriver) -> None:
     assert first == [0, 200, {"name": "guest", "tags": ["administrator"]}]
     assert second[:2] == [1, 200]
     assert [item["name"] for item in second[2]["items"]] == ["jobs"]
-    assert len(rounds) > 1 and set(rounds) == {None}
+    assert rounds == [None] * 3
 
 
 def test_errors_are_sent_as_events(api: ApiDriver) -> None:
@@ -74,7 +78,6 @@ def test_stream_ends_when_the_login_is_no_longer_valid(
     api: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The client then reconnects, and is rejected."""
-    monkeypatch.setattr(server_sent_events, "STREAM_S", 60)
     answers = iter([Identity("guest"), Identity("guest"), BAD_CREDENTIALS])
 
     async def identify(_user: str, _password: str, _address: str) -> Identity | str:
