@@ -32,9 +32,14 @@ def find() -> str | None:
 @contextlib.contextmanager
 def s3_server(directory: Path) -> Iterator[dict[str, str]]:
     """Run a server that has the bucket BUCKET. Gives the variables that lead a client to it, and nowhere else."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    with socket.socket() as reserved:
+        # The server can bind the port too, and meanwhile Linux gives it to nobody who asks for any port.
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        yield from _serve(directory, f"127.0.0.1:{reserved.getsockname()[1]}")
+
+
+def _serve(directory: Path, address: str) -> Iterator[dict[str, str]]:
     (directory / "data" / BUCKET).mkdir(parents=True)
     settings = {
         "ROOT_USER": "warren",

@@ -169,10 +169,8 @@ def test_listen_opens_each_address_of_a_host(monkeypatch: pytest.MonkeyPatch) ->
         hosts = ("127.0.0.1", "127.0.0.2", "192.0.2.1")
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (each, port)) for each in hosts]
 
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
     monkeypatch.setattr(socket, "getaddrinfo", resolve)
-    opened = listen(Address("somewhere", port), "amqp")
+    opened = listen(Address("somewhere", 0), "amqp")
     try:
         assert [each.getsockname()[0] for each in opened] == ["127.0.0.1", "127.0.0.2"]
     finally:

@@ -32,12 +32,11 @@ async def serve(
     use: Callable[[str], Awaitable[None]],
     make: Callable[[FakeStatusSource], Application] = build,
 ) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    (listening,) = listen(Address("127.0.0.1", 0), "http")
     server = AdminServer(make(source))
-    await server.start(listen(Address("127.0.0.1", port), "http"))
+    await server.start([listening])
     try:
-        await use(f"http://127.0.0.1:{port}")
+        await use(f"http://127.0.0.1:{listening.getsockname()[1]}")
     finally:
         await server.close()
 
@@ -98,7 +97,7 @@ def test_unroutable_request_leaves_no_reference_cycle() -> None:
             with socket.create_connection(("127.0.0.1", port)) as client:
                 client.sendall(f"POST /{path} HTTP/1.1\r\nHost: here\r\nConnection: close\r\n\r\n".encode())
                 client.setblocking(False)
-                while not await asyncio.get_running_loop().sock_recv(client, 65536):
+                while await asyncio.get_running_loop().sock_recv(client, 65536):
                     pass
         await asyncio.sleep(0)
 
