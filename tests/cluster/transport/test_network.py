@@ -53,14 +53,20 @@ class End:
         )
 
 
+RESERVED_MAX = 32
+_reserved: list[socket.socket] = []
+
+
 def free_ports(count: int) -> list[int]:
+    """They stay bound, so the kernel gives them to no other test. A server can listen on them all the same."""
+    while len(_reserved) > RESERVED_MAX:
+        _reserved.pop(0).close()
     sockets = [socket.socket() for _ in range(count)]
     for sock in sockets:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind(("127.0.0.1", 0))
-    ports = [int(sock.getsockname()[1]) for sock in sockets]
-    for sock in sockets:
-        sock.close()
-    return ports
+    _reserved.extend(sockets)
+    return [int(sock.getsockname()[1]) for sock in sockets]
 
 
 async def until(condition: Callable[[], bool], timeout_s: float = 30) -> float:
