@@ -79,7 +79,7 @@ class Prepared(NamedTuple):
         bcc: the BCC keys that they keep; see `MessageOptions`.
         head: their new exchange and routing key, as in a packed message.
         properties: their new properties, encoded.
-        is_cacheable: False: the route is random, so the next message may go to other queues.
+        is_cacheable: False: the next message may go to other queues, because the route is random or found none.
     """
 
     plan: RoutePlan
@@ -326,9 +326,8 @@ class DeadLetterForwarder:
         packed = pack_record(_truncated(exchange), _truncated(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
         plan = self._plans.to(targets, inboxes)
-        return Prepared(
-            plan, properties.priority or 0, -1, bcc, head, encoded, is_cacheable=not view.is_drawn
-        )
+        is_cacheable = bool(reached or inboxes) and not view.is_drawn
+        return Prepared(plan, properties.priority or 0, -1, bcc, head, encoded, is_cacheable)
 
     def _route(self, vhost: str, exchange: str, keys: list[str], view: DecodedMessage) -> Targets:
         topology, topics = self._context.node.metadata.topology, self._context.topics

@@ -200,6 +200,20 @@ def test_dead_letter_without_a_queue_is_dropped_or_waits_as_the_strategy_says() 
     assert _got(client, TARGET).body == b"kept"
 
 
+@pytest.mark.parametrize("strategy", ["at-most-once", "at-least-once"])
+def test_dead_letters_find_a_queue_that_is_declared_without_a_binding(strategy: str) -> None:
+    broker = Loopback()
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": TARGET}
+    client = _open(broker, arguments | {"x-dead-letter-strategy": strategy})
+    client.publish(SOURCE, b"early", b"late")
+    _reject(client)
+    client.call(m.QueueDeclare(queue=TARGET, durable=True), m.QueueDeclareOk)
+    _reject(client)
+    broker.tick(1000)
+    wanted = [b"early", b"late"] if strategy == "at-least-once" else [b"late"]
+    assert [_got(client, TARGET).body for _ in wanted] == wanted
+
+
 def test_a_binding_made_elsewhere_a_moment_ago_is_not_missed() -> None:
     """Before a dead letter is dropped this node makes sure that it knows all bindings."""
     broker = Loopback()

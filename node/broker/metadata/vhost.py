@@ -76,7 +76,8 @@ class Vhost:
         # How many bindings lead to exchanges, and how many exchanges were declared with an alternate one.
         self._links = 0
         self._alternates: Counter[str] = Counter()  # how many exchanges were declared with each
-        # Whether a cached route may lead through the default exchange, as the alternate exchange of another.
+        # Whether a cached route may have missed a queue of the default exchange: that is the alternate exchange of
+        # another, or only some of several routing keys named a queue.
         self._has_looked_up_queues = False
         self.exchanges[""] = ExchangeNode(ExchangeRecord(0, name, "", "direct"))
         for exchange, kind in PREDECLARED:
@@ -101,7 +102,7 @@ class Vhost:
         self._rows.put(RowKind.QUEUE, record.uid, record)
         if self._has_looked_up_queues:
             self._has_looked_up_queues = False
-            self._on_new_name()
+            self._invalidate(None)
         return node
 
     def change_queue(self, node: QueueNode, record: QueueRecord) -> None:
@@ -202,6 +203,8 @@ class Vhost:
         """Like `route`, for a message with several routing keys."""
         if not exchange:
             records = {key: self.queues[key].record for key in routing_keys if key in self.queues}
+            if records and len(records) < len(set(routing_keys)):
+                self._has_looked_up_queues = True
             return tuple(sorted(records.values(), key=lambda record: record.uid))
         node = self.exchanges.get(exchange)
         return self._walk(node, routing_keys, message)[0] if node is not None else None
@@ -283,10 +286,9 @@ class Vhost:
         self._cache_weight += weight
 
     def _on_new_name(self) -> None:
-        """A new queue or exchange has taken a name that was free: drop the cached routes that this can alter.
+        """A new exchange has taken a name that was free: drop the cached routes that this can alter.
 
-        Only a route through several exchanges can have missed this name: for a missing alternate exchange,
-        or for a missing queue of the default exchange.
+        Only a route through several exchanges can have missed this name, for a missing alternate exchange.
         """
         if self._has_links:
             self._invalidate(None)

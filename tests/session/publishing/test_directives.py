@@ -163,6 +163,17 @@ def test_cc_and_bcc_are_further_routing_keys_and_bcc_is_removed() -> None:
     assert isinstance(_get(client, "qqqq").method, m.BasicGetEmpty)
 
 
+def test_cc_finds_a_queue_that_was_missing_for_the_message_before() -> None:
+    client = publisher(Loopback(), queues=("q",))
+    copied = BasicProperties(headers={"CC": ["new"]})
+    client.publish("q", b"early", properties=copied)
+    client.take()
+    client.call(m.QueueDeclare(queue="new", durable=True), m.QueueDeclareOk)
+    client.publish("q", b"late", properties=copied)
+    client.take()
+    assert _get(client, "new").body == b"late"
+
+
 def test_cc_routes_through_topic_bindings_and_only_what_goes_nowhere_reaches_the_alternate_exchange() -> None:
     broker = Loopback()
     client = publisher(broker, queues=("q", "other"))
