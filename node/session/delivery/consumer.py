@@ -22,7 +22,7 @@ from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 
 if TYPE_CHECKING:
     from node.broker.effects import Recall, Slice
-    from node.session.connection import ClientConnection
+    from node.session.connection import ClientConnection, Flushable
     from node.session.flow_control.output_budget import OutputBudget
     from node.session.ports import NodePort
 
@@ -123,7 +123,7 @@ class Consumers:
 
     Attributes:
         stalled: gets the connections whose deliveries continue in the next turn.
-        awaiting: consumers whose next message must come from another node.
+        awaiting: consumers, or requests, whose next message must come from another node.
         getters: getters that have read ahead, by their ids.
         waiting: consumers that may have read ahead.
     """
@@ -138,7 +138,7 @@ class Consumers:
         self.stalled = stalled
         self.by_id: dict[int, ClientConsumer] = {}
         self.ack_batcher = AckBatcher()
-        self.awaiting: dict[int, ClientConsumer] = {}
+        self.awaiting: dict[int, Flushable] = {}
         self.getters: dict[int, ReadingAhead] = {}
         self.waiting: dict[ClientConsumer, None] = {}
 

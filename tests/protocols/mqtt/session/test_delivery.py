@@ -5,6 +5,7 @@ import pytest
 from cluster.replication.envelope import Health
 from node.protocols.mqtt.session.delivery import fan_out, outbound
 from node.protocols.mqtt.session.subscribing import interest, subscriptions
+from node.relay import record_cache
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 
@@ -148,9 +149,12 @@ def test_delivery_is_repeated_at_the_qos_at_which_it_began(
 
 
 @pytest.mark.parametrize("node", [1, 2, 3, 4, 5])
-def test_inherited_delivery_that_waits_for_credit_keeps_its_qos(node: int) -> None:
+def test_inherited_delivery_that_waits_for_credit_keeps_its_qos(
+    node: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """One batch is in flight at two levels when the filter changes again. Two of the nodes have it by the relay."""
     fleet = Fleet(5)
+    monkeypatch.setattr(record_cache, "AGE_MS_MAX", 0)
     device = fleet.kept("a", properties={"receive_maximum": 2})
     device.subscribe(("t", 1))
     fleet.connect().send(burst("t", 4, 2))

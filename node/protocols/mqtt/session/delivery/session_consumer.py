@@ -63,7 +63,7 @@ class SessionConsumer(QueueConsumer):
         """Make `pinned_qos` hold the deliveries that the client may have got and has not acknowledged.
 
         Raises:
-            RepairPending: a message must come from another node. Call this again after a tick.
+            RepairPending: a message must come from another node. Call this again when it has.
         """
         outbound, next_id = self._outbound, self.read_ahead.next_id
         pinned = self.pinned_qos = {each: qos for each, qos in self.pinned_qos.items() if each >= next_id}

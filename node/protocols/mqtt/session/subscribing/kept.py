@@ -1,7 +1,7 @@
 """The subscriptions of a kept session: its filters are in the metadata, and lead to its queue."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.ports import RepairPending
 from cluster.types import METADATA_GROUP
@@ -26,6 +26,17 @@ if TYPE_CHECKING:
     from node.session.sequencer import Script
 
 QUEUE_DELETED: Final = "the queue of the session is deleted"
+
+
+class _Reading(NamedTuple):
+    """A request that waits for messages of another node. They must be read when they arrive: the cache may be full."""
+
+    session: "MqttSession"
+    request_id: int
+
+    def flush(self) -> bool:
+        self.session.requests.answer(self.request_id, None)
+        return False
 
 
 class KeptSubscriptions(Subscriptions):
@@ -136,7 +147,8 @@ class KeptSubscriptions(Subscriptions):
             except RepairPending:
                 if session.ended:
                     raise taken_over() from None
-                session.service.await_tick(session.request(METADATA_GROUP))
+            request_id = session.request(session.home)
+            session.context.consumers.awaiting[request_id] = _Reading(session, request_id)
             yield
         session.context.consumers.submit_settlements(session.home)
         request_id = session.request(session.home)
