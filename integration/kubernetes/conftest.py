@@ -11,7 +11,7 @@ import pytest
 from integration.kubernetes import cluster, network
 from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.programs import Missing
-from integration.kubernetes.release import Release
+from integration.kubernetes.release import WITH_MQTT, Release
 
 
 @pytest.fixture(scope="module")
@@ -30,9 +30,9 @@ def kubernetes(addresses: network.Addresses) -> Iterator[Kubernetes]:
 
 @pytest.fixture(scope="module")
 def installed(kubernetes: Kubernetes) -> Release:
-    """The chart with its default values."""
+    """The chart with its default values, and the ports for MQTT."""
     release = Release(kubernetes, "sales")
-    release.deploy()
+    release.deploy(WITH_MQTT)
     return release
 
 

@@ -20,6 +20,7 @@ FULL_NAME = "shop-warren"
 PODS = tuple(f"{FULL_NAME}-{number}" for number in range(3))
 SELECTOR = "--selector=app.kubernetes.io/name=warren"
 AS_INSTALLER = "--kube-as-user=installer"
+WITH_MQTT = "--set=mqtt.enabled=true,mqtt.webSocket=true"
 
 
 class Release:
@@ -103,11 +104,13 @@ class Release:
 
         `options`: the query of their URLs.
         """
-        hosts = [f"{FULL_NAME}.{self.namespace}.svc.cluster.local", *map(_host, self.pods().values())]
-        urls = [f"amqp://{self._login}@{host}/?{options}" for host in hosts]
-        program = ("env", f"--chdir={ROOT}", sys.executable, "-m", "integration.kubernetes.clients")
+        urls = [f"amqp://{self._login}@{host}/?{options}" for host in self._hosts()]
         clients = self.kubernetes.sandbox.popen(
-            *network.on("m1"), *program, scene, *urls, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+            *_client("integration.kubernetes.clients"),
+            scene,
+            *urls,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
         )
         assert clients.stdout is not None
         figures = Figures()
@@ -120,6 +123,14 @@ class Release:
         for name, value in json.loads(output).items():
             setattr(figures, name, value)
 
+    def pass_mqtt_messages(self) -> None:
+        """Between clients of the Service and of each pod, over TCP and WebSocket."""
+        ports = {"mqtt": 1883, "ws": 15675}
+        urls = [
+            f"{scheme}://{self._login}@{host}:{ports[scheme]}" for host in self._hosts() for scheme in ports
+        ]
+        self.kubernetes.sandbox.run(*_client("integration.mqtt.across"), *urls)
+
     def describe(self) -> str:
         """What helps to understand a failure."""
         everything = f"--selector=app.kubernetes.io/instance={NAME}"
@@ -129,10 +140,18 @@ class Release:
         events = self.attempt("get", "events", "--sort-by=.lastTimestamp").stdout.splitlines()[-25:]
         return "\n".join([self.attempt("get", "pods", "--output=wide").stdout, logs, *events])
 
+    def _hosts(self) -> list[str]:
+        return [f"{FULL_NAME}.{self.namespace}.svc.cluster.local", *map(_host, self.pods().values())]
+
     @functools.cached_property
     def _login(self) -> str:
         data = self.get("secret", f"{FULL_NAME}-auth")["data"]
         return ":".join(base64.b64decode(data[key]).decode() for key in ("user", "password"))
+
+
+def _client(module: str) -> tuple[str, ...]:
+    """The command that runs a module on the first machine."""
+    return *network.on("m1"), "env", f"--chdir={ROOT}", sys.executable, "-m", module
 
 
 def _host(pod: Json) -> str:

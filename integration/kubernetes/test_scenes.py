@@ -46,11 +46,12 @@ def evict(release: Release, pod: str) -> str:
     ).stderr
 
 
-def test_install_and_helm_test(release: Release) -> None:
+def test_install_helm_test_and_mqtt(release: Release) -> None:
     """The machines have no zone labels, and each gets one pod."""
     assert len({pod["spec"]["nodeName"] for pod in release.pods().values()}) == 3
     with scene(release, "install"):
         assert "one message" in release.helm("test", "--logs")
+        release.pass_mqtt_messages()
 
 
 def test_pod_cut_off(release: Release) -> None:

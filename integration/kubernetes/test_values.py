@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from integration.kubernetes.cluster import Kubernetes
-from integration.kubernetes.release import FULL_NAME, ROOT, Release
+from integration.kubernetes.release import FULL_NAME, ROOT, WITH_MQTT, Release
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
@@ -26,6 +26,18 @@ def test_hard_spreading_needs_no_zone_labels(kubernetes: Kubernetes) -> None:
     release.deploy("--set=spread=hard")
     assert placed(release) == ["m1", "m2", "m3"]
     release.helm("uninstall")
+
+
+def test_upgrade_adds_mqtt_and_a_second_process(blank: Release) -> None:
+    blank.deploy("--set=cluster.shards=6,resources.requests.cpu=50m")
+    blank.wait_healthy()
+    with blank.traffic("mqtt-and-processes") as figures:
+        notes = blank.deploy("--reuse-values", WITH_MQTT, "--set=processes=2")
+        blank.wait_healthy()
+    assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)
+    assert f"ws://{FULL_NAME}.{blank.namespace}.svc:15675/ws" in notes
+    assert [len(member["processes"]) for member in blank.members().values()] == [2, 2, 2]
+    blank.pass_mqtt_messages()
 
 
 @pytest.mark.parametrize(

@@ -32,11 +32,11 @@ def properties(packet: int, **values: object) -> Properties:
 
 
 class Device:
-    """One connection, which is never made again."""
+    """One connection to a node or an address, which is never made again."""
 
     def __init__(
         self,
-        node: Node,
+        node: Node | tuple[str, int],
         client_id: str = "",
         *,
         version: paho.MQTTProtocolVersion = V5,
@@ -73,7 +73,8 @@ class Device:
         if version == V5 and is_kept:
             expiry = properties(PacketTypes.CONNECT, SessionExpiryInterval=3600)
             session = {"clean_start": False, "properties": expiry}
-        client.connect(HOST, port(node, listener), **session)
+        address = (HOST, port(node, listener)) if isinstance(node, Node) else node
+        client.connect(*address, **session)
         client.loop_start()
         flags, reason = self._answer()
         if reason.is_failure:
