@@ -33,11 +33,11 @@ static void poll_with_probe(const uint8_t *payload) {
 static Client *devices;
 static int64_t began_ns, turns, pings;
 
-/* Returns when the next turn is. */
-static int64_t ping_due(int joined) {
+/* Takes the turns up to `until_ns`, and returns when the next one is. */
+static int64_t ping_due(int joined, int64_t until_ns) {
     for (;; turns++) {
         int64_t due_ns = began_ns + (int64_t)((double)turns * settings.keep_alive * 1e9 / settings.connections);
-        if (due_ns > now_ns()) return due_ns;
+        if (due_ns > until_ns) return due_ns;
         int number = (int)(turns % settings.connections);
         if (number >= joined || devices[number].awaited) continue;
         ping(&devices[number]);
@@ -56,7 +56,7 @@ static void storm(void) {
             join(&devices[joined], "d", joined, 0, false, topic);
             joined++;
         }
-        ping_due(joined);
+        ping_due(joined, now_ns());
         poll_with_probe(payload);
     }
     report_number("joined_s", (double)(now_ns() - began_ns) * 1e-9);
@@ -76,7 +76,8 @@ void devices_job(void) {
     leave(&probe);
     int64_t idle_ns = now_ns(), end = idle_ns + (int64_t)(settings.seconds * 1e9);
     double used_s = broker_cpu_s();
-    while (now_ns() < end) poll_clients(ping_due(settings.connections));
+    while (now_ns() < end) poll_clients(ping_due(settings.connections, now_ns()));
+    ping_due(settings.connections, end); /* this program may have been kept from the last turns */
     report_number("core_percent", (broker_cpu_s() - used_s) * 1e11 / (double)(now_ns() - idle_ns));
     report_number("device_kib", (broker_rss_bytes() - rss_bytes) / 1024 / settings.connections);
     while (totals.pongs < pings) poll_clients(INT64_MAX);

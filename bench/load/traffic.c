@@ -419,11 +419,21 @@ static void start(Worker *workers) {
     pthread_barrier_wait(&ready);
 }
 
-/* The time that is measured, in equal parts: a queue that grows shows as a rise from part to part. */
+static bool is_empty(const volatile Histogram *histogram) {
+    for (int i = 0; i < BUCKETS; i++)
+        if (histogram->count[i] > 0) return false;
+    return true;
+}
+
+/* The time that is measured, in equal parts: a queue that grows shows as a rise from part to part. A part in which
+ * nothing came lasts until a message does, or the longest wait would leave no figure. */
 static void measure_for(double seconds) {
+    bool is_delivery_due = settings.producers > 0 && settings.consumers > 0;
+    int64_t end = now_ns() + (int64_t)((seconds + settings.drain) * 1e9);
     for (int i = 0; i < PARTS; i++) {
         part_latency = &part_latencies[i];
         sleep_s(seconds / PARTS);
+        while (is_delivery_due && is_empty(&part_latencies[i]) && now_ns() < end) sleep_s(0.001);
     }
     part_latency = NULL;
 }

@@ -54,7 +54,8 @@ def test_consumers_catch_up_while_a_producer_goes_on(clients: Remote) -> None:
 
 
 def test_latency_is_known_for_the_start_and_the_end_of_a_run(clients: Remote) -> None:
-    found = _measure(clients, "traffic", {"backlog": 0, "seconds": 0.6, "rate": 500})
+    """Also if nothing comes in the first sixth of its time, as with a broker that stalls."""
+    found = _measure(clients, "traffic", {"backlog": 0, "seconds": 0.06, "rate": 20})
     assert found["share"] == pytest.approx(found["consume_rate"] / found["publish_rate"])
     assert found["p99_growth"] == found["last_p99_ms"] / found["first_p99_ms"]
 
