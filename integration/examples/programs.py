@@ -19,7 +19,9 @@ LANGUAGES = ("py", "js")
 def install_modules() -> None:
     """Install amqplib and MQTT.js once, as examples/README.md says."""
     with exclusively(EXAMPLES):
-        if not all((EXAMPLES / "node_modules" / name).is_dir() for name in ("amqplib", "mqtt")):
+        # npm makes the folders first, and writes its record last.
+        wanted = ("amqplib", "mqtt", ".package-lock.json")
+        if not all((EXAMPLES / "node_modules" / name).exists() for name in wanted):
             assert shutil.which("npm"), "npm is not installed"
             subprocess.run(["npm", "ci", "--no-audit", "--no-fund"], cwd=EXAMPLES, check=True, timeout=300)
 
