@@ -206,8 +206,8 @@ def test_expiration_runs_on(scenario: Scenario) -> Steps:
 @timed_across_leaders
 def test_unused_queue_expires(scenario: Scenario) -> Steps:
     """At its time and not before."""
-    declare(scenario.first, "expires", expires=WAIT_MS)
     declared = time.time()
+    declare(scenario.first, "expires", expires=WAIT_MS)
     yield
     assert wait_for(lambda: scenario.ready("expires") is None, ANSWER_S_MAX)
     assert time.time() >= declared + WAIT_MS / 1000 - 0.1
@@ -315,8 +315,10 @@ def test_delayed_messages_come_at_their_time(scenario: Scenario) -> Steps:
     """Each once, and none early: x-delay and x-deliver-at."""
     declare(scenario.first, "delay")
     published = time.time()
-    due_ms = int((published + WAIT_MS / 1000 + 0.5) * 1000)
     send(scenario.first, "delay", "x-delay", headers={"x-delay": WAIT_MS})
+    due_ms = int(
+        (time.time() + WAIT_MS / 1000 + 0.5) * 1000
+    )  # after the first, however long its confirm took
     send(scenario.first, "delay", "x-deliver-at", headers={"x-deliver-at": due_ms})
     send(scenario.first, "delay", "at once")
     yield
@@ -490,9 +492,10 @@ def test_dead_letters_come_once(scenario: Scenario) -> Steps:
     dead = {"dead_letter_exchange": "", "dead_letter_routing_key": "rejected.dead"}
     declare(scenario.first, "rejected", **dead)
     declare(scenario.first, "rejected.dead")
-    send(scenario.first, "rejected", *[str(i) for i in range(100)])
     reader = Consumer(scenario.kept, "rejected")
-    reader.wait(100)
+    # Without confirms: a hundred flushes of a slow disk would use up the time of the other tests.
+    send(reader.channel, "rejected", *[str(i) for i in range(100)])
+    assert len(reader.wait(100)) == 100
     reader.channel.basic_nack(0, multiple=True, requeue=False)
     yield
     channel = scenario.verifier()
