@@ -39,6 +39,7 @@ STORAGE_OFFSETS = range(BLOCK - 4, BLOCK - 1)
 NOT_FOR_STORAGE = dict.fromkeys(("amqps", "https", "metrics", "processes"))
 """Settings of a cluster that would make its storage nodes listen on ports which are not theirs."""
 READY_S_MAX = 60.0
+"""Also for all else that waits for the start of a process."""
 END_S_MAX = 30.0
 ANSWER_S_MAX = 30.0
 """Deadlines end a test that hangs. They say nothing about speed, so they leave room for a busy machine."""
@@ -385,18 +386,16 @@ class Cluster:
         assert found is not None, f"group {group} has no leader after {timeout_s:.0f} s"
         return found
 
-    def wait_caught_up(self, group: int, node: Node, timeout_s: float = 60.0) -> bool:
-        """Wait until a node has applied as much of a group as its leader; False if it does not."""
+    def wait_caught_up(self, group: int, node: Node, timeout_s: float = READY_S_MAX) -> bool:
+        """Wait until a node has applied what a group has committed by now; False if it does not.
 
-        def is_caught_up() -> bool:
-            leader = self.leader(group)
-            if leader is None:
-                return False
-            return int(_shard(node.status(), group)["applied"]) >= int(
-                _shard(leader.status(), group)["commit"]
-            )
-
-        return bool(wait_for(is_caught_up, timeout_s))
+        The goal is read once: under traffic, a node is always a little behind its leader.
+        """
+        self.wait_leader(group, timeout_s)
+        # A follower may know of a commit before the leader does.
+        asked = [each for each in self.members if each.is_running and not each.paused]
+        goal = max(_shard(each.status(), group)["commit"] for each in asked)
+        return bool(wait_for(lambda: _shard(node.status(), group)["applied"] >= goal, timeout_s))
 
     def wait_recovered(self, timeout_s: float = READY_S_MAX) -> float:
         """Wait until no node lacks anything that its disk lost; returns the seconds."""
