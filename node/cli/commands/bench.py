@@ -119,15 +119,15 @@ async def _measure(
             await pair.open(targets[number % len(targets)])
         alone_s = max(options.seconds // 4, 1)
         window = max(min(WINDOW, WINDOW_BYTES_MAX // options.size), 2)
-        alone, _ = await _run("one after the other", pairs[:1], 1, alone_s)
-        full, busy = await _run("as many as possible", pairs, window, options.seconds - alone_s)
+        alone, _ = await run_load("one after the other", pairs[:1], 1, alone_s)
+        full, busy = await run_load("as many as possible", pairs, window, options.seconds - alone_s)
     finally:
         for pair in pairs:
             pair.close()
     return [alone, full], busy >= BUSY
 
 
-async def _run(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple[dict[str, Any], float]:
+async def run_load(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple[dict[str, Any], float]:
     """Keep `window` messages of each pair in flight for some time. Returns figures, and the share of a processor."""
     before = consumed = sum([pair.consumed for pair in pairs])
     begun_s, used_s = time.monotonic(), time.process_time()
@@ -140,7 +140,8 @@ async def _run(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple
         now = sum([pair.consumed for pair in pairs])
         print_note(f"{load}: {second} s of {seconds}, {now - consumed} messages in the last one")
         consumed = now
-    passed_s = time.monotonic() - begun_s
+    await _drain(pairs)  # the slowest messages are among those in flight
+    consumed, passed_s = sum([pair.consumed for pair in pairs]), time.monotonic() - begun_s
     busy = (time.process_time() - used_s) / passed_s
     figures = {
         "load": load,
@@ -148,7 +149,6 @@ async def _run(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple
         "confirm_ms": _percentiles(confirms),
         "delivery_ms": _percentiles(deliveries),
     }
-    await _drain(pairs)
     return figures, busy
 
 
