@@ -1,11 +1,15 @@
 """What the tests of this directory share."""
 
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from integration.harness import Cluster
+
+# A shell's background job ignores SIGINT, and would pass that on to the programs that tests interrupt.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(scope="module")
