@@ -102,48 +102,58 @@ def test_scopes_are_a_list_or_a_text(scope: object) -> None:
     assert len(answer.grant.allowed) == 1
 
 
-NOW = int(time.time())
 NESTED = b'{"a":' * 2000
-REFUSED = {
-    "no signature": (forged({"alg": "none"}), UNKNOWN_KEY),
-    "no signature, in capitals": (forged({"alg": "NONE", "kid": SIGNER.key_id}), UNKNOWN_KEY),
-    "no algorithm": (forged({"kid": SIGNER.key_id}), UNKNOWN_KEY),
-    "an algorithm that is no text": (forged({"alg": ["RS256"]}), UNKNOWN_KEY),
-    "the public key as a secret": (signed_with_the_public_key(public_pem(SIGNER.key)), UNKNOWN_KEY),
-    "the set of keys as a secret": (signed_with_the_public_key(SIGNER.key_set), UNKNOWN_KEY),
-    "a stranger's key with a known name": (STRANGER.token(), UNKNOWN_KEY),
-    "a key that it brings along": (STRANGER.token(headers={"jwk": STRANGER.member, "kid": "x"}), UNKNOWN_KEY),
-    "an extension that must be understood": (SIGNER.token(headers={"crit": ["x"]}), "its token is malformed"),
-    "expired": (SIGNER.token(exp=NOW - 1), "its token has expired"),
-    "valid for ever": (SIGNER.token(exp=None), "its token lacks the claim exp or aud"),
-    "a time without end": (SIGNER.token(exp=float("inf")), "its token is malformed"),
-    "a time that is no number": (SIGNER.token(exp="soon"), "its token is malformed"),
-    "not yet valid": (
-        SIGNER.token(nbf=NOW + 6000),
-        "its token is not valid yet: compare the clocks, or raise oauth_leeway_s",
-    ),
-    "for another service": (
-        SIGNER.token(aud=["other"]),
-        "its token is for another service: see oauth_resource_server_id",
-    ),
-    "for nobody": (SIGNER.token(aud=None), "its token lacks the claim exp or aud"),
-    "a user without a name": (SIGNER.token(sub=None), "its token names no user"),
-    "a name without end": (SIGNER.token(sub="a" * 256), "the name of the user in its token is too long"),
-    "a name that cannot be sent": (SIGNER.token(sub="\ud800"), "its token is malformed"),
-    "deeply nested claims": (
-        f"{encode({'alg': 'RS256', 'kid': SIGNER.key_id})}.{encode(b'[' * 9000)}.c2ln",
-        UNKNOWN_KEY,
-    ),
-    "a deeply nested header": (f"{encode(NESTED)}.e30.c2ln", "its token is malformed"),
-    "garbage": ("eyJh.b.c", "its token is malformed"),
-    "enormous": (SIGNER.token(x="x" * TOKEN_CHARS_MAX), "its token is too long"),
-}
 
 
-@pytest.mark.parametrize("what", REFUSED)
+def refused() -> dict[str, tuple[str, str]]:
+    """Tokens, each with its reason. Made for each test: those of the collection might have expired."""
+    now_s = int(time.time())
+    return {
+        "no signature": (forged({"alg": "none"}), UNKNOWN_KEY),
+        "no signature, in capitals": (forged({"alg": "NONE", "kid": SIGNER.key_id}), UNKNOWN_KEY),
+        "no algorithm": (forged({"kid": SIGNER.key_id}), UNKNOWN_KEY),
+        "an algorithm that is no text": (forged({"alg": ["RS256"]}), UNKNOWN_KEY),
+        "the public key as a secret": (signed_with_the_public_key(public_pem(SIGNER.key)), UNKNOWN_KEY),
+        "the set of keys as a secret": (signed_with_the_public_key(SIGNER.key_set), UNKNOWN_KEY),
+        "a stranger's key with a known name": (STRANGER.token(), UNKNOWN_KEY),
+        "a key that it brings along": (
+            STRANGER.token(headers={"jwk": STRANGER.member, "kid": "x"}),
+            UNKNOWN_KEY,
+        ),
+        "an extension that must be understood": (
+            SIGNER.token(headers={"crit": ["x"]}),
+            "its token is malformed",
+        ),
+        "expired": (SIGNER.token(exp=now_s - 1), "its token has expired"),
+        "valid for ever": (SIGNER.token(exp=None), "its token lacks the claim exp or aud"),
+        "a time without end": (SIGNER.token(exp=float("inf")), "its token is malformed"),
+        "a time that is no number": (SIGNER.token(exp="soon"), "its token is malformed"),
+        "not yet valid": (
+            SIGNER.token(nbf=now_s + 6000),
+            "its token is not valid yet: compare the clocks, or raise oauth_leeway_s",
+        ),
+        "for another service": (
+            SIGNER.token(aud=["other"]),
+            "its token is for another service: see oauth_resource_server_id",
+        ),
+        "for nobody": (SIGNER.token(aud=None), "its token lacks the claim exp or aud"),
+        "a user without a name": (SIGNER.token(sub=None), "its token names no user"),
+        "a name without end": (SIGNER.token(sub="a" * 256), "the name of the user in its token is too long"),
+        "a name that cannot be sent": (SIGNER.token(sub="\ud800"), "its token is malformed"),
+        "deeply nested claims": (
+            f"{encode({'alg': 'RS256', 'kid': SIGNER.key_id})}.{encode(b'[' * 9000)}.c2ln",
+            UNKNOWN_KEY,
+        ),
+        "a deeply nested header": (f"{encode(NESTED)}.e30.c2ln", "its token is malformed"),
+        "garbage": ("eyJh.b.c", "its token is malformed"),
+        "enormous": (SIGNER.token(x="x" * TOKEN_CHARS_MAX), "its token is too long"),
+    }
+
+
+@pytest.mark.parametrize("what", refused())
 def test_token_is_refused(what: str) -> None:
     """All of them look like tokens, so none of them is taken for a password."""
-    token, reason = REFUSED[what]
+    token, reason = refused()[what]
     assert is_token(token)
     assert check(token) == reason
 
@@ -190,7 +200,7 @@ def test_reason_is_reported_while_there_are_no_keys() -> None:
 def test_other_kinds_of_keys_are_known(key: Any, algorithm: str) -> None:
     """From a file in PEM, where keys have no names."""
     token = jwt.encode(
-        {"aud": AUDIENCE, "exp": NOW + 600, "sub": "u"}, key, algorithm, headers={"kid": "any"}
+        {"aud": AUDIENCE, "exp": int(time.time()) + 600, "sub": "u"}, key, algorithm, headers={"kid": "any"}
     )
     answer = check_all([token], Source(public_pem(SIGNER.key) + public_pem(key)))[0]
     assert isinstance(answer, Identity)
