@@ -4,6 +4,7 @@ import errno
 import os
 import random
 import stat
+import sys
 import tracemalloc
 from pathlib import Path
 
@@ -247,7 +248,9 @@ def test_only_what_shrinks_is_compressed(cluster: FakeCluster, folder: Folder) -
     assert stored_entries(folder, manifest) == cluster.entries()
 
 
-def test_memory_is_far_below_the_backlog(folder: Folder) -> None:
+def test_memory_is_far_below_the_backlog(folder: Folder, monkeypatch: pytest.MonkeyPatch) -> None:
+    # pathlib interns each name. Whenever Python's table of such strings is full, it takes 4 MB for a new one.
+    monkeypatch.setattr(sys, "intern", str)
     cluster = FakeCluster()
     cluster.publish(100, size_bytes=100_000)
     tracemalloc.start()
