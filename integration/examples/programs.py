@@ -1,13 +1,18 @@
 """Running the programs under examples/, as their READMEs say."""
 
+import contextlib
 import os
 import queue
 import shutil
+import signal
 import subprocess
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from pathlib import Path
+
+import pika
 
 from integration.harness import exclusively
 
@@ -49,6 +54,14 @@ def run(url: str, program: str, *arguments: str) -> str:
     return result.stdout.strip()
 
 
+def delete_queues(url: str, *names: str) -> None:
+    """With what the programs of earlier tests did not get to ack, and with consumers whose end is not noticed yet."""
+    with pika.Connection(pika.URLParameters(url)) as connection:
+        channel = connection.channel()
+        for name in names:
+            channel.queue_delete(name)
+
+
 class Watched:
     """A program that runs until it is ended, and the lines that it prints."""
 
@@ -85,12 +98,13 @@ class Watched:
         """The next line, once it is there."""
         return self._lines.get(timeout=ANSWER_S_MAX)
 
-    def has_line(self, within_s: float) -> bool:
-        """Whether a line comes in time; `line` has it still."""
-        deadline = time.monotonic() + within_s
-        while self._lines.empty() and time.monotonic() < deadline:
-            time.sleep(0.01)
-        return not self._lines.empty()
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def is_silent(self, for_s: float = 0.5) -> bool:
         """Whether nothing more comes."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.examples.programs import LANGUAGES, Watched, install_modules, run
+from integration.examples.programs import LANGUAGES, Watched, delete_queues, install_modules, run
 from integration.harness import Cluster, temporary_directory
 
 
@@ -27,6 +27,11 @@ def urls() -> Iterator[list[str]]:
 def modules() -> None:
     """Both languages have their library."""
     install_modules()
+
+
+@pytest.fixture(autouse=True)
+def without_queues(urls: list[str]) -> None:
+    delete_queues(urls[0], "orders.stock", "orders.payment", "orders.mail", "mail *.ko", "mail invoice.#")
 
 
 @pytest.mark.parametrize("sender", LANGUAGES)

@@ -5,12 +5,11 @@ On Warren, one program connects to the first node and its partner to the last.
 
 from collections.abc import Iterator
 
-import pika
 import pytest
 
 from bench.rabbitmq import Missing
 from integration.differential.brokers import rabbitmq
-from integration.examples.programs import LANGUAGES, Watched, install_modules, run
+from integration.examples.programs import LANGUAGES, Watched, delete_queues, install_modules, run
 from integration.harness import Cluster, temporary_directory
 
 crossed = pytest.mark.parametrize(("source", "target"), [("py", "js"), ("js", "py")])
@@ -38,10 +37,9 @@ def modules() -> None:
     install_modules()
 
 
-def delete_queue(url: str, queue: str) -> None:
-    """Delete a queue, with what a worker that was ended did not get to ack."""
-    with pika.Connection(pika.URLParameters(url)) as connection:
-        connection.channel().queue_delete(queue)
+@pytest.fixture(autouse=True)
+def without_queues(urls: tuple[str, str]) -> None:
+    delete_queues(urls[0], "hello", "work", "steps")
 
 
 @crossed
@@ -61,18 +59,15 @@ def test_hello(urls: tuple[str, str], source: str, target: str) -> None:
 def test_task_goes_to_the_free_worker(urls: tuple[str, str], source: str, target: str) -> None:
     """2: while a worker has a long task, the other does all the short ones."""
     first, last = urls
-    delete_queue(first, "work")
-    with (
-        Watched(first, f"tutorials/work_worker.{target}") as one,
-        Watched(last, f"tutorials/work_worker.{target}") as other,
-    ):
-        assert one.first == other.first == "ready"
-        assert run(first, f"tutorials/work_send.{source}", "long" + 30 * ".") == "sent 1"
-        long, free = (one, other) if one.has_line(1.0) else (other, one)
-        assert long.line() == "begins long" + 30 * "."
-        assert run(first, f"tutorials/work_send.{source}", "a.", "b.", "c.") == "sent 3"
-        wanted = [f"{does} {task}." for task in "abc" for does in ("begins", "done")]
-        assert [free.line() for _ in wanted] == wanted
+    assert run(first, f"tutorials/work_send.{source}", "long" + 30 * ".") == "sent 1"
+    with Watched(first, f"tutorials/work_worker.{target}") as long:
+        assert {long.first, long.line()} == {"ready", "begins long" + 30 * "."}
+        # Its task must last longer than it takes to start two programs.
+        with long.paused(), Watched(last, f"tutorials/work_worker.{target}") as free:
+            assert free.first == "ready"
+            assert run(first, f"tutorials/work_send.{source}", "a.", "b.", "c.") == "sent 3"
+            wanted = [f"{does} {task}." for task in "abc" for does in ("begins", "done")]
+            assert [free.line() for _ in wanted] == wanted
         assert long.line() == "done long" + 30 * "."
 
 
@@ -80,11 +75,9 @@ def test_task_goes_to_the_free_worker(urls: tuple[str, str], source: str, target
 def test_work_of_a_dead_worker_is_done_by_another(urls: tuple[str, str], source: str, target: str) -> None:
     """2: what was not acked goes to another worker, marked as redelivered."""
     first, last = urls
-    delete_queue(first, "work")
+    run(first, f"tutorials/work_send.{source}", "heavy..........")
     with Watched(first, f"tutorials/work_worker.{target}") as doomed:
-        assert doomed.first == "ready"
-        run(first, f"tutorials/work_send.{source}", "heavy..........")
-        assert doomed.line() == "begins heavy.........."
+        assert {doomed.first, doomed.line()} == {"ready", "begins heavy.........."}
     with Watched(last, f"tutorials/work_worker.{target}") as survivor:
         assert {survivor.first, survivor.line()} == {"ready", "again heavy.........."}
         assert survivor.line() == "done heavy.........."
