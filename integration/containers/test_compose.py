@@ -22,11 +22,12 @@ from docker.models.containers import Container
 from integration.containers.engine import ROOT, new_name
 from integration.harness import claim_ports, wait_for
 from integration.helpers.failover_scenario import Client, confirming, declare, drain, send
+from integration.mqtt.across import pass_messages
 
 pytestmark = pytest.mark.timeout(1200)
 
 DIRECTORY = ROOT / "deploy/compose"
-PORTS = (("AMQP", 0), ("HTTP", 1000))
+PORTS = {"AMQP": 0, "HTTP": 1000, "MQTT": 2000, "WEB_MQTT": 3000}
 
 
 def tool() -> list[str]:
@@ -43,7 +44,9 @@ def tool() -> list[str]:
 class Project:
     """deploy/compose/, with ports of its own and a name that nobody has."""
 
-    def __init__(self, engine: docker.DockerClient, image: str, place: Path, base: int) -> None:
+    def __init__(
+        self, engine: docker.DockerClient, image: str, place: Path, base: int, *more_files: str
+    ) -> None:
         self.name, self.base = new_name(), base
         self._engine = engine
         # The file .env names the project.
@@ -51,16 +54,18 @@ class Project:
         assert settings.count("COMPOSE_PROJECT_NAME=warren\n") == 1
         shutil.copytree(DIRECTORY, place)
         (place / ".env").write_text(settings.replace("NAME=warren", f"NAME={self.name}"))
-        self._scale = place / "scale"
-        self._command = [*tool(), "-f", str(place / "docker-compose.yml")]
-        ports = {f"WARREN_PORT_{kind}_{i}": str(base + up + i - 1) for kind, up in PORTS for i in (1, 2, 3)}
+        self.place = place
+        self._command = [*tool(), *(f"--file={place / name}" for name in ("docker-compose.yml", *more_files))]
+        ports = {
+            f"WARREN_PORT_{kind}_{i}": str(base + up + i - 1) for kind, up in PORTS.items() for i in (1, 2, 3)
+        }
         self._environment = {**os.environ, **ports, "WARREN_IMAGE": image}
 
     def run(self, *arguments: str) -> None:
         subprocess.run([*self._command, *arguments], env=self._environment, check=True, timeout=120)
 
     def scale(self, count: int) -> None:
-        subprocess.run([self._scale, str(count)], env=self._environment, check=True, timeout=300)
+        subprocess.run([self.place / "scale", str(count)], env=self._environment, check=True, timeout=300)
 
     def nodes(self) -> dict[str, Container]:
         """The containers that run, by the names of their nodes."""
@@ -84,6 +89,11 @@ class Project:
     def connect(self, number: int) -> Client:
         return Client(pika.URLParameters(f"amqp://guest:guest@127.0.0.1:{self.base + number - 1}"))
 
+    def pass_mqtt_messages(self) -> None:
+        """Between clients of each founder, over TCP and WebSocket, without a login."""
+        firsts = {"mqtt": self.base + PORTS["MQTT"], "ws": self.base + PORTS["WEB_MQTT"]}
+        pass_messages(*(f"{scheme}://127.0.0.1:{firsts[scheme] + i}" for scheme in firsts for i in range(3)))
+
 
 def _node_name(container: Container) -> str:
     service, number = (
@@ -93,11 +103,18 @@ def _node_name(container: Container) -> str:
 
 
 @pytest.fixture
-def project(engine: docker.DockerClient, image: str, tmp_path: Path) -> Iterator[Project]:
+def more_files() -> list[str]:
+    return []
+
+
+@pytest.fixture
+def project(
+    engine: docker.DockerClient, image: str, tmp_path: Path, more_files: list[str]
+) -> Iterator[Project]:
     """Three containers that are healthy."""
     lock, base = claim_ports(3)
     with lock:
-        project = Project(engine, image, tmp_path / "compose", base)
+        project = Project(engine, image, tmp_path / "compose", base, *more_files)
         try:
             project.run("up", "-d")
             assert wait_for(project.is_healthy, 60), [node.logs() for node in project.nodes().values()]
@@ -159,7 +176,10 @@ def publishing(project: Project) -> Iterator[None]:
     print(f"confirmed {sum(map(len, sent.values()))}, lost 0, longest wait for a confirm {gap_s:.2f} s")
 
 
+@pytest.mark.parametrize("more_files", [["mqtt.yml"]], ids=["mqtt"])
 def test_scales_from_three_to_five_and_back(project: Project) -> None:
+    """The script knows nothing of mqtt.yml, and leaves the founders as that file made them."""
+
     def founders() -> list[str]:
         return [project.nodes()[name].attrs["State"]["StartedAt"] for name in ("n1", "n2", "n3")]
 
@@ -167,6 +187,7 @@ def test_scales_from_three_to_five_and_back(project: Project) -> None:
     with publishing(project):
         project.scale(5)
         assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3", "n4", "n5"]
+        project.pass_mqtt_messages()
         project.scale(3)
         assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3"]
     assert founders() == before
@@ -190,6 +211,19 @@ def test_added_nodes_outlive_their_containers_and_return_after_a_drain(project: 
     project.nodes()["n4"].remove(force=True)  # Compose gives its successor the next number
     project.scale(5)
     assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3", "n5", "n6"]
+
+
+@pytest.mark.long
+def test_scaling_waits_for_all_processes_of_a_node(project: Project) -> None:
+    file = project.place / "docker-compose.yml"
+    file.write_text(file.read_text().replace("# WARREN_PROCESSES", "WARREN_PROCESSES"))
+    project.run("up", "-d")
+    assert wait_for(project.is_healthy, 60)
+    with publishing(project):
+        project.scale(4)
+        listed = json.loads(project.nodes()["n4"].exec_run(["warren", "nodes", "--json"]).output)
+        assert [len(member["processes"]) for member in listed] == [2] * 4
+        project.scale(3)
 
 
 def test_monitoring_finds_its_files() -> None:
