@@ -9,7 +9,7 @@ from pathlib import Path
 import pika
 import pytest
 
-from integration.harness import HOST, Cluster, wait_for
+from integration.harness import HOST, Cluster, claim_ports, wait_for
 from node.net.tls.ca import CertificateAuthority
 
 LIMIT = 256
@@ -19,14 +19,12 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 
 def test_probes_store_and_clients_inside_go_on_in_a_crowd(tmp_path: Path) -> None:
     """The crowd says nothing, so on the ports with TLS it stays in the handshake."""
-    with contextlib.ExitStack() as probes:
-        amqps, https, metrics = [
-            probes.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(3)
-        ]
+    lock, base = claim_ports(3)
+    amqps, https, metrics = range(base, base + 3)
     certificate, key = CertificateAuthority(tmp_path).make("n1", [HOST])
     settings = {"amqps": f"{HOST}:{amqps}", "https": f"{HOST}:{https}", "metrics": f"{HOST}:{metrics}"}
     settings |= {"tls_certificate_file": str(certificate), "tls_key_file": str(key)}
-    with Cluster(tmp_path, 1, settings) as cluster, contextlib.ExitStack() as crowd:
+    with lock, Cluster(tmp_path, 1, settings) as cluster, contextlib.ExitStack() as crowd:
         node = cluster["n1"]
         resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (LIMIT, LIMIT))
         with pika.BlockingConnection(pika.URLParameters(node.url)) as inside:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import HOST, Cluster, Node, claim_ports, wait_for
 from node.net.tls.ca import CertificateAuthority
 
 PAGE = Path(__file__).parents[2] / "docs/operations/reverse-proxy.md"
@@ -68,8 +68,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 @contextlib.contextmanager
 def nginx(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
     """Run a `server` block. Only its ports and the files of its certificate are replaced."""
-    with socket.create_server((HOST, 0)) as probe:
-        port = probe.getsockname()[1]
+    lock, port = claim_ports(1)
     ca = CertificateAuthority(folder)
     certificate, key = ca.make("proxy", [NAME])
     server = re.sub(r"listen \d+", f"listen {HOST}:{port}", server).replace(":15672", f":{node.http}")
@@ -79,7 +78,7 @@ def nginx(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
         f"daemon off; master_process off; pid {folder}/pid; error_log stderr; events {{}}\n"
         f"http {{ access_log off; {' '.join(paths)}\n{server}\n}}"
     )
-    with subprocess.Popen([str(NGINX), "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
+    with lock, subprocess.Popen([str(NGINX), "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
         try:
             wait_for(lambda: (folder / "pid").exists() or process.poll() is not None, 30)
             assert process.poll() is None

@@ -14,7 +14,7 @@ import pika
 import pika.exceptions
 import pytest
 
-from integration.harness import HOST, SECRET, Cluster, wait_for
+from integration.harness import HOST, SECRET, Cluster, claim_ports, wait_for
 from integration.nothing_lost import connected
 
 END_S_MAX = 20.0
@@ -39,46 +39,42 @@ def assert_refused(done: subprocess.CompletedProcess[str], code: int, *words: st
     assert "Traceback" not in done.stderr
 
 
-def free_ports(count: int) -> list[int]:
-    """Ports that were free a moment ago."""
-    sockets = [socket.create_server((HOST, 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
+@pytest.fixture
+def ports() -> Iterator[list[int]]:
+    """For AMQP, HTTP and the cluster, and one more."""
+    lock, base = claim_ports(4)
+    with lock:
+        yield list(range(base, base + 4))
 
 
-def serve(data: Path, *more: str, ports: Sequence[int] = ()) -> tuple[str, ...]:
+def serve(ports: Sequence[int], data: Path, *more: str) -> tuple[str, ...]:
     """Arguments of a node alone."""
-    amqp, http, cluster = ports or free_ports(3)
+    amqp, http, cluster = ports[:3]
     addresses = ("--amqp", f"{HOST}:{amqp}", "--http", f"{HOST}:{http}", "--cluster", f"{HOST}:{cluster}")
     return ("serve", "--name", "n1", "--data", str(data), *addresses, *more)
 
 
 @pytest.mark.parametrize("taken", [0, 1, 2], ids=["amqp", "http", "cluster"])
-def test_port_in_use(tmp_path: Path, taken: int) -> None:
+def test_port_in_use(ports: list[int], tmp_path: Path, taken: int) -> None:
     """The line names the address and its purpose; the port's owner is not disturbed."""
-    ports = free_ports(3)
     # A node that is alone opens no cluster port.
-    peers = ("--peers", f"n1={HOST}:{ports[2]},n2={HOST}:{free_ports(1)[0]}")
+    peers = ("--peers", f"n1={HOST}:{ports[2]},n2={HOST}:{ports[3]}")
     with socket.create_server((HOST, ports[taken])):
-        done = warren(
-            *serve(tmp_path / "data", *peers, ports=ports), variables={"WARREN_CLUSTER_SECRET": SECRET}
-        )
+        done = warren(*serve(ports, tmp_path / "data", *peers), variables={"WARREN_CLUSTER_SECRET": SECRET})
     assert_refused(done, 1, f"{HOST}:{ports[taken]}", ("amqp", "http", "cluster")[taken])
 
 
-def test_data_directory_in_use(tmp_path: Path) -> None:
+def test_data_directory_in_use(ports: list[int], tmp_path: Path) -> None:
     """A second process is refused with the first one's number, and the first one goes on."""
     with Cluster(tmp_path, nodes=1) as cluster:
         (node,) = cluster.nodes
-        done = warren(*serve(node.home / "data"))
+        done = warren(*serve(ports, node.home / "data"))
         assert_refused(done, 1, str(node.home / "data"), "in use", str(node.pid))
         with connected(node) as channel:
             channel.queue_declare("goes-on")
 
 
-def test_data_directory_of_another_cluster(tmp_path: Path) -> None:
+def test_data_directory_of_another_cluster(ports: list[int], tmp_path: Path) -> None:
     """Nothing of it is touched, and its own cluster finds all of it."""
     cluster = Cluster(tmp_path, nodes=1, name="first")
     (node,) = cluster.nodes
@@ -88,10 +84,11 @@ def test_data_directory_of_another_cluster(tmp_path: Path) -> None:
             channel.confirm_delivery()
             channel.basic_publish("", "kept", b"x")
         assert node.stop() == 0
-        foreign = serve(node.home / "data", "--cluster-name", "second")
+        foreign = serve(ports, node.home / "data", "--cluster-name", "second")
         assert_refused(warren(*foreign), 1, str(node.home / "data"), "'first'", "'second'")
         renamed = [
-            each if each != "n1" else "n7" for each in serve(node.home / "data", "--cluster-name", "first")
+            each if each != "n1" else "n7"
+            for each in serve(ports, node.home / "data", "--cluster-name", "first")
         ]
         assert_refused(warren(*renamed), 1, str(node.home / "data"), "'n1'", "'n7'")
         cluster.restart(node)
@@ -99,19 +96,19 @@ def test_data_directory_of_another_cluster(tmp_path: Path) -> None:
             assert channel.basic_get("kept", auto_ack=True)[2] == b"x"
 
 
-def test_data_directory_of_something_else(tmp_path: Path) -> None:
+def test_data_directory_of_something_else(ports: list[int], tmp_path: Path) -> None:
     """A directory with other files is not used."""
     (tmp_path / "holiday.jpg").write_bytes(b"x")
-    assert_refused(warren(*serve(tmp_path)), 1, str(tmp_path), "holiday.jpg")
+    assert_refused(warren(*serve(ports, tmp_path)), 1, str(tmp_path), "holiday.jpg")
     assert [each.name for each in tmp_path.iterdir() if not each.name.startswith("warren.")] == [
         "holiday.jpg"
     ]
 
 
-def test_data_directory_is_a_file(tmp_path: Path) -> None:
+def test_data_directory_is_a_file(ports: list[int], tmp_path: Path) -> None:
     """The line names it."""
     (tmp_path / "file").write_bytes(b"")
-    assert_refused(warren(*serve(tmp_path / "file")), 1, str(tmp_path / "file"))
+    assert_refused(warren(*serve(ports, tmp_path / "file")), 1, str(tmp_path / "file"))
 
 
 @pytest.mark.parametrize(
@@ -140,9 +137,9 @@ def test_configuration_missing(tmp_path: Path) -> None:
     assert_refused(warren("serve", "--config", str(tmp_path)), 2, str(tmp_path))
 
 
-def test_bad_variable(tmp_path: Path) -> None:
+def test_bad_variable(ports: list[int], tmp_path: Path) -> None:
     """The line names the variable."""
-    done = warren(*serve(tmp_path / "data"), variables={"WARREN_SHARDS": "many"})
+    done = warren(*serve(ports, tmp_path / "data"), variables={"WARREN_SHARDS": "many"})
     assert_refused(done, 2, "WARREN_SHARDS")
 
 
@@ -152,9 +149,9 @@ def test_bad_usage() -> None:
     assert_refused(warren("dance"), 2, "dance")
 
 
-def test_nobody_answers_status() -> None:
+def test_nobody_answers_status(ports: list[int]) -> None:
     """`warren status` of a node that is not there."""
-    (port,) = free_ports(1)
+    port = ports[0]
     assert_refused(warren("status", "--http", f"http://{HOST}:{port}"), 1, str(port))
 
 
@@ -199,7 +196,7 @@ def test_emptied_queue_lets_publishers_go_on(tmp_path: Path) -> None:
         assert not publisher.is_alive(), alarms()
 
 
-def test_full_disk_at_the_start(small_disk: Path) -> None:
+def test_full_disk_at_the_start(ports: list[int], small_disk: Path) -> None:
     """A node that cannot even begin says so."""
     (small_disk / "warren.ballast").write_bytes(b"")
     with (small_disk / "warren.ballast").open("wb") as file:
@@ -209,7 +206,7 @@ def test_full_disk_at_the_start(small_disk: Path) -> None:
                 file.flush()
         except OSError:
             pass
-    done = warren(*serve(small_disk))
+    done = warren(*serve(ports, small_disk))
     assert_refused(done, 1, str(small_disk))
 
 
