@@ -64,7 +64,7 @@ VOLUME /data
 EXPOSE 5672 15672 15692 7672 1883 15675
 # Healthy means ready: the node serves clients. One that has no majority is unhealthy, and a restart does not help it.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=20s --retries=3 CMD ["warren-ready"]
-# The node is PID 1: it handles SIGTERM itself and has no children to reap.
+# The node, or the supervisor of its processes, is PID 1: it handles SIGTERM itself, and reaps its own children.
 STOPSIGNAL SIGTERM
 LABEL warren.stage=broker \
     org.opencontainers.image.title=Warren \
