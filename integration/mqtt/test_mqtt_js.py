@@ -16,14 +16,14 @@ from integration.examples.programs import EXAMPLES, Watched, install_modules
 from integration.harness import HOST, READY_S_MAX
 from integration.mqtt.cluster import MqttCluster, port
 from integration.mqtt.device import Device
-from integration.page.browser import CHROMIUM, needs_browser
+from integration.page.browser import CHROMIUM, WITHOUT_NETLINK, needs_browser
 
 pytestmark = pytest.mark.skipif(not shutil.which("npm"), reason="there is no npm")
 
 
 def run(script: str, *arguments: str) -> None:
     install_modules()
-    command = ["node", str(Path(__file__).parent / script), *arguments]
+    command = [*WITHOUT_NETLINK, "node", str(Path(__file__).parent / script), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=READY_S_MAX)
     assert done.stdout == "done\n", done.stderr
 

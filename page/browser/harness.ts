@@ -25,6 +25,7 @@ let browser: Browser;
 export let page: Page;
 let currentTest = "";
 const reports = new EventEmitter();
+const expected: ((problem: string) => boolean)[] = [];
 /** Errors in the console, scripts that have run, and requests to other hosts. Each says when and where it came. */
 export const problems: string[] = [];
 
@@ -51,17 +52,22 @@ after(async () => {
 });
 
 function report(what: string, url: string): void {
-  problems.push(`${what} at ${url.replace(PAGE, "/")} during "${currentTest}"`.replace(/\s+/g, " "));
+  const problem = `${what} at ${url.replace(PAGE, "/")} during "${currentTest}"`.replace(/\s+/g, " ");
+  if (!expected.some((matches) => matches(problem))) problems.push(problem);
   reports.emit("problem");
 }
 
-/** Wait for a request that the test makes fail, and take it out of `problems`. `url` is a part of its URL. */
+/**
+ * Wait for a request that the test makes fail, and take it out of `problems`. `url` is a part of its URL.
+ * So are its repetitions: the page polls while it has no stream.
+ */
 export async function expectFailedRequest(status: number | `net::${string}`, url: string): Promise<void> {
   const text = typeof status === "number" ? `status of ${status}` : status;
-  const find = () => problems.findIndex((each) => each.includes(text) && each.includes(url));
+  const matches = (problem: string) => problem.includes(text) && problem.includes(url);
   const signal = AbortSignal.timeout(TIMEOUT_MS);
-  while (find() < 0) await once(reports, "problem", { signal }).catch(() => assert.fail(`no ${text} at ${url}`));
-  problems.splice(find(), 1);
+  while (!problems.some(matches)) await once(reports, "problem", { signal }).catch(() => assert.fail(`no ${text} at ${url}`));
+  problems.splice(0, problems.length, ...problems.filter((each) => !matches(each)));
+  expected.push(matches);
 }
 
 /** Downloads have blob URLs. */
