@@ -236,6 +236,18 @@ class MqttRun(Run):
                 will for device in self._devices for each in witnesses for will in device.missing_wills(each)
             ],
         )
+        # Otherwise the connections that end the sessions could overtake a DISCONNECT, and publish its will.
+        self._await("no progress", self._connected_devices)
+
+    def _connected_devices(self) -> list[str]:
+        names = {device.name for device in self._devices}
+        return [
+            session.client_id
+            for core in self.cluster.cores.values()
+            for machine in core.shards.values()
+            for session in machine.mqtt.sessions.by_uid.values()
+            if session.node and session.client_id in names
+        ]
 
     def _check_cancelled_wills(self) -> None:
         """All sessions have ended, so no will is still to come."""
