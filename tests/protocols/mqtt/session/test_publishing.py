@@ -70,6 +70,21 @@ def test_qos_2_is_repeated_at_another_node_after_a_crash(fleet: Fleet) -> None:
     assert watcher.messages() == consumed(fleet, worker) == [("t", b"x")]
 
 
+def test_qos_2_goes_nowhere_before_its_number_is_committed(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    publisher, core, late = fleet.kept("p"), fleet.cores[1], []
+    publisher.publish("first", qos=2, packet_id=1)
+    subscriber, home, submit = fleet.subscriber("t", 2), core.mqtt.shard_of("/", "p"), core.submit
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            core, "submit", lambda to, parts: late.append(parts) if to == home else submit(to, parts)
+        )
+        assert publisher.publish("t", qos=2, packet_id=2) == subscriber.take() == []
+    submit(home, *late)
+    assert (kinds(publisher.send()), subscriber.messages()) == ([("PUBREC", 0)], [("t", b"x")])
+
+
 def test_refused_repetition_frees_its_packet_id(fleet: Fleet) -> None:
     watcher, device = fleet.subscriber("#"), fleet.kept("a")
     device.publish("old", qos=2)
