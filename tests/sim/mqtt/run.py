@@ -4,6 +4,8 @@ import random
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from cluster.replication import outbox
+from cluster.replication.outbox import ENTRIES_MAX as OUTBOX_ENTRIES_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt import lifecycle, queries
 from node.core import NodeCore
@@ -143,6 +145,8 @@ class MqttRun(Run):
     # -- liveness --------------------------------------------------------------------------------------
 
     def _calm_down(self) -> None:
+        # A tiny outbox is a fault too: each time that a client repeats more publishes than it holds, its epoch ends.
+        outbox.ENTRIES_MAX = OUTBOX_ENTRIES_MAX
         with self._step_of_its_own():
             for client in self.clients:
                 client.is_calm = True

@@ -231,17 +231,17 @@ MUTANTS = [
     (the_inbox_takes_a_number_again, 7),
     (a_will_is_sent_without_its_number, 13),
     (the_death_of_a_node_sends_no_wills, 1),
-    (a_takeover_ignores_the_delay_of_the_will, 3),
+    (a_takeover_ignores_the_delay_of_the_will, 5),
     (connack_does_not_wait_for_the_old_will, 1),
     (a_retained_message_is_routed_before_it_is_stored, 4),
-    (an_old_connection_may_still_change_its_session, 7),
+    (an_old_connection_may_still_change_its_session, 3),
     (a_takeover_leaves_the_old_connection_open, 7),
-    (inherited_deliveries_count_as_unsent, 33),
+    (inherited_deliveries_count_as_unsent, 14),
     (the_queue_of_a_share_outlives_its_members, 1),
 ]
 """Each with a seed that notices it."""
 
 SLOW_LINK_MUTANTS = [
-    (a_copy_follows_a_newer_value, 19),
-    (suback_comes_before_the_peers_know, 14),
+    (a_copy_follows_a_newer_value, 48),
+    (suback_comes_before_the_peers_know, 10),
 ]

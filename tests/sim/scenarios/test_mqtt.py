@@ -14,8 +14,8 @@ from tests.sim.mqtt.run import run
     [
         (3, "safety"),
         (5, "liveness"),
-        *[pytest.param(seed, "safety", marks=pytest.mark.long) for seed in range(4, 24)],
-        *[pytest.param(seed, "liveness", marks=pytest.mark.long) for seed in range(6, 16)],
+        *[pytest.param(seed, "safety", marks=pytest.mark.long) for seed in (*range(4, 24), 26, 312)],
+        *[pytest.param(seed, "liveness", marks=pytest.mark.long) for seed in (*range(6, 16), 37)],
     ],
 )
 def test_nothing_is_violated(seed: int, mode: str) -> None:
