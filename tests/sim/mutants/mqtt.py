@@ -224,7 +224,7 @@ def the_queue_of_a_share_outlives_its_members(patch: Patch) -> None:
 
 MUTANTS = [
     (a_repeated_delivery_gets_a_new_packet_id, 9),
-    (pubrec_comes_before_the_number_is_committed, 25),
+    (pubrec_comes_before_the_number_is_committed, 478),
     (pubcomp_comes_before_the_number_is_forgotten, 17),
     (pubrel_comes_before_the_commit, 9),
     (a_released_delivery_takes_no_credit, 7),
