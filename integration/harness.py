@@ -39,7 +39,6 @@ STORAGE_OFFSETS = range(BLOCK - 4, BLOCK - 1)
 NOT_FOR_STORAGE = dict.fromkeys(("amqps", "https", "metrics", "processes"))
 """Settings of a cluster that would make its storage nodes listen on ports which are not theirs."""
 READY_S_MAX = 60.0
-"""Also for all else that waits for the start of a process."""
 END_S_MAX = 30.0
 ANSWER_S_MAX = 30.0
 """Deadlines end a test that hangs. They say nothing about speed, so they leave room for a busy machine."""

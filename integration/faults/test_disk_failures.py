@@ -7,7 +7,7 @@ from pathlib import Path
 import pika
 import pytest
 
-from integration.harness import READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import Cluster, Node, wait_for
 from integration.helpers.disk_damage import flip_a_bit, flip_bodies, lose_disk, truncate_table
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
@@ -61,7 +61,7 @@ def test_confirmed_message_outlives_a_flipped_bit_and_a_node_that_missed_it(tmp_
         flip_a_bit(two, CHANCE)
         two.start()
         three.start()
-        assert wait_for(lambda: "this node resyncs" in two.log(), READY_S_MAX)
+        assert wait_for(lambda: "this node resyncs" in two.log(), 30)
         # Nobody may lead until the node with the whole copy is there.
         assert not wait_for(lambda: cluster.leader(group), 3)
         cluster.restart(one)
@@ -107,9 +107,9 @@ def test_cluster_of_one_node_grows_when_its_configuration_names_three(tmp_path: 
         for node in (two, three):
             node.start()
         try:
-            assert wait_for(lambda: "waits for all nodes" in str(two.status()["alarms"]), READY_S_MAX)
+            assert wait_for(lambda: "waits for all nodes" in str(two.status()["alarms"]), 30)
             alone.restart(grown)
-            assert wait_for(lambda: two.status()["is_ready"] and three.status()["is_ready"], READY_S_MAX)
+            assert wait_for(lambda: two.status()["is_ready"] and three.status()["is_ready"], 60)
             assert [kept(node) for node in (grown, two, three)] == [5, 5, 5]
         finally:
             for node in (two, three):

@@ -316,9 +316,8 @@ def test_delayed_messages_come_at_their_time(scenario: Scenario) -> Steps:
     declare(scenario.first, "delay")
     published = time.time()
     send(scenario.first, "delay", "x-delay", headers={"x-delay": WAIT_MS})
-    due_ms = int(
-        (time.time() + WAIT_MS / 1000 + 0.5) * 1000
-    )  # after the first, however long its confirm took
+    # After the first, however long its confirm took.
+    due_ms = int((time.time() + WAIT_MS / 1000 + 0.5) * 1000)
     send(scenario.first, "delay", "x-deliver-at", headers={"x-deliver-at": due_ms})
     send(scenario.first, "delay", "at once")
     yield

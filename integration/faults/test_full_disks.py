@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 
@@ -88,10 +88,10 @@ def test_node_that_has_missed_more_than_it_can_hold_lives_and_recovers(
         fill_up(small_disk)
         for _ in range(2):
             small.start()
-            assert wait_for(lambda: "does not catch up" in disk_alarm(small), READY_S_MAX), small.log()
+            assert wait_for(lambda: "does not catch up" in disk_alarm(small), ANSWER_S_MAX), small.log()
             small.kill()
         small.start()
-        assert wait_for(lambda: disk_alarm(small), READY_S_MAX)
+        assert wait_for(lambda: disk_alarm(small), ANSWER_S_MAX)
         one.api("DELETE", "queues/%2F/bulk/contents")
         assert wait_for(lambda: not disk_alarm(small), ANSWER_S_MAX), small.log()
         assert cluster.wait_caught_up(1, small)
@@ -111,6 +111,6 @@ def test_member_without_space_for_a_new_store_waits_for_it(tmp_path: Path, small
         shutil.rmtree(small_disk / "store")
         fill_up(small_disk)
         small.start()
-        assert wait_for(lambda: "waits for disk space" in str(small.status()["alarms"]), READY_S_MAX)
+        assert wait_for(lambda: "waits for disk space" in str(small.status()["alarms"]), ANSWER_S_MAX)
         (small_disk / ".other").unlink()
         cluster.wait_ready()

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from integration.docs.test_operations_pages import commands
-from integration.harness import HOST, READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 
@@ -93,7 +93,7 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
         for node in lost:
             node.start()
         for node in lost:
-            assert wait_for(lambda node=node: "warren undrain" in node.log(), READY_S_MAX), node.log()
+            assert wait_for(lambda node=node: "warren undrain" in node.log(), ANSWER_S_MAX), node.log()
             assert node.is_running
             assert not node.status()["is_ready"]
         publish(survivor, range(105, 110))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from integration.faults.test_disk_failures import kept, publish
-from integration.harness import READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import lose_disk, store_of
 from integration.helpers.relayed_mode import not_relayed
 
@@ -21,7 +21,7 @@ def waits(node: Node, words: str) -> bool:
         status = node.status()
         return not status["is_ready"] and any(words in alarm["text"] for alarm in status["alarms"])
 
-    return bool(wait_for(says_so, READY_S_MAX))
+    return bool(wait_for(says_so, ANSWER_S_MAX))
 
 
 def hide_a_file(node: Node) -> None:
@@ -74,9 +74,9 @@ def test_trusted_stores_are_used_though_a_node_remembers_newer_ones(tmp_path: Pa
             hide_a_file(node)
         for node in others:
             node.start()
-        assert wait_for(lambda: all(member["is_up"] for member in one.status()["members"]), READY_S_MAX)
+        assert wait_for(lambda: all(member["is_up"] for member in one.status()["members"]), ANSWER_S_MAX)
         for node in others:
-            assert wait_for(lambda node=node: node.status()["shards"], READY_S_MAX)
+            assert wait_for(lambda node=node: node.status()["shards"], ANSWER_S_MAX)
         for node in cluster.nodes:
             node.kill() if node in others else node.stop()
         one.start()

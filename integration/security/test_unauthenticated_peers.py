@@ -26,7 +26,7 @@ from cluster.transport.authentication import (
 from cluster.transport.codec import to_bytes
 from cluster.transport.hello import BULK, CONTROL, DISCOVERY, PROTOCOL, PeerIdentity, hello_frame
 from cluster.wire import peer_pb2 as pb
-from integration.harness import HOST, READY_S_MAX, SECRET, Cluster, Node, wait_for
+from integration.harness import HOST, SECRET, Cluster, Node, wait_for
 from integration.nothing_lost import connected
 from node.broker.version import NEWEST
 from tests.cluster.transport.caller import PATH, Call, call_with, challenge, proved_call
@@ -225,7 +225,7 @@ def test_a_node_without_the_secret_says_what_to_do(tmp_path: Path) -> None:
         third.file.write_text("\n".join([*lines, 'cluster_secret = "the-secret-of-another"']))
         third.start()
         wanted = "has another cluster_secret than this node: give the same one to every node"
-        assert wait_for(lambda: third.log().count(wanted) == 2, READY_S_MAX), third.log()
+        assert wait_for(lambda: third.log().count(wanted) == 2, 20), third.log()
         assert "rejected an unauthenticated peer at ipv4:127.0.0.1:" in cluster.nodes[0].log()
         third.stop()
 
