@@ -59,7 +59,7 @@ class SessionConsumer(QueueConsumer):
         """The deliveries from this id on were never sent to the client; 0: not known."""
         return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
 
-    def pin(self) -> None:
+    def pin_in_flight(self) -> None:
         """Make `pinned_qos` hold the deliveries that the client may have got and has not acknowledged.
 
         Raises:

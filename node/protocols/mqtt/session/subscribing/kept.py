@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 QUEUE_DELETED: Final = "the queue of the session is deleted"
 
 
-class _Reading(NamedTuple):
+class _PendingRead(NamedTuple):
     """A request that waits for messages of another node. They must be read when they arrive: the cache may be full."""
 
     session: "MqttSession"
@@ -142,13 +142,13 @@ class KeptSubscriptions(Subscriptions):
             yield
         while True:
             try:
-                consumer.pin()
+                consumer.pin_in_flight()
                 break
             except RepairPending:
                 if session.ended:
                     raise taken_over() from None
             request_id = session.request(session.home)
-            session.context.consumers.awaiting[request_id] = _Reading(session, request_id)
+            session.context.consumers.awaiting[request_id] = _PendingRead(session, request_id)
             yield
         session.context.consumers.submit_settlements(session.home)
         request_id = session.request(session.home)
