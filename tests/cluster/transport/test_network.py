@@ -1,6 +1,7 @@
 """Real links on 127.0.0.1: handshake, ups and downs, order, bounds."""
 
 import asyncio
+import atexit
 import functools
 import logging
 import socket
@@ -57,10 +58,15 @@ RESERVED_MAX = 32
 _reserved: list[socket.socket] = []
 
 
+@atexit.register
+def _release_ports(keep: int = 0) -> None:
+    while len(_reserved) > keep:
+        _reserved.pop(0).close()
+
+
 def free_ports(count: int) -> list[int]:
     """They stay bound, so the kernel gives them to no other test. A server can listen on them all the same."""
-    while len(_reserved) > RESERVED_MAX:
-        _reserved.pop(0).close()
+    _release_ports(keep=RESERVED_MAX)
     sockets = [socket.socket() for _ in range(count)]
     for sock in sockets:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
