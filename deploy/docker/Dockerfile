@@ -69,7 +69,7 @@ STOPSIGNAL SIGTERM
 LABEL warren.stage=broker \
     org.opencontainers.image.title=Warren \
     org.opencontainers.image.description="A clustered AMQP 0-9-1 broker" \
-    org.opencontainers.image.version=0.4.0.dev0 \
+    org.opencontainers.image.version=0.5.0.dev0 \
     org.opencontainers.image.licenses=Apache-2.0
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["serve"]

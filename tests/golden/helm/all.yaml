@@ -5,10 +5,10 @@ kind: NetworkPolicy
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -55,10 +55,10 @@ kind: PodDisruptionBudget
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -74,10 +74,10 @@ kind: ServiceAccount
 metadata:
   name: broker
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 automountServiceAccountToken: false
@@ -88,10 +88,10 @@ kind: ConfigMap
 metadata:
   name: shop-warren-formation
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 data:
@@ -108,10 +108,10 @@ kind: Role
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 rules:
@@ -125,10 +125,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 roleRef:
@@ -148,10 +148,10 @@ kind: Service
 metadata:
   name: shop-warren-nodes
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -199,10 +199,10 @@ kind: Service
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -243,10 +243,10 @@ kind: StatefulSet
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -272,10 +272,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: warren-0.4.0-dev.0
+        helm.sh/chart: warren-0.5.0-dev.0
         app.kubernetes.io/name: warren
         app.kubernetes.io/instance: shop
-        app.kubernetes.io/version: "0.4.0.dev0"
+        app.kubernetes.io/version: "0.5.0.dev0"
         app.kubernetes.io/managed-by: Helm
         team: mq
       annotations:
@@ -300,7 +300,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: zone
-          image: "warren:0.4.0.dev0"
+          image: "warren:0.5.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -391,7 +391,7 @@ spec:
               mountPath: /var/run/kubernetes
               readOnly: true
         - name: restore
-          image: "warren:0.4.0.dev0"
+          image: "warren:0.5.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -541,7 +541,7 @@ spec:
               mountPath: /backup
       containers:
         - name: warren
-          image: "warren:0.4.0.dev0"
+          image: "warren:0.5.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -809,10 +809,10 @@ kind: CronJob
 metadata:
   name: shop-warren-backup
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -848,7 +848,7 @@ spec:
           serviceAccountName: broker
           containers:
             - name: backup
-              image: "warren:0.4.0.dev0"
+              image: "warren:0.5.0.dev0"
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -905,10 +905,10 @@ kind: Ingress
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
   annotations:
@@ -938,10 +938,10 @@ kind: Certificate
 metadata:
   name: shop-warren-tls
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -971,10 +971,10 @@ kind: HTTPRoute
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -996,10 +996,10 @@ kind: PrometheusRule
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -1094,10 +1094,10 @@ kind: ServiceMonitor
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -1117,10 +1117,10 @@ kind: TCPRoute
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.4.0-dev.0
+    helm.sh/chart: warren-0.5.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.4.0.dev0"
+    app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1158,7 +1158,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: message
-      image: "warren:0.4.0.dev0"
+      image: "warren:0.5.0.dev0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
@@ -1236,7 +1236,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: scale
-          image: "warren:0.4.0.dev0"
+          image: "warren:0.5.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
