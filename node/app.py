@@ -22,7 +22,6 @@ from cluster.transport.network import Network
 from cluster.transport.seeds import Seeds
 from node import __version__
 from node.auth.authenticator import Authenticator
-from node.config.ports import configured_ports
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
 from node.management.administration import Administration
@@ -41,7 +40,7 @@ from node.protocols.amqp091.wire import codec
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
-from node.runtime.core_factory import amqp_sessions, make_core, sessions_of
+from node.runtime.core_factory import make_core
 from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import pause, stale_store_error
 from node.runtime.housekeeping import Housekeeping
@@ -51,6 +50,7 @@ from node.runtime.monitor import ClusterMonitor
 from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import Participant
 from node.runtime.processes.siblings import Siblings, process_config
+from node.runtime.protocols import amqp_sessions, configured_ports, protocol_of, sessions_of
 from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
 from node.runtime.recovery import restart, resync
 from node.runtime.resource_alarms import ResourceAlarms
@@ -115,7 +115,7 @@ def _open_ports(config: Config) -> list[OpenPort]:
         "http": config.http,
         "amqp/ssl": config.amqps,
         "https": config.https,
-    } | {port.protocol: address for port, address in configured_ports(config)}
+    } | {port.api_name: address for port, address in configured_ports(config)}
     return [OpenPort(protocol, *address) for protocol, address in addresses.items() if address is not None]
 
 
@@ -365,8 +365,8 @@ class Node:
                 return
             await pause(self._stop, TICK_MS / 1000)
         for port, address in configured_ports(config):
-            if port.is_mqtt:
-                logger.info("node %s serves MQTT on %s (%s)", config.name, address, port.setting)
+            if (protocol := protocol_of(port).name) != "AMQP":  # which has the last line
+                logger.info("node %s serves %s on %s (%s)", config.name, protocol, address, port.setting)
         logger.info(
             "node %s of cluster %s serves AMQP on %s (warren %s)",
             config.name,

@@ -3,7 +3,6 @@
 import socket
 from collections.abc import Callable, Mapping
 
-from node.config.ports import ClientPort, configured_ports
 from node.config.settings import Config
 from node.net.client_socket import SessionFactory
 from node.net.listener import Listener
@@ -11,6 +10,7 @@ from node.net.sockets import listen
 from node.net.tls.contexts import TlsContexts
 from node.net.tls.transport import ProtocolFactory
 from node.net.websocket.transport import WebSockets
+from node.runtime.protocols import ClientPort, configured_ports
 
 BoundPorts = Mapping[ClientPort, list[socket.socket]]
 

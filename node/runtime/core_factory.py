@@ -2,24 +2,16 @@
 
 import random
 import secrets
-import sys
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Mapping
 
 from cluster.cluster_time import TICK_MS
 from cluster.host import HostOptions
 from cluster.ports import LogStore
-from node import __version__
 from node.broker.version import NEWEST
-from node.config.ports import ClientPort
 from node.config.settings import Config
 from node.core import NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
-from node.net.client_socket import SessionFactory
-from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.mqtt.options import MqttOptions
-from node.protocols.mqtt.session.session import MqttSession
 from node.runtime.local_roster import LocalRoster
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes
@@ -44,7 +36,7 @@ def make_core(
     rng = random.SystemRandom()
     core = NodeCore(
         host,
-        _session_options(config),
+        session_options(config),
         store,
         draw=rng.randint,
         draw_bytes=secrets.token_bytes,
@@ -53,13 +45,6 @@ def make_core(
     )
     core.move_policy.is_enabled = config.move_queues
     return core
-
-
-def sessions_of(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
-    """The session factory of a port."""
-    if not port.is_mqtt:
-        return amqp_sessions(config)
-    return partial(MqttSession, service=core.mqtt, is_websocket=port.is_websocket)
 
 
 def mqtt_options(config: Config) -> MqttOptions:
@@ -77,22 +62,7 @@ def mqtt_options(config: Config) -> MqttOptions:
     )
 
 
-def amqp_sessions(config: Config) -> Callable[..., AmqpSession]:
-    """The session factory of the AMQP ports."""
-    options = AmqpOptions(
-        information=f"Warren {__version__}",
-        cluster_name=config.cluster_name,
-        platform=f"Python {sys.version_info.major}.{sys.version_info.minor}",
-        frame_max=config.frame_size_bytes_max,
-        channel_max=config.channels_max,
-        heartbeat_s=config.heartbeat_s,
-        message_size_bytes_max=config.message_size_bytes_max,
-        anonymous_user=config.anonymous_user,
-    )
-    return partial(AmqpSession, options=options)
-
-
-def _session_options(config: Config) -> SessionOptions:
+def session_options(config: Config) -> SessionOptions:
     # However small the node is, two messages of the greatest size fit.
     share_bytes = max(
         (config.memory_bytes_max or usable_bytes()) // MEMORY_SHARES, 2 * config.message_size_bytes_max

@@ -227,14 +227,9 @@ class SimCluster:
             dead_node_ms=limits.dead_node_ms,
         )
         rng = random.Random(world.random.random())
-        sessions = SessionOptions(
-            connection_bytes_max=limits.connection_bytes_max,
-            output_bytes_max=limits.output_bytes_max,
-            request_timeout_ms=limits.request_timeout_ms,
-        )
         core = NodeCore(
             options,
-            sessions,
+            self.session_options(),
             sim.disk,
             draw=rng.randint,
             draw_bytes=rng.randbytes,
@@ -248,6 +243,14 @@ class SimCluster:
         if core.host.membership.member is None:
             self._plan_stop(sim)
         return core
+
+    def session_options(self) -> SessionOptions:
+        limits = self.limits
+        return SessionOptions(
+            connection_bytes_max=limits.connection_bytes_max,
+            output_bytes_max=limits.output_bytes_max,
+            request_timeout_ms=limits.request_timeout_ms,
+        )
 
     # -- members ---------------------------------------------------------------------------------------
 

@@ -4,10 +4,10 @@ import errno
 import socket
 
 from node.config.addresses import Address
-from node.config.ports import configured_ports
 from node.config.settings import Config
 from node.net.sockets import listen
 from node.runtime.processes.shares import address_of
+from node.runtime.protocols import configured_ports
 from node.storage.data_directory import StartupError, describe
 
 
