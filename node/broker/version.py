@@ -28,6 +28,8 @@ class Behaviour(IntEnum):
     MQTT = 18
     """Shards keep MQTT sessions, wills and retained messages, and the metadata their subscriptions. Transient groups
     have an inbox and carry announcements."""
+    RELEASE_0_5 = 19
+    """A connection ends another user's MQTT session only if it names that session."""
 
 
 NEWEST = max(Behaviour)

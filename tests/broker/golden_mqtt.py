@@ -29,10 +29,14 @@ def _connect(rng: random.Random, ts: int) -> Parts:
     if rng.random() < 0.4:
         made += _open(rng, connection, vhost, client_id, clean_start=False)
         made += mqtt.attach_session(1, *owner, uid, consumer + 100, window=3)
+    elif rng.random() < 0.4:
+        made += _open(rng, connection, vhost, client_id, clean_start=True, replaces=ts << 16)
     return made + mqtt.expire_queue(rng.choice((uid, 0, 0, 0)))
 
 
-def _open(rng: random.Random, connection: int, vhost: int, client_id: str, *, clean_start: bool) -> Parts:
+def _open(
+    rng: random.Random, connection: int, vhost: int, client_id: str, *, clean_start: bool, replaces: int = 0
+) -> Parts:
     return mqtt.open_session(
         1,
         connection,
@@ -43,6 +47,7 @@ def _open(rng: random.Random, connection: int, vhost: int, client_id: str, *, cl
         expiry_s=rng.choice((0, 3, 60, mqtt.NEVER_EXPIRES_S)),
         will=packed(rng.randint(0, 1), 3),
         will_delay_s=rng.choice((0, 1, 9)),
+        replaces=replaces,
     )
 
 

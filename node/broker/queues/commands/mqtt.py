@@ -54,6 +54,7 @@ class OpenSession(NamedTuple):
     client_id: str
     user: str
     will: bytes
+    replaces: int
 
 
 class Retained(NamedTuple):
@@ -92,6 +93,7 @@ def open_session(
     expiry_s: int,
     will: bytes,
     will_delay_s: int,
+    replaces: int = 0,
 ) -> Parts:
     """Become the owner of a client id's session. The reply is `SessionOpened`, or `Rejection.OTHER_USER`.
 
@@ -100,14 +102,18 @@ def open_session(
 
     Args:
         will: one packed record; empty: the client has no will.
+        replaces: the session of another user that Clean Start may end (`Behaviour.RELEASE_0_5`). Before that version,
+            it ends any.
     """
     head = _OPEN.pack(request_id, connection, vhost, clean_start, expiry_s, will_delay_s)
-    return frame(CommandKind.OPEN_SESSION, head + pack_text(client_id) + pack_text(user) + pack_blob(will))
+    fields = pack_text(client_id) + pack_text(user) + pack_blob(will)
+    return frame(CommandKind.OPEN_SESSION, head + fields + (U64.pack(replaces) if replaces else b""))
 
 
 def decode_open_session(data: bytes, body: int, end: int) -> OpenSession:
     reader = FieldReader(data, body, end)
-    command = OpenSession._make((*reader.fixed(_OPEN), reader.text(), reader.text(), reader.blob()))
+    fields = (*reader.fixed(_OPEN), reader.text(), reader.text(), reader.blob())
+    command = OpenSession._make((*fields, *(reader.fixed(U64) if reader.has_more else (0,))))
     reader.finish()
     return command
 

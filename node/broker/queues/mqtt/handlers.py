@@ -30,7 +30,7 @@ def open_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     old = sessions.find(*client)
     is_present = old is not None and not command.clean_start and _can_resume(engine, old, meta.ts)
     if old is not None:
-        if is_present and old.user != command.user:
+        if old.user != command.user and (is_present or _is_protected(engine, old, command, meta.ts)):
             engine.effects.reply(meta, command.request_id, Rejection.OTHER_USER)
             return
         _vacate(engine, old, meta.ts, is_kept=is_present)
@@ -59,6 +59,13 @@ def open_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 def _can_resume(engine: Engine, session: Session, now: int) -> bool:
     has_lost_queue = session.queue_uid and session.queue_uid not in engine.queues
     return session.expiry_s > 0 and not has_lost_queue and not 0 < session.ends_ts <= now
+
+
+def _is_protected(engine: Engine, session: Session, command: mqtt.OpenSession, now: int) -> bool:
+    """Whether another user may not end the session. Shards know no rights: the sender decides, and then names it."""
+    if engine.version < Behaviour.RELEASE_0_5 or command.replaces == session.uid:
+        return False
+    return session.node != 0 or _can_resume(engine, session, now)
 
 
 def _vacate(engine: Engine, session: Session, now: int, *, is_kept: bool, is_deleted: bool = False) -> None:

@@ -47,17 +47,22 @@ def test_session_starts_afresh(cause: str) -> None:
     elif cause == "expired queue":
         shard.close(old)
         shard.submit(mqtt.expire_queue(QUEUE))
-    new = shard.open(clean_start=cause == "clean start", user="bob").opened
+    replaces = old.opened.session if cause in ("clean start", "expiry of 0") else 0
+    if cause == "deleted queue":
+        shard.close(old)
+    new = shard.open(clean_start=cause == "clean start", user="bob", replaces=replaces).opened
     assert (new.is_present, new.queue_uid) == (False, 0)
     assert new.session > old.opened.session and not shard.machine.mqtt.has_session(old.opened.session)
     assert not shard.machine.has_queue(QUEUE) and not shard.machine.live()
 
 
-def test_another_user_cannot_resume_or_disturb_a_session() -> None:
+@pytest.mark.parametrize("options", [{}, {"clean_start": True}, {"clean_start": True, "replaces": 1}])
+@pytest.mark.parametrize("expiry_s", [0, 60])
+def test_another_user_cannot_resume_or_disturb_a_session(expiry_s: int, options: dict[str, int]) -> None:
     shard = Shard()
-    shard.open(will=WILL)
+    shard.open(will=WILL, expiry_s=expiry_s)
     state = shard.machine.state_bytes()
-    assert shard.open(user="bob").opened is Rejection.OTHER_USER
+    assert shard.open(user="bob", **options).opened is Rejection.OTHER_USER
     assert len(shard.effects) == 1 and shard.machine.state_bytes() == state
 
 
