@@ -102,6 +102,7 @@ class Driver:
         resync: Callable[[str], None] = lambda _: None,
         on_sessions_expired: Callable[[list[tuple[int, int, str]]], None] = lambda _: None,
         on_roster: Callable[[Roster], None] = lambda _: None,
+        on_later_boot: Callable[[int], None] = lambda _: None,
     ) -> None:
         """Take over a core.
 
@@ -115,6 +116,7 @@ class Driver:
             resync: this node must give up its store, for the given reason, and get its state from the others.
             on_sessions_expired: takes `Turn.expired_sessions`, for the log.
             on_roster: takes `Turn.roster`.
+            on_later_boot: takes `Turn.later_boot`.
         """
         self._core = core
         self._clock = clock
@@ -126,6 +128,7 @@ class Driver:
         self._resync = resync
         self._on_sessions_expired = on_sessions_expired
         self._on_roster = on_roster
+        self._on_later_boot = on_later_boot
         self._loop = asyncio.get_running_loop()
         self._is_scheduled = False
         self._tick_timer: asyncio.TimerHandle | None = None
@@ -243,6 +246,11 @@ class Driver:
             self._stall_timer = None
         if outputs:
             self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
+        self._report(turn)
+        if turn.more:
+            self.wake()
+
+    def _report(self, turn: Turn) -> None:
         for group, node, reason in turn.expired_sessions:
             logger.debug("group %d: the sessions of node %d end: %s", group, node, reason)
         for divergence in turn.divergences:
@@ -250,6 +258,8 @@ class Driver:
         if turn.resync:
             self.stop()
             self._resync(turn.resync)
+        if turn.later_boot:
+            self._on_later_boot(turn.later_boot)
         if turn.expired_sessions:
             self._on_sessions_expired(turn.expired_sessions)
         if turn.resets:
@@ -258,5 +268,3 @@ class Driver:
                 "any clients with state there are closed",
                 turn.resets,
             )
-        if turn.more:
-            self.wake()

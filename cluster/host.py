@@ -46,7 +46,7 @@ from cluster.replication.envelope import (
     RosterProposal,
 )
 from cluster.replication.group import Group, Handle
-from cluster.replication.origin import EPOCH_SHIFT, OriginStream
+from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, OriginStream
 from cluster.replication.relay import Relay
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
@@ -73,7 +73,7 @@ class HostOptions:
 
     Args:
         roster: the newest one that this node has stored.
-        boot: boot epoch of this process, higher than those of all earlier ones.
+        boot: boot epoch of this process, different from those of all earlier ones, and as a rule higher.
         marks: for each other node, the highest mark of its store that earlier processes of this node have seen.
         silent_ms_max: a peer that is silent for longer is taken for dead. Its unacked messages go to other consumers.
         dead_node_ms: a member that is silent for longer is replaced, if others can take its votes. 0: never.
@@ -373,6 +373,7 @@ class Host:
         self.membership.tick(self.now_ms)
         if self._ticks % TICK_TASKS == 0:
             self._expire_sessions()
+            self._check_own_boot(self.newest_boot(self.node))
             self.balancer.avoid_broken_links(self.now_ms)
             self.balancer.rebalance(self.roster, self.now_ms)
             self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.shortage)
@@ -511,6 +512,15 @@ class Host:
         self.senders.drop_peer(node)
         self._deferred_replies.pop(node, None)
 
+    def newest_boot(self, node: int) -> int:
+        """The highest boot epoch of a node that this process has met, or that a replica here has a batch of."""
+        epoch = max([group.origins.get(node)[0] for group in self.groups.values()])
+        return max(epoch >> EPOCH_SHIFT, self.peers[node].boot if node in self.peers else 0)
+
+    def _check_own_boot(self, boot: int) -> None:
+        if max(self.options.boot, self._turn.later_boot) < boot < BOOT_MAX:
+            self._turn.later_boot = boot
+
     def _follow_owner(self, link: TransientLink, boot: int) -> None:
         if link.follow(boot):
             self._turn.lost.append(link.id)
@@ -580,6 +590,8 @@ class Host:
             self._envelope(owner).batches.append(batch)
 
     def _receive_expect(self, node: int, expect: Expect) -> None:
+        if expect.origin in (0, self.node):
+            self._check_own_boot(expect.epoch >> EPOCH_SHIFT)
         if owner_of(expect.group):
             if expect.origin not in (0, self.node):
                 self._envelope(expect.origin).expects.append(expect)
@@ -724,8 +736,9 @@ class Host:
         output = (
             turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
         )
+        output = output or turn.unreachable
         return (
-            bool(output or turn.unreachable or turn.roster) or self.senders.is_busy or self.receivers.is_busy
+            bool(output or turn.roster or turn.later_boot) or self.senders.is_busy or self.receivers.is_busy
         )
 
     def _finish_durable(self) -> None:

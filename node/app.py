@@ -130,8 +130,9 @@ class Node:
         self._creating_user: asyncio.Task[None] | None = None
         self._participant: Participant | None = None
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
-        self._bootstrap = Bootstrap(config, resources.directory, resources.tls, self._clock.now_ms())
-        self.must_restart = False  # it was removed against its will, and the next process deals with that
+        self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
+        self.must_restart = False  # the next process deals with a removal, or with a boot epoch
+        self._later_boot = 0  # see `Turn.later_boot`
 
     @property
     def is_alone(self) -> bool:
@@ -195,6 +196,7 @@ class Node:
             resync=self._on_resync,
             on_sessions_expired=self._monitor.sessions_ended,
             on_roster=lambda _: self._follower.follow(),
+            on_later_boot=self._on_later_boot,
         )
         self._listener = Listener(
             core.frontend,
@@ -240,7 +242,7 @@ class Node:
             self._config.cluster,
             {},
             driver.receive,
-            LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer),
+            LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer, self._on_later_boot),
             on_query=partial(answer_peer, local_stats),
             admit=partial(admit, host),
         )
@@ -418,6 +420,7 @@ class Node:
         if self._failure is None:
             self._writer.close()
             self._recovery.close()
+            self._environment.begin_above(self._later_boot)
             self._environment.close()
 
     # -- callbacks of the parts -------------------------------------------------------------------------
@@ -462,6 +465,17 @@ class Node:
         """A peer that has seen a higher mark of this store than it has now proves that the store is stale."""
         if mark > self._store.mark:
             self._fail(stale_store_error(self._core.names[node]))
+
+    def _on_later_boot(self, boot: int) -> None:
+        self._later_boot = max(self._later_boot, boot)
+        if not self._stop.is_set():
+            logger.warning(
+                "the cluster knows an earlier process of this node by the higher boot epoch %d, "
+                "and takes nothing from this one: it restarts above that",
+                boot,
+            )
+            self.must_restart = True
+            self._stop.set()
 
     def _on_resync(self, reason: str) -> None:
         """The other nodes have agreed that this one discards its store."""

@@ -22,7 +22,15 @@ from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.gateway import Gateway
 from cluster.replication.latencies import AnswerTimes, Latencies
-from cluster.replication.origin import GONE, HEADER, REQUEST_AGAIN_MS, RESTORED_EPOCH, Intake, OriginStream
+from cluster.replication.origin import (
+    EPOCH_SHIFT,
+    GONE,
+    HEADER,
+    REQUEST_AGAIN_MS,
+    RESTORED_EPOCH,
+    Intake,
+    OriginStream,
+)
 from cluster.replication.outbox import Outbox, Outboxes
 from cluster.replication.read_barriers import Barrier, ReadBarriers
 from cluster.replication.state_machine import Meta, Relayed, StateMachine
@@ -229,7 +237,8 @@ class Group:
                 self.raft.peer_waits(node, index)
             return
         current_epoch, expected = self.intake.get(node)
-        if epoch > current_epoch or seq > expected:
+        is_outranked = epoch >> EPOCH_SHIFT < current_epoch >> EPOCH_SHIFT  # see `Turn.later_boot`
+        if epoch > current_epoch or seq > expected or is_outranked:
             output.expects.append((node, Expect(self.id, self.raft.term, current_epoch, expected)))
 
     def _request_refused(self, now_ms: int, output: GroupOutput) -> None:

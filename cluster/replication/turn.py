@@ -62,6 +62,8 @@ class Turn:
         expired_sessions: (group, node, reason) of each process that this node, as the group's leader, declared dead.
         divergences: replicas that turned out to differ.
         resync: why this node must give up its store and resync now. Empty: it need not.
+        later_boot: the cluster knows an earlier process of this node by this boot epoch, which is higher than that of
+            this one. So it takes nothing from this process, and another must begin above it. 0: it knows none.
         roster: this node has adopted a newer roster: store it, and link to its members and to no others.
         awaits_commit: a group that this node leads has entries without a majority. See `Host.broadcast_if_stalled`.
         more: there is more to do, and nothing to wait for.
@@ -78,6 +80,7 @@ class Turn:
     expired_sessions: list[tuple[int, int, str]] = field(default_factory=list)
     divergences: list[Divergence] = field(default_factory=list)
     resync: str = ""
+    later_boot: int = 0
     roster: Roster | None = None
     outputs: list[Any] = field(default_factory=list)
     awaits_commit: bool = False

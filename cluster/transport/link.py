@@ -44,11 +44,13 @@ class LinkEvents:
             try, even if the link was never up.
         refused: (node, mark) the peer rejects this node. `mark` is the highest mark of this node's store that
             the peer remembers.
+        later_boot: (boot) the peer knows a process of this node with a higher boot epoch, and so ignores this one.
     """
 
     up: Callable[[int, int, int], None]
     down: Callable[[int, bool], None]
     refused: Callable[[int, int], None] = lambda _node, _mark: None
+    later_boot: Callable[[int], None] = lambda _boot: None
 
 
 class _Channels(NamedTuple):
@@ -228,6 +230,8 @@ class Link:
             self._retry_now.clear()  # the retry was meant for this connection
             self._last_warning = self.refusal = ""
             self._events.up(self.node, streams.answer.boot, streams.answer.version)
+            if streams.answer.remembered_boot > self._identity.boot:
+                self._events.later_boot(streams.answer.remembered_boot)
             await self._send_until_broken(streams)
         except CONNECTION_ERRORS as error:
             _logger.debug("link to node %d: %r", self.node, error)

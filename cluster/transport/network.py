@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from cluster.replication.envelope import Envelope
 from cluster.transport.hello import PeerIdentity
@@ -56,7 +57,7 @@ class Network:
             closing = asyncio.create_task(link.close())
             self._closing.add(closing)
             closing.add_done_callback(self._closing.discard)
-        events = LinkEvents(self._events.up, self._link_down, self._events.refused)
+        events = replace(self._events, down=self._link_down)
         for node, (host, port) in sorted(peers.items()):
             if node not in self.links:
                 self.links[node] = Link(self._identity, node, host, port, events, on_hint=self._on_hint)

@@ -52,6 +52,10 @@ logger = logging.getLogger(__name__)
 
 REOPEN_S = 2.0
 """Between two attempts to open a store on a full disk."""
+MARK_GAP = 1 << 36
+"""A new store begins so far above the marks that peers remember: one that is down may have seen later records."""
+TRUSTED_MARK_GAP = MARK_GAP << 8
+"""A trusted store skips the marks of the stores that have stood in for it. No peer may be up to name them."""
 
 
 class Bootstrap:
@@ -60,15 +64,14 @@ class Bootstrap:
     Attributes:
         environment, store: open once `join` has returned True.
         local: the node's id and roster.
-        peer_states: the last known mark and boot of each peer.
+        peer_states: the last known mark of each peer.
         is_new: the cluster was formed by this start.
     """
 
-    def __init__(self, config: Config, directory: DataDirectory, tls: TlsContexts, now_ms: int) -> None:
+    def __init__(self, config: Config, directory: DataDirectory, tls: TlsContexts) -> None:
         self._config = config
         self._directory = directory
         self._tls = tls
-        self._now_ms = now_ms
         self._path = config.data / "store"
         self._restored = RestoredStart(config, directory)
         self._restored.resume()
@@ -80,6 +83,7 @@ class Bootstrap:
         self.is_new = False
         self._address: Address | None = None
         self._reached: Callable[[], int] = lambda: 0  # highest version that a group has reached
+        self._newest_boot: Callable[[int], int] = lambda _: 0
 
     async def join(
         self,
@@ -114,6 +118,7 @@ class Bootstrap:
         """Take peers and versions from the running host from now on. Returns the store's recovery task."""
         self.peer_states = host.peers
         self._reached = lambda: host.upgrade.reached
+        self._newest_boot = host.newest_boot
         return Recovery(host, self.store, self._records)
 
     def identity(self) -> PeerIdentity:
@@ -220,7 +225,7 @@ class Bootstrap:
         store, record = self.environment.uuid, self._records.bootstrap_record
         if record is None:
             store = offered_store(store, self._history.member_of)
-        return DiscoveryReply(store, record, peer.mark, peer.boot)
+        return DiscoveryReply(store, record, peer.mark, self._newest_boot(node))
 
     @property
     def marks(self) -> dict[int, int]:
@@ -248,7 +253,8 @@ class Bootstrap:
         if self._history.is_trusted:
             logger.warning("%s is used as it is, because it has the file %r", self._path, TRUST)
             (self._path / FAULTS).unlink(missing_ok=True)
-            self._open_store().environment.close_and_drop_journal()
+            trusted = self._open_store().environment
+            trusted.close_and_drop_journal(trusted.mark + TRUSTED_MARK_GAP)
         self.store = self._open_store()
         self.environment = self.store.environment
         self._records = ClusterRecords(self.environment)
@@ -268,7 +274,6 @@ class Bootstrap:
             cluster=config.cluster_name,
             node=self._directory.identity.store_name,
             map_bytes=config.store_size_bytes_max,
-            now_ms=self._now_ms,
             is_unclaimed=self._history.member_of is None,
         )
         return LmdbStore(environment, config.cache_bytes_max)
@@ -280,7 +285,7 @@ class Bootstrap:
         local.check()
         self._address = result.address or await advertised_address(self._config, local.hosts)
         environment.begin_above(max((reply.boot for reply in result.replies), default=0))
-        mark = max((reply.mark for reply in result.replies), default=0)
+        mark = max((reply.mark for reply in result.replies), default=0) + MARK_GAP
         is_initial_member = result.record.is_founder(local.node, environment.uuid)
         if self._history.is_trusted:
             skip_sequence(environment, mark)
@@ -290,7 +295,8 @@ class Bootstrap:
         if self._records.bootstrap_record is None:
             # A former member's empty store may be a copy of its initial store, from before all that it promised.
             is_initial_member = is_initial_member and self._history.member_of is None
-            skip_sequence(environment, mark)
+            if not is_initial_member:
+                skip_sequence(environment, mark)
             self._records.set_bootstrap_record(result.record, local.node)
             self.is_new = is_initial_member
             if local.node in local.roster.ids(State.JOINING):

@@ -132,9 +132,9 @@ def resync(config: Config, damage: DamagedStore, *, is_alone: bool) -> NoReturn:
             f"{damage}; no other node has a copy: restore the data directory from a backup"
         ) from damage
     store = config.data / "store"
-    if any(
-        time.time() - directory.stat().st_mtime < RESYNC_INTERVAL_S_MIN for directory in quarantined(store)
-    ):
+    # A quarantine may bear a time from the future, if the clock was wrong then.
+    ages_s = [abs(time.time() - directory.stat().st_mtime) for directory in quarantined(store)]
+    if any(age_s < RESYNC_INTERVAL_S_MIN for age_s in ages_s):
         raise StartupError(f"{damage}, as it was a moment ago: check the disk of {config.data}") from damage
     try:
         (store / TRUST).unlink(missing_ok=True)

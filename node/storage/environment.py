@@ -6,8 +6,8 @@ No other package than `node.storage` uses LMDB. Reads are short transactions on 
 
 import fcntl
 import os
+import secrets
 import struct
-import time
 import uuid
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
@@ -30,9 +30,9 @@ OLDER_FORMATS = ("3", "4", "5")
 """Directories of these formats get the present one when opened (migration.py). Older programs cannot read them then."""
 MAP_BYTES = 1 << 40
 """Address space, not disk space: the file grows as it is used. The node watches the free disk space by itself."""
-MARK_SHIFT = 20
-"""The journal of a new store begins at the present time in ms, shifted by this. So its marks are above those of all
-earlier stores of this node, if these wrote less than a million records in each ms."""
+BOOT_STEP_MAX = 1 << 22
+"""A boot epoch rises by a random step. A blank store, or an older copy, does not know the epochs that came after it,
+and counting would repeat them. An epoch that is too low is noticed (`Host.newest_boot`); an equal one is not."""
 SHARED_TABLES = (b"groups", b"live", b"rows", b"row_pieces")
 
 
@@ -46,7 +46,6 @@ class Environment:
         sync: False only in tests: writes return before they are durable, and a loss of power may damage the file. The
             row `unsynced` of the meta table records this.
         map_bytes: address space to reserve. It is halved until the system grants it.
-        now_ms: time of this start, for the boot epoch and the first mark. None: the time of the clock.
 
     Raises:
         DamagedStore: the directory lacks something that it had.
@@ -63,13 +62,11 @@ class Environment:
         sync: bool = True,
         map_bytes: int = MAP_BYTES,
         segment_bytes: int = SEGMENT_BYTES,
-        now_ms: int | None = None,
         is_unclaimed: bool = False,
     ) -> None:
         self.path = Path(path)
         self.sync = sync
         self.boot = 0
-        now_ms = int(time.time() * 1000) if now_ms is None else now_ms
         with ExitStack() as opened:
             opened.callback(os.close, _lock(self.path))
             try:
@@ -80,7 +77,7 @@ class Environment:
                 opened.callback(self.lmdb.close)
                 self.meta = MetaTable(self.path, self.lmdb)
                 self._identify(cluster, node, is_unclaimed=is_unclaimed)
-                self._load(file_bytes, now_ms)
+                self._load(file_bytes)
                 self.journal = self._open_journal(segment_bytes)
                 opened.callback(self.journal.close)
                 self.space = DiskSpace(
@@ -101,13 +98,13 @@ class Environment:
             self._opened.close()
             self._opened = None
 
-    def close_and_drop_journal(self) -> None:
-        """Close, and have the next start make a new journal, whose marks are above all earlier ones of this node.
+    def close_and_drop_journal(self, first_mark: int) -> None:
+        """Close, and have the next start make a new journal, which begins at this mark.
 
         LMDB must have all records.
         """
         assert not self.journal.unflushed_bytes and self._progress.flushed == self.mark
-        self.meta.put({b"journal": ""})
+        self.meta.put({b"journal": "", b"first_mark": str(first_mark)})
         self.close()
 
     @property
@@ -172,9 +169,9 @@ class Environment:
         return self.tables[schema.log_table(group)]
 
     def begin_above(self, boot: int) -> None:
-        """Raise the boot epoch of this process above one that a peer has seen."""
+        """Raise the boot epoch of this process above that of an earlier one, durably."""
         if boot >= self.boot:
-            self.boot = boot + 1
+            self.boot = _boot_after(boot)
             self.meta.put({b"boot": str(self.boot)})
 
     def put_flushed(self, txn: Any, sequence: int) -> None:
@@ -249,14 +246,14 @@ class Environment:
                     f"data directory {self.path} belongs to {what.decode()} {stored!r}, not {expected!r}"
                 )
 
-    def _load(self, file_bytes: int, now_ms: int) -> None:
+    def _load(self, file_bytes: int) -> None:
         """Check that the directory has all that it had. `file_bytes` is how long LMDB's file was."""
-        self._first_mark = now_ms << MARK_SHIFT
+        self._first_mark = int(self.meta.get(b"first_mark") or 0)
         integrity.check_size(self.path, file_bytes, self._progress.file_bytes)
         self.tables: dict[bytes, Any] = {}
         self._open_tables()
         self.deleted = frozenset(map(int, (self.meta.get(b"deleted") or "").split()))  # see `FlushTarget`
-        self.boot = max(int(self.meta.require(b"boot")) + 1, now_ms)
+        self.boot = _boot_after(int(self.meta.require(b"boot")))
         self.meta.put({b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"}))
         self.uuid = self.meta.require(b"uuid")
 
@@ -295,6 +292,10 @@ class Environment:
         if is_new:  # only now, when its files exist: from here on a missing file means damage
             self.meta.put({b"journal": str(self._progress)})
         return journal
+
+
+def _boot_after(boot: int) -> int:
+    return boot + 1 + secrets.randbelow(BOOT_STEP_MAX)
 
 
 def _pages(stat: Mapping[str, int]) -> int:

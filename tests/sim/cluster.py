@@ -415,6 +415,14 @@ class SimCluster:
             self._follow_roster(sim, turn.roster)
         for output in turn.outputs:
             self._carry_out(sim, output)
+        if turn.later_boot:
+            self.world.after(1, partial(self._restart_above, sim, sim.boot, turn.later_boot))
+
+    def _restart_above(self, sim: SimNode, boot: int, later_boot: int) -> None:
+        if sim.process is not None and sim.boot == boot:
+            self.world.crash(sim.id)
+            sim.boot = later_boot
+            self.world.start(sim.id)
 
     def _carry_out(self, sim: SimNode, output: Any) -> None:
         world = self.world

@@ -30,7 +30,6 @@ def test_store_with_groups_and_no_bootstrap_record_is_of_an_earlier_version(harn
 
 
 def test_new_store_goes_on_above_the_mark_that_others_remember(tmp_path: Path) -> None:
-    """The clock of the node may stand behind the one that its lost store was made by."""
     harness = Harness(tmp_path)
     expected = harness.store.mark + 1_000_000
     skip_sequence(harness.environment, expected)

@@ -16,24 +16,36 @@ from node.storage.errors import StoreError
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries
 
 
-def opened(
-    path: Path, cluster: str = "c", node: str = "n1", now_ms: int = 1000, *, sync: bool = True
-) -> Environment:
+def opened(path: Path, cluster: str = "c", node: str = "n1", *, sync: bool = True) -> Environment:
     sizes = {"map_bytes": MAP_BYTES, "segment_bytes": SEGMENT_BYTES}
-    return Environment(path, cluster=cluster, node=node, now_ms=now_ms, sync=sync, **sizes)
+    return Environment(path, cluster=cluster, node=node, sync=sync, **sizes)
 
 
-def test_boot_epoch_rises_at_every_open_even_if_the_clock_falls(tmp_path: Path) -> None:
+def test_boot_epoch_rises_at_every_open(tmp_path: Path) -> None:
     """Two processes of a node never have the same epoch; others drop what is addressed to the older."""
     boots = []
     uuids = []
-    for now_ms in (1000, 5000, 5000, 10):
-        environment = opened(tmp_path, now_ms=now_ms)
+    for _ in range(4):
+        environment = opened(tmp_path)
         boots.append(environment.boot)
         uuids.append(environment.uuid)
         environment.close()
-    assert boots == [1000, 5000, 5001, 5002]
+    assert boots == sorted(set(boots))
     assert len(set(uuids)) == 1
+
+
+def test_blank_stores_do_not_repeat_a_boot_epoch(tmp_path: Path) -> None:
+    """Each is told the same highest epoch. With an equal one, it would take the batches of another for its own."""
+    boots = set()
+    for name in "abc":
+        environment = opened(tmp_path / name)
+        environment.begin_above(1 << 45)
+        environment.close()
+        boots.add(environment.boot)
+    assert min(boots) > 1 << 45 and len(boots) > 1
+    environment = opened(tmp_path / "c")
+    environment.close()
+    assert environment.boot > 1 << 45
 
 
 def elsewhere(function: str, path: Path) -> subprocess.CompletedProcess[str]:

@@ -284,16 +284,14 @@ def test_mark_covers_all_that_was_reported_durable_and_never_falls(harness: Harn
     harness.close()
 
 
-def test_new_store_begins_above_every_mark_of_an_earlier_one(tmp_path: Path) -> None:
-    """A blank disk is not taken for one that has lost data."""
-    marks = []
-    for now_ms in (1_000_000, 1_000_001):
-        environment = Environment(
-            tmp_path / str(now_ms), cluster="c", node="n1", sync=False, map_bytes=MAP_BYTES, now_ms=now_ms
-        )
-        marks.append(LmdbStore(environment).mark)
-        environment.close()
-    assert marks[1] - marks[0] == 1 << 20
+def test_new_journal_begins_at_the_mark_that_it_is_given(tmp_path: Path) -> None:
+    def opened() -> LmdbStore:
+        return LmdbStore(Environment(tmp_path, cluster="c", node="n1", sync=False, map_bytes=MAP_BYTES))
+
+    opened().environment.close_and_drop_journal(1 << 61)
+    store = opened()
+    store.environment.close()
+    assert store.mark == (1 << 61) + 1
 
 
 def test_random_turns_read_like_a_list(harness: Harness) -> None:

@@ -89,6 +89,25 @@ def test_store_that_is_older_than_its_peer_remembers_gets_no_link() -> None:
     asyncio.run(run())
 
 
+def test_process_learns_that_a_peer_remembers_a_higher_boot_epoch() -> None:
+    async def run() -> None:
+        here, there = [("127.0.0.1", port) for port in free_ports(2)]
+        boots: list[int] = []
+        events = replace(QUIET, later_boot=boots.append)
+        member = Network(identity(1), here, {2: there}, lambda _: None, events)
+        lower = Network(replace(identity(2), boot=4), there, {1: here}, lambda _: None, events)
+        await member.start()
+        await lower.start()
+        try:
+            await until(lambda: member.links[2].is_up and lower.links[1].is_up)
+            assert boots == [5]
+        finally:
+            await member.close()
+            await lower.close()
+
+    asyncio.run(run())
+
+
 def test_members_of_two_clusters_of_one_name_refuse_each_other() -> None:
     """Each was bootstrapped by itself; their logs have nothing to do with each other."""
 
