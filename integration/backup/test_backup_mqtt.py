@@ -1,39 +1,20 @@
 """A backup has MQTT's kept sessions and retained messages. `warren mqtt` shows them in the restored cluster."""
 
 import json
-import socket
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from integration.backup.commands import FEW_SHARDS, api_url, succeed, warren
-from integration.harness import ANSWER_S_MAX, HOST, Node
+from integration.harness import Node
 from integration.mqtt.cluster import MqttCluster, port
+from integration.mqtt.raw_client import RawClient
 from tests.protocols.mqtt import client as wire
-from tests.protocols.mqtt.client import Packet
-
-
-class Client:
-    """It acknowledges nothing by itself, so it can stop in the middle of QoS 2."""
-
-    def __init__(self, connected: socket.socket) -> None:
-        self._socket = connected
-        self._decoder = wire.Decoder()
-        self._packets: list[Packet] = []
-
-    def ask(self, packet: bytes = b"") -> Packet:
-        self._socket.sendall(packet)
-        while not self._packets:
-            data = self._socket.recv(65_536)
-            assert data, "the node has closed the connection"
-            self._packets += self._decoder.feed(data)
-        return self._packets.pop(0)
 
 
 @contextmanager
-def connect(node: Node, client_id: str, *, is_present: bool, expiry_s: int = 3600) -> Iterator[Client]:
-    with socket.create_connection((HOST, port(node)), ANSWER_S_MAX) as connected:
-        client = Client(connected)
+def connect(node: Node, client_id: str, *, is_present: bool, expiry_s: int = 3600) -> Iterator[RawClient]:
+    with RawClient(port(node)) as client:
         connack = client.ask(wire.connect(client_id, clean=False, properties={"session_expiry": expiry_s}))
         assert (connack.reason, connack.is_present) == (0, is_present)
         yield client

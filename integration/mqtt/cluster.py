@@ -15,13 +15,23 @@ def port(node: Node, listener: str = "mqtt") -> int:
 
 
 class MqttCluster(Cluster):
-    """Three nodes, with a CA of their own."""
+    """Its nodes have a CA of their own."""
 
     def __init__(
-        self, directory: Path, settings: Mapping[str, object] | None = None, *, is_relayed: bool = IS_RELAYED
+        self,
+        directory: Path,
+        settings: Mapping[str, object] | None = None,
+        *,
+        nodes: int = 3,
+        is_relayed: bool = IS_RELAYED,
     ) -> None:
+        assert nodes <= min(LISTENERS.values()), "the ports of two listeners would meet"
         self.ca = CertificateAuthority(directory / "certs")
-        super().__init__(directory, 3, settings, is_relayed=is_relayed)
+        super().__init__(directory, nodes, settings, is_relayed=is_relayed)
+
+    @property
+    def mqtt_ports(self) -> list[int]:
+        return [port(node) for node in self.nodes]
 
     def _write(self, node: Node, settings: Mapping[str, object]) -> None:
         certificate, key = self.ca.make(node.name, (HOST, "localhost"))
