@@ -16,7 +16,9 @@ from typing import Any
 
 import pika
 
-from integration.harness import Cluster, Node, temporary_directory
+from integration import released_mqtt
+from integration.harness import Node, temporary_directory
+from integration.mqtt.cluster import MqttCluster
 from integration.nothing_lost import connected
 
 STORES = Path(__file__).parents[1] / "tests/golden/stores"
@@ -70,6 +72,30 @@ def fill(channel: Any, life: int) -> None:
     channel.queue_declare("plain", passive=True)  # answered when the acks are stored
 
 
+def check(node: Node) -> None:
+    """All lives left: messages with their properties and order, acks, dead letters, delays, arguments, bindings."""
+    numbers = range(LIVES * COUNT)
+    expected = {
+        "plain": numbers[LIVES * ACKED :],
+        "ranked": sorted(numbers, key=lambda number: -(number % 5)),
+    }
+    with connected(node) as channel:
+        for name, arguments in QUEUES.items():
+            channel.queue_declare(name, passive=True)
+            channel.queue_declare(name, durable=True, arguments=arguments)
+        for queue, order in expected.items():
+            assert list(drained(channel, queue)) == [(properties(number), body(number)) for number in order]
+        dead = [(found.headers["x-death"][0]["queue"], data) for found, data in drained(channel, "dead")]
+        assert dead == [("dying", body(life)) for life in range(LIVES)]
+        assert list(drained(channel, "dying")) == []
+        (delayed,) = (queue for queue in node.status()["queues"] if queue["name"] == "delayed")
+        assert delayed["ready"] + delayed["delayed"] == LIVES
+        channel.confirm_delivery()
+        for life in range(LIVES):
+            channel.basic_publish(f"topics{life}", "a.b", b"routed", mandatory=True)
+        assert [data for _, data in drained(channel, "routed")] == [b"routed"] * LIVES
+
+
 def drained(channel: Any, queue: str) -> Iterator[tuple[Any, bytes]]:
     """Properties and body of each message of a queue."""
     while (found := channel.basic_get(queue, auto_ack=True))[0] is not None:
@@ -87,7 +113,7 @@ def unpack(archive: Path, home: Path) -> None:
 
 def _make(checkout: Path, archive: Path, *, is_killed: bool) -> None:
     with temporary_directory() as directory:
-        cluster = Cluster(directory, nodes=1, settings=SETTINGS)
+        cluster = MqttCluster(directory, SETTINGS | released_mqtt.SETTINGS, nodes=1)
         (node,) = cluster.nodes
         try:
             for life in range(LIVES):
@@ -95,7 +121,9 @@ def _make(checkout: Path, archive: Path, *, is_killed: bool) -> None:
                 cluster.wait_ready()
                 with connected(node) as channel:
                     fill(channel, life)
-                node.kill() if is_killed and life == LIVES - 1 else node.stop()
+                is_last = life == LIVES - 1
+                with released_mqtt.leave(cluster.mqtt_ports, [life]):
+                    node.kill() if is_killed and is_last else node.stop()
         finally:
             cluster.close()
         with tarfile.open(archive, "w:xz") as packed:

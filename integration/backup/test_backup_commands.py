@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from integration import released_mqtt
 from integration.backup.commands import (
     FEW_SHARDS,
     RUN_S_MAX,
@@ -24,7 +25,7 @@ from integration.backup.commands import (
 from integration.docs.test_operations_pages import commands
 from integration.harness import HOST, Cluster, Node, claim_ports
 from node.storage.data_directory import has_data
-from tests.backup.golden import GOLDEN, MESSAGES, PASSWORD
+from tests.backup.golden import GOLDEN, MESSAGES, PASSWORD, WITHOUT_MQTT
 from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -81,7 +82,18 @@ def test_a_wrong_login_gets_one_line_and_leaves_nothing(
 def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -> None:
     lock, base = claim_ports(2)
     ports = ("--amqp-port", base, "--http-port", base + 1000, "--cluster-port", base + 2000)
-    arguments = ("dev", "--restore", backup, "--nodes", 2, "--data", tmp_path, *ports)
+    arguments = (
+        "dev",
+        "--restore",
+        backup,
+        "--nodes",
+        2,
+        "--data",
+        tmp_path,
+        "--mqtt-port",
+        base + 5,
+        *ports,
+    )
     command = [sys.executable, "-m", "node", *map(str, arguments)]
     with lock, subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as dev:
         try:
@@ -93,6 +105,8 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
             with channel_of(f"amqp://anna:{PASSWORD}@{HOST}:{base + 1}/shop") as channel:
                 channel.basic_publish("events", "order.new", b"new")
                 found = {queue: take_all(channel, queue) for queue in MESSAGES}
+            if backup.name != WITHOUT_MQTT:
+                released_mqtt.check([base + 5, base + 6], range(2))
         finally:
             dev.terminate()
             dev.communicate()

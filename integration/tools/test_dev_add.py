@@ -100,7 +100,8 @@ def test_a_cluster_of_an_earlier_release_grows(dev: Dev, tmp_path: Path, release
         dev.start("--nodes", str(nodes))
     with dev.channel(1) as channel:
         channel.queue_declare("kept", durable=True)
-    assert "runs an earlier release" in add(dev).stderr
+    if release in ("0.1.0", "0.3.0"):  # their members are fixed
+        assert "runs an earlier release" in add(dev).stderr
     assert dev.end(signal.SIGTERM) == 0
     dev.start()
     assert [add(dev).stdout.split()[:2] for _ in range(2)] == [["ready", f"n{nodes + i}"] for i in (1, 2)]

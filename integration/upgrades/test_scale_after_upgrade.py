@@ -1,4 +1,4 @@
-"""A cluster of the newest release is upgraded under load, and can then grow and shrink."""
+"""A cluster of a release is upgraded under load, and can then grow and shrink."""
 
 import asyncio
 import time
@@ -13,6 +13,9 @@ from integration.nothing_lost import connected
 from integration.scaling.load import Load
 from integration.upgrades.test_upgrade_from_releases import check_upgraded, store
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+
+BEFORE_SCALING = "0.3.0"
+"""Its members are fixed, and each has every shard."""
 
 
 def upgrade(cluster: Cluster, node: Node) -> list[Node]:
@@ -61,7 +64,7 @@ async def run(cluster: Cluster) -> None:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_an_upgraded_cluster_grows_and_shrinks(tmp_path: Path) -> None:
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program(check_out_or_skip(BEFORE_SCALING, tmp_path / "release"))
     cluster = Cluster(tmp_path)
     for node in cluster.nodes:
         node.program = old
@@ -79,7 +82,7 @@ def copies_per_shard(cluster: Cluster) -> float:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path) -> None:
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program(check_out_or_skip(BEFORE_SCALING, tmp_path / "release"))
     cluster = Cluster(tmp_path, 5)
     for node in cluster.nodes:
         node.program = old
@@ -106,9 +109,12 @@ def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("old_names", [("n1", "n2"), ("n3",)], ids=["old sender", "old receiver"])
-def test_snapshots_pass_between_the_releases(tmp_path: Path, old_names: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("release", [BEFORE_SCALING, NEWEST])
+def test_snapshots_pass_between_the_releases(
+    tmp_path: Path, release: str, old_names: tuple[str, ...]
+) -> None:
     """The limit of the new side slows the transfer down."""
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program(check_out_or_skip(release, tmp_path / "release"))
     cluster = Cluster(tmp_path, settings={"shards": 2})
     for node in cluster.nodes:
         if node.name in old_names:

@@ -1,15 +1,17 @@
 """Clusters of the real earlier releases are upgraded as docs/operations/upgrade.md says, and lose nothing."""
 
 import asyncio
+import contextlib
 from pathlib import Path
 
 import pika
 import pytest
 
 import node as present
-from integration import nothing_lost
+from integration import nothing_lost, released_mqtt
 from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
+from integration.mqtt.cluster import MqttCluster, port
 from integration.nothing_lost import connected
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 
@@ -69,24 +71,30 @@ def check_upgraded(cluster: Cluster) -> None:
 
 
 @pytest.mark.timeout(300)
-@not_relayed("the release has no relay")
-def test_rolling_upgrade_from_the_newest_release(tmp_path: Path) -> None:
+@not_relayed("the release does not keep its shards on storage nodes")
+@pytest.mark.parametrize("release", [pytest.param("0.3.0", marks=pytest.mark.long), NEWEST])
+def test_rolling_upgrade_from_a_release(tmp_path: Path, release: str) -> None:
     """The first node goes back to the release once. integration/helpers/history.py says what is checked of each
     message.
     """
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
-    cluster = Cluster(tmp_path)
+    old = program(check_out_or_skip(release, tmp_path / "release"))
+    has_mqtt = release not in released_mqtt.RELEASES_WITHOUT
+    cluster = MqttCluster(tmp_path) if has_mqtt else Cluster(tmp_path)
     first, second, third = cluster.nodes
+    mqtt_ports = [port(node) for node in cluster.nodes]
     for node in cluster.nodes:
         node.program = old
     with cluster:
         assert first.status()["version"] != present.__version__
         store(first)
         steps = [(first, PROGRAM), (second, PROGRAM), (first, old), (third, PROGRAM), (first, PROGRAM)]
-        result = asyncio.run(RollingUpgrade(cluster, steps).main())
+        with released_mqtt.leave(mqtt_ports, [0]) if has_mqtt else contextlib.nullcontext():
+            result = asyncio.run(RollingUpgrade(cluster, steps).main())
         print(result.line())
         assert result.errors == []
         check_upgraded(cluster)
+        if has_mqtt:
+            released_mqtt.check(mqtt_ports, [0])
 
 
 @not_relayed("the release has no relay")

@@ -1,6 +1,6 @@
 """The backups in tests/golden/backups, which every later release must restore. They are never written again.
 
-`python -m tests.backup.golden NAME` adds one, for a new format or release: a full backup and an increment.
+`python -m tests.backup.golden RELEASE` adds one with the real release: a full backup and an increment.
 """
 
 import sys
@@ -8,10 +8,14 @@ from pathlib import Path
 
 import pika
 
-from integration.backup.commands import api_url, channel_of, succeed
-from integration.harness import Cluster, Node, temporary_directory
+from integration import released_mqtt
+from integration.backup.commands import api_url, channel_of
+from integration.harness import Node, temporary_directory
+from integration.mqtt.cluster import MqttCluster, port
+from tests.compatibility.releases import check_out, program, succeed
 
 GOLDEN = Path(__file__).parents[1] / "golden/backups"
+WITHOUT_MQTT = "format-1"
 PASSWORD = "golden"
 MESSAGES = {
     "orders": [b"unacked", b"old", b"text " * 1000, b"new in the increment"],
@@ -36,16 +40,21 @@ def write(node: Node, target: Path) -> None:
             channel.basic_publish("events", "order.placed", body)
         for priority, body in ((1, b"low"), (5, b"high")):
             channel.basic_publish("", "urgent", body, pika.BasicProperties(priority=priority))
-        succeed("backup", target, "--url", api_url(node))
+        with released_mqtt.leave([port(node)], [0]):
+            succeed(node.program, "backup", target, "--url", api_url(node))
         channel.basic_get("orders", auto_ack=True)
         channel.basic_reject(channel.basic_get("orders")[0].delivery_tag, requeue=False)
         channel.basic_get("orders")
         channel.basic_publish("events", "order.placed", MESSAGES["orders"][-1])
-        succeed("backup", target, "--url", api_url(node))
+        with released_mqtt.leave([port(node)], [1]):
+            succeed(node.program, "backup", target, "--url", api_url(node))
     (target / "lock").unlink()
 
 
 if __name__ == "__main__":
     assert not (GOLDEN / sys.argv[1]).exists()
-    with temporary_directory() as directory, Cluster(directory, nodes=1, settings={"shards": 2}) as cluster:
-        write(cluster.nodes[0], GOLDEN / sys.argv[1])
+    with temporary_directory() as directory:
+        cluster = MqttCluster(directory, {"shards": 2, **released_mqtt.SETTINGS}, nodes=1)
+        cluster.nodes[0].program = program(check_out(sys.argv[1], directory / "release"))
+        with cluster:
+            write(cluster.nodes[0], GOLDEN / sys.argv[1])

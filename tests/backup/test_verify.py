@@ -13,7 +13,7 @@ from node.backup.parts import PartWriter
 from node.backup.targets.folder import Folder
 from node.cli.main import main
 from node.storage.data_directory import has_data
-from tests.backup.golden import GOLDEN
+from tests.backup.golden import GOLDEN, WITHOUT_MQTT
 
 Run = Callable[..., tuple[int, str]]
 
@@ -51,7 +51,8 @@ def assert_refused(run: Run, target: Path, line: str) -> None:
 def test_the_backup_of_each_release_verifies(run: Run, backup: Path) -> None:
     code, printed = run("backup", "verify", backup)
     results = [line.partition(": ")[2] for line in printed.splitlines()]
-    assert (code, results) == (0, ["can be restored: 7 messages in 3 queues", "all checksums match"])
+    held = "7 messages in 3 queues" if backup.name == WITHOUT_MQTT else "49 messages in 19 queues"
+    assert (code, results) == (0, [f"can be restored: {held}", "all checksums match"])
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ reference codec, which makes the same bytes.
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -14,9 +15,11 @@ ROOT = Path(__file__).parents[2]
 RELEASES = {
     "0.1.0": "2e7c351aecb10ef4cbed6d60375203351477ee8f",
     "0.3.0": "b6f3c69abf0faedb6c8d7ce078fedab0b79178f8",
+    "0.4.0": "8a3c123e0e7c6ea0cf45f0ca8b8db3259d352eee",
 }
 """The commit of each release, oldest first."""
 NEWEST = list(RELEASES)[-1]
+COMMAND_S_MAX = 120
 
 
 class NoHistory(Exception):
@@ -53,3 +56,11 @@ def program(sources: Path) -> tuple[str, ...]:
         "-c",
         f"import runpy, sys; sys.path.insert(0, {str(sources)!r}); runpy.run_module('node', run_name='__main__')",
     )
+
+
+def succeed(program: tuple[str, ...], *arguments: object) -> str:
+    """Run a command of `warren` with this program, and return what it prints."""
+    command = [sys.executable, "-P", *program, *map(str, arguments)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S_MAX, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout

@@ -17,6 +17,8 @@ import pika
 from prometheus_client.parser import text_string_to_metric_families
 
 from integration.harness import HOST, Cluster, Node, wait_for
+from integration.mqtt.cluster import MqttCluster
+from integration.mqtt.device import Device
 from integration.nothing_lost import connected
 from tests.compatibility.releases import program
 
@@ -29,6 +31,7 @@ SCRAPES = (
 NAMES = {
     "vhost": "/", "queue": "q", "exchange": "x", "user": "guest", "node": "n1", "policy": "p", "name": "g",
     "kind": "q", "destination": "q", "properties_key": "k", "protocol": "amqp", "within": "1", "unit": "days",
+    "client_id": "device", "topic": "lamps/hall",
 }  # fmt: skip
 """What stands for the parts of a route."""
 THINGS = {
@@ -46,9 +49,10 @@ QUESTIONS = {
         "routing_key": "k", "payload": "text", "payload_encoding": "string", "properties": {},
     },
     "/api/queues/{vhost}/{queue}/get": {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"},
+    "/api/mqtt/publish/{vhost}": {"topic": "other", "payload": "text", "qos": 1},
 }  # fmt: skip
 """Routes that answer a POST with fields, each with a body."""
-ENDLESS = "/api/news"
+ENDLESS = ("/api/news", "/api/watch")
 TYPES = {bool: "boolean", int: "number", float: "number", str: "text", list: "list", dict: "object"}
 WAIT_S_MAX = 60.0
 
@@ -89,10 +93,11 @@ class Served:
             return
         names = NAMES | {"port": str(self._node.amqp)}
         for kind in ("connection", "channel"):
-            names[kind] = next((row["name"] for row in self._node.api("GET", f"{kind}s")), "-")
+            rows = self._node.api("GET", f"{kind}s")
+            names[kind] = next((row["name"] for row in rows if "MQTT" not in row.get("protocol", "")), "-")
         asked = {f"/api{route}": None for route, methods in self._routes.items() if "get" in methods}
         for route, body in (asked | QUESTIONS | {"/api/queues?page=1": None}).items():
-            if route not in (ENDLESS, "/api/openapi.json"):
+            if route not in (*ENDLESS, "/api/openapi.json"):
                 path = re.sub(
                     r"{(\w+)}", lambda part: urllib.parse.quote(names.get(part[1], "-"), safe=""), route
                 )
@@ -101,12 +106,23 @@ class Served:
 
 @contextlib.contextmanager
 def serving(sources: Path, directory: Path) -> Iterator[Served]:
-    """Run the program of these sources, with a client that has published and consumes."""
+    """Run the program of these sources, with clients of AMQP and MQTT that have published and consume."""
     alone = {"cluster_secret": None, "shards": 1}
     short = {"store_size_bytes_max": 1 << 30, "disk_free_bytes_min": (1 << 30) - 1}
-    usual, alarmed = Cluster(directory / "usual", 1, alone), Cluster(directory / "alarmed", 1, alone | short)
+    usual, alarmed = (
+        MqttCluster(directory / "usual", alone, nodes=1),
+        Cluster(directory / "alarmed", 1, alone | short),
+    )
     usual["n1"].program = alarmed["n1"].program = program(sources)
-    with contextlib.closing(alarmed), usual, alarmed, connected(usual["n1"]) as channel:
+    with (
+        contextlib.closing(alarmed),
+        usual,
+        alarmed,
+        connected(usual["n1"]) as channel,
+        Device(usual["n1"], "device", is_kept=True, will=("wills/device", b"gone")) as device,
+    ):
+        device.subscribe("lamps/#")
+        device.publish("lamps/hall", b"on", retain=True)
         channel.confirm_delivery()
         channel.exchange_declare("x", "topic", durable=True)
         channel.queue_declare("q", durable=True)

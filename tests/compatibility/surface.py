@@ -2,7 +2,7 @@
 
     python -m tests.compatibility.surface RELEASE
 
-records it from the real release, which `releases.RELEASES` must name. A recorded file never loses a line.
+records it from the real release, which must be the last of `releases.RELEASES`. A recorded file never loses a line.
 """
 
 import argparse
@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from integration.harness import temporary_directory
-from tests.compatibility.releases import RELEASES, check_out
+from tests.compatibility.releases import NEWEST, check_out
 from tests.compatibility.served import serving
 
 HERE = Path(__file__).parent
@@ -51,5 +51,5 @@ def _file(release: str) -> Path:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description="Record what programs can rely on in a release.")
-    parser.add_argument("release", choices=RELEASES)
+    parser.add_argument("release", choices=[NEWEST])
     record(parser.parse_args().release)

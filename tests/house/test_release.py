@@ -9,6 +9,7 @@ import pytest
 from packaging.version import Version
 
 import node
+from tests.compatibility.releases import RELEASES
 
 ROOT = Path(__file__).parents[2]
 VERSIONS = {
@@ -37,6 +38,20 @@ def test_changelog_begins_with_this_version_or_the_release_before() -> None:
     newest = Version(re.findall(r"(?m)^## \[(\d\S*)\]", (ROOT / "CHANGELOG.md").read_text())[0])
     present = Version(node.__version__)
     assert newest < present if present.is_devrelease else newest == present
+
+
+def test_changelog_and_upgrade_page_name_the_releases() -> None:
+    changelog = re.findall(r"(?m)^## \[(\d\S*)\]", (ROOT / "CHANGELOG.md").read_text())
+    rows = re.findall(r"(?m)^\| (\d\S*) \| (\w{7}) \|", (ROOT / "docs/operations/upgrade.md").read_text())
+    assert changelog == list(reversed(RELEASES))
+    assert rows == [(release, RELEASES[release][:7]) for release in changelog]
+
+
+def test_each_release_has_left_the_defaults_of_its_chart_and_a_backup() -> None:
+    charts = {file.stem for file in (ROOT / "tests/helm/releases").iterdir()}
+    backups = {folder.name for folder in (ROOT / "tests/golden/backups").iterdir()}
+    assert charts == set(RELEASES)
+    assert set(RELEASES) - backups == {"0.1.0", "0.3.0"}, "only these took no backups"
 
 
 def test_licence_is_the_official_text() -> None:

@@ -1,0 +1,83 @@
+"""What five nodes of the newest release hold, of AMQP and MQTT, is whole under the present program.
+
+The cheap variants: the golden stores and backups, and the rolling upgrade of three nodes.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+import node as present
+from integration import released_mqtt, released_stores
+from integration.backup.commands import api_url, succeed
+from integration.harness import PROGRAM, READY_S_MAX, wait_for
+from integration.mqtt.cluster import MqttCluster
+from integration.nothing_lost import connected
+from integration.upgrades.test_upgrade_from_releases import RollingUpgrade
+from tests.compatibility import releases
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+NUMBERS = range(12)
+"""With ten kept sessions for each, every shard and every node has some."""
+
+
+@pytest.fixture
+def old(tmp_path: Path) -> Iterator[MqttCluster]:
+    """Five nodes of the release, filled, with clients that are connected."""
+    program = releases.program(releases.check_out_or_skip(releases.NEWEST, tmp_path / "release"))
+    with contextlib.closing(MqttCluster(tmp_path / "old", released_mqtt.SETTINGS, nodes=5)) as cluster:
+        for node in cluster.nodes:
+            node.program = program
+        with cluster:
+            assert cluster.nodes[0].status()["version"] != present.__version__
+            for life in range(released_stores.LIVES):
+                with connected(cluster.nodes[life]) as channel:
+                    released_stores.fill(channel, life)
+            with released_mqtt.leave(cluster.mqtt_ports, NUMBERS):
+                yield cluster
+
+
+def check(cluster: MqttCluster) -> None:
+    def states() -> list[tuple[str, list[object]]]:
+        return [(each["version"], each["alarms"]) for each in (node.status() for node in cluster.nodes)]
+
+    assert wait_for(lambda: states() == [(present.__version__, [])] * len(cluster.nodes), READY_S_MAX), (
+        states()
+    )
+    released_stores.check(cluster.nodes[-1])
+    released_mqtt.check(cluster.mqtt_ports, NUMBERS)
+    assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
+
+
+@pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
+def test_data_open_after_all_nodes_have_ended(old: MqttCluster, is_killed: bool) -> None:
+    for node in old.nodes:
+        assert node.process is not None
+        node.process.kill() if is_killed else node.process.terminate()
+    for node in old.nodes:
+        assert node.stop() == (-9 if is_killed else 0), node.log()
+    for node in old.nodes:
+        node.program = PROGRAM
+        node.start()
+    old.wait_ready()
+    check(old)
+
+
+def test_data_outlast_a_rolling_upgrade(old: MqttCluster) -> None:
+    result = asyncio.run(RollingUpgrade(old, [(node, PROGRAM) for node in old.nodes]).main())
+    print(result.line())
+    assert result.errors == []
+    check(old)
+
+
+def test_backup_restores(old: MqttCluster, tmp_path: Path) -> None:
+    first = old.nodes[0]
+    print(releases.succeed(first.program, "backup", tmp_path / "backup", "--url", api_url(first)), end="")
+    old.close()
+    with contextlib.closing(MqttCluster(tmp_path / "new", nodes=5)) as new:
+        succeed("restore", tmp_path / "backup", "--config", new.nodes[0].file)
+        with new:
+            check(new)
