@@ -58,16 +58,8 @@ def render(*arguments: str) -> str:
     )
 
 
-def without_secret(rendered: str) -> str:
-    """The secret of the cluster is another one each time."""
-    return re.sub(r"^  secret: \S{56,}$", "  secret: MADE-BY-CHANCE", rendered, flags=re.MULTILINE)
-
-
 def test_secret_of_the_cluster_is_made_or_named() -> None:
-    """Where the chart cannot see the one that it made before, an operator names one of their own."""
-    made, other = render(), render()
-    assert without_secret(made) == without_secret(other) and made != other
-    assert "name: shop-warren-cluster" in made
+    assert "name: shop-warren-cluster" in render()
     named = render("--set", "cluster.existingSecret=nodes")
     assert "shop-warren-cluster" not in named
     assert "name: nodes\n                  key: secret" in named
@@ -89,9 +81,7 @@ def test_chart_passes_the_strict_linter() -> None:
 @pytest.mark.parametrize("case", list(CASES))
 def test_chart_renders_to_its_golden_file(case: str, request: pytest.FixtureRequest) -> None:
     golden = GOLDEN / f"{case}.yaml"
-    rendered = re.sub(
-        r"\n+(---\n|\Z)", r"\n\1", without_secret(render(*CASES[case]))
-    )  # Helm 4 adds empty lines
+    rendered = re.sub(r"\n+(---\n|\Z)", r"\n\1", render(*CASES[case]))  # Helm 4 adds empty lines
     if request.config.getoption("--rewrite", default=False):
         golden.parent.mkdir(parents=True, exist_ok=True)
         golden.write_text(rendered)

@@ -28,8 +28,7 @@ cluster:
   replicas: 3
   domain: cluster.local
   # A Secret with the key `secret`, with which nodes authenticate each other: at least 16 characters. Empty: the chart makes
-  # one at the first installation and keeps it. Name one of your own where charts are rendered without access to the
-  # cluster, as Argo CD does: it cannot find the one that was made, and would make another each time.
+  # one at the first installation and keeps it.
   existingSecret: ""
   # The key in that Secret, if it has another name.
   existingSecretKey: secret
@@ -39,7 +38,6 @@ cluster:
 auth:
   user: warren
   # Empty: generated at random at the first installation and kept, also when the release is uninstalled and its volumes stay.
-  # Set it, or existingSecret, where charts are rendered without access to the cluster, as Argo CD does.
   password: ""
   # A Secret with the keys `user` and `password`, instead of the two above.
   existingSecret: ""
@@ -126,21 +124,32 @@ backup:
   url: ""
   # A Secret whose keys become variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_REGION or AWS_ENDPOINT_URL as
   # needed. Its keys are also files in /s3: for a private CA, add ca.crt, and AWS_CA_BUNDLE with the value /s3/ca.crt.
-  # Empty: the credentials of the service account, as EKS injects them.
+  # Empty: the credentials of the service account below, as EKS injects them.
   existingSecret: ""
+  # A backup that takes longer is ended, so that the next one can start. 0: never.
+  activeDeadlineSeconds: 21600
+  # An account of its own, so that the nodes have no right to delete backups.
+  serviceAccount:
+    # false: use the account that `name` names, or else that of the nodes. auto: as true, unless name and annotations are
+    # empty and backups may depend on rights of the nodes' account; docs/operations/kubernetes.md says when.
+    create: auto
+    # Empty: FULLNAME-backup.
+    name: ""
+    annotations: {}
 
 # Found a new cluster from a backup. Volumes that have data are left alone. `auth` must name an administrator of the backup,
 # unless settings.reset_default_user is true.
 restore:
-  # Its id, or latest. Empty: the cluster starts empty.
+  # Its id, or latest, which is refused if the place has backups of several clusters. Empty: the cluster starts empty.
   backup: ""
   # As for `backup`. All pods mount the claim, so one that is ReadWriteOnce needs replicaCount=1 until `restore` is removed.
   existingClaim: ""
   folder: warren
   url: ""
+  # Empty: the credentials of the nodes' service account, which needs only the right to list and read.
   existingSecret: ""
 
-# The pods that scale, back up and test. They also get `labels`, `nodeSelector`, `tolerations` and the security contexts.
+# The pods that scale, back up, test and create Secrets. They also get `labels`, `nodeSelector`, `tolerations` and the security contexts.
 jobs:
   # Empty: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 512Mi}}
   resources: {}
@@ -241,6 +250,7 @@ readinessProbe: {}
 
 priorityClassName: ""
 
+# That of the nodes.
 serviceAccount:
   create: true
   name: ""
@@ -249,6 +259,8 @@ serviceAccount:
 rbac:
   # A Role to list the namespace's EndpointSlices, where an init container finds the zone of its machine. Without it, nodes
   # know their zone only where Kubernetes labels pods with it, as it does from 1.35.
+  # With `helm template` or Argo CD, also an account and a Role for the Job that creates the chart's Secrets. Without
+  # them, set cluster.existingSecret, and auth.password or auth.existingSecret.
   create: true
 
 # More labels for all objects of the chart.

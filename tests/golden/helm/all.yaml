@@ -824,6 +824,8 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      # Else one Job that never ends would keep all later ones from starting.
+      activeDeadlineSeconds: 21600
       template:
         metadata:
           labels:
@@ -844,7 +846,6 @@ spec:
             runAsUser: 5672
             seccompProfile:
               type: RuntimeDefault
-          # For a cloud that gives credentials to service accounts.
           serviceAccountName: broker
           containers:
             - name: backup

@@ -17,6 +17,18 @@ spec:
       app.kubernetes.io/name: warren
       app.kubernetes.io/instance: shop
 ---
+# Source: warren/templates/secrets-job.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: shop-warren-secrets
+  labels:
+    app.kubernetes.io/component: secrets
+    app.kubernetes.io/instance: shop
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
+automountServiceAccountToken: false
+---
 # Source: warren/templates/serviceaccount.yaml
 apiVersion: v1
 kind: ServiceAccount
@@ -29,24 +41,6 @@ metadata:
     app.kubernetes.io/version: "0.5.0.dev0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
----
-# Source: warren/templates/cluster-secret.yaml
-# The shared secret with which nodes authenticate each other.
-apiVersion: v1
-kind: Secret
-metadata:
-  name: shop-warren-cluster
-  labels:
-    helm.sh/chart: warren-0.5.0-dev.0
-    app.kubernetes.io/name: warren
-    app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
-    app.kubernetes.io/managed-by: Helm
-type: Opaque
-# Nodes with different secrets refuse each other: a second one is an error of the upgrade, and not of the cluster.
-immutable: true
-data:
-  secret: MADE-BY-CHANCE
 ---
 # Source: warren/templates/secret.yaml
 apiVersion: v1
@@ -104,6 +98,27 @@ rules:
     resources: [endpointslices]
     verbs: [list]
 ---
+# Source: warren/templates/secrets-job.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: shop-warren-secrets
+  labels:
+    app.kubernetes.io/component: secrets
+    app.kubernetes.io/instance: shop
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
+rules:
+  # Kubernetes cannot limit `create` to names.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [create]
+  - apiGroups: [""]
+    resources: [secrets]
+    resourceNames:
+      - shop-warren-cluster
+    verbs: [patch]
+---
 # Source: warren/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -122,6 +137,25 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: shop-warren
+    namespace: sales
+---
+# Source: warren/templates/secrets-job.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: shop-warren-secrets
+  labels:
+    app.kubernetes.io/component: secrets
+    app.kubernetes.io/instance: shop
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: shop-warren-secrets
+subjects:
+  - kind: ServiceAccount
+    name: shop-warren-secrets
     namespace: sales
 ---
 # Source: warren/templates/services.yaml
@@ -513,6 +547,157 @@ spec:
         resources:
           requests:
             storage: 8Gi
+---
+# Source: warren/templates/secrets-job.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # Kubernetes cannot change the pod of a Job, so another pod needs another name.
+  name: shop-warren-secrets-d8d7540a
+  labels:
+    app.kubernetes.io/component: secrets
+    app.kubernetes.io/instance: shop
+  annotations:
+    argocd.argoproj.io/sync-wave: "-1"
+spec:
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: secrets
+        app.kubernetes.io/instance: shop
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 5672
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 5672
+        runAsNonRoot: true
+        runAsUser: 5672
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: shop-warren-secrets
+      containers:
+        - name: secrets
+          image: "warren:0.5.0.dev0"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          # Any uid may enter it.
+          workingDir: /
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 128Mi
+          command:
+            - python3
+            - -c
+            - |
+              """Creates the chart's Secrets inside the cluster, and never changes the data of one that exists.
+              
+              make_secrets.py CREDENTIALS_DIRECTORY MOUNTS_DIRECTORY SECRET...
+              
+              Each SECRET is a manifest in JSON, in which an empty value stands for a random one. It needs only the standard library,
+              because it also runs in the images of earlier releases.
+              """
+              
+              import http.client
+              import json
+              import os
+              import secrets
+              import ssl
+              import string
+              import sys
+              from pathlib import Path
+              from typing import Any
+              
+              RANDOM_CHARACTERS = 43
+              """256 bits. Letters and digits need no escape in a URL."""
+              Json = dict[str, Any]
+              
+              
+              def ensure(secret: Json, credentials: Path, mounts: Path) -> str:
+                  """Returns what has happened. Raises OSError if the Secret is still missing."""
+                  name = secret["metadata"]["name"]
+                  values = {key: value or random_text() for key, value in secret["stringData"].items()}
+                  try:
+                      status = request(credentials, "POST", "", secret | {"stringData": values})
+                      if status == 201:
+                          return f"created the Secret {name}"
+                      if status == 409:
+                          # An earlier chart had it among its manifests, so Argo CD would prune it now.
+                          patch = {"metadata": {"annotations": secret["metadata"]["annotations"]}}
+                          request(credentials, "PATCH", f"/{name}", patch)
+                          return f"the Secret {name} exists, and keeps its data"
+                      problem = f"the API server answers {status}"
+                  except (OSError, http.client.HTTPException) as error:
+                      problem = str(error)
+                  if all((mounts / name / key).exists() for key in values):
+                      return f"the Secret {name} exists, and keeps its data"
+                  raise OSError(
+                      f"cannot create the Secret {name}: {problem}. Set rbac.create=true, or create it yourself "
+                      f"with the keys {', '.join(values)}"
+                  )
+              
+              
+              def random_text() -> str:
+                  return "".join(secrets.choice(string.ascii_letters + string.digits) for _ in range(RANDOM_CHARACTERS))
+              
+              
+              def request(credentials: Path, method: str, path: str, body: Json) -> int:
+                  namespace, token = ((credentials / name).read_text() for name in ("namespace", "token"))
+                  connection = http.client.HTTPSConnection(
+                      os.environ["KUBERNETES_SERVICE_HOST"],
+                      int(os.environ["KUBERNETES_SERVICE_PORT"]),
+                      timeout=15,
+                      context=ssl.create_default_context(cafile=credentials / "ca.crt"),
+                  )
+                  kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+                  headers = {"Authorization": f"Bearer {token}", "Content-Type": kind}
+                  try:
+                      connection.request(method, f"/api/v1/namespaces/{namespace}/secrets{path}", json.dumps(body), headers)
+                      return connection.getresponse().status
+                  finally:
+                      connection.close()
+              
+              
+              if __name__ == "__main__":
+                  has_failed = False
+                  for manifest in sys.argv[3:]:
+                      try:
+                          print(ensure(json.loads(manifest), Path(sys.argv[1]), Path(sys.argv[2])))
+                      except OSError as failure:
+                          print(failure)
+                          has_failed = True
+                  sys.exit(has_failed)
+            - /var/run/kubernetes
+            - /secrets
+            - "{\"apiVersion\":\"v1\",\"immutable\":true,\"kind\":\"Secret\",\"metadata\":{\"annotations\":{\"argocd.argoproj.io/compare-options\":\"IgnoreExtraneous\",\"argocd.argoproj.io/sync-options\":\"Prune=false\",\"meta.helm.sh/release-name\":\"shop\",\"meta.helm.sh/release-namespace\":\"sales\"},\"labels\":{\"app.kubernetes.io/managed-by\":\"Helm\",\"app.kubernetes.io/name\":\"warren\"},\"name\":\"shop-warren-cluster\"},\"stringData\":{\"secret\":\"\"}}"
+          volumeMounts:
+            - name: warren-api-access
+              mountPath: /var/run/kubernetes
+              readOnly: true
+            - name: secret-0
+              mountPath: /secrets/shop-warren-cluster
+              readOnly: true
+      volumes:
+        - name: warren-api-access
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 600}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+        - name: secret-0
+          secret: {secretName: shop-warren-cluster, optional: true}
 ---
 # Source: warren/templates/tests/message.yaml
 # For `helm test`: a message goes into the cluster and comes out again. The pod stays until the next test, for `--logs`.

@@ -52,6 +52,37 @@ securityContext: {{- toYaml .Values.securityContext | nindent 2 }}
 {{- default (printf "%s-cluster" (include "warren.fullname" .)) .Values.cluster.existingSecret }}
 {{- end }}
 
+{{/* Not empty if the chart cannot know whether a Secret exists. Takes a list of the root and the name. With access to the
+cluster, even an empty list is an object; Helm lists Secrets anyway, to find its releases. */}}
+{{- define "warren.isBlindTo" -}}
+{{- $namespace := (first .).Release.Namespace }}
+{{- if not (lookup "v1" "Secret" $namespace (last .)) }}{{ if not (lookup "v1" "Secret" $namespace "") }}true{{ end }}{{ end }}
+{{- end }}
+
+{{/* These two are not empty if secrets-job.yaml creates the Secret. */}}
+{{- define "warren.leavesLoginToJob" -}}
+{{- if not (or .Values.auth.existingSecret .Values.auth.password) }}{{ include "warren.isBlindTo" (list . (include "warren.secret" .)) }}{{ end }}
+{{- end }}
+
+{{- define "warren.leavesClusterSecretToJob" -}}
+{{- if not .Values.cluster.existingSecret }}{{ include "warren.isBlindTo" (list . (include "warren.clusterSecret" .)) }}{{ end }}
+{{- end }}
+
+{{- define "warren.createsRoles" -}}
+{{- if ne (toString (.Values.rbac).create) "false" }}true{{ end }}
+{{- end }}
+
+{{/* A token for the one container that mounts it. */}}
+{{- define "warren.apiAccessVolume" -}}
+- name: warren-api-access
+  projected:
+    sources:
+      - serviceAccountToken: {path: token, expirationSeconds: 600}
+      - configMap: {name: kube-root-ca.crt}
+      - downwardAPI:
+          items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+{{- end }}
+
 {{/* The Secret with the certificate; empty: no TLS. */}}
 {{- define "warren.tlsSecret" -}}
 {{- if (.Values.tls).existingSecret }}{{ .Values.tls.existingSecret }}

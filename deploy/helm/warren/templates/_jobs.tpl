@@ -1,4 +1,4 @@
-{{/* The pods that work through the HTTP API and end: test, scale and backup. */}}
+{{/* The pods that do their work and end: test, scale, backup and secrets. */}}
 
 {{/* They lack the name label, by which Services and the disruption budget find nodes. Takes a list of the root and the component. */}}
 {{- define "warren.jobLabels" -}}
@@ -53,6 +53,27 @@ resources: {{- (.Values.jobs).resources | default $resources | toYaml | nindent 
 {{- define "warren.exportUrl" -}}
 encode='import os, urllib.parse as u; print(*[u.quote(os.environ[name], "") for name in ("LOGIN", "PASSWORD")], sep=":")'
 export WARREN_URL="http://$(python3 -c "$encode")@$SERVICE"
+{{- end }}
+
+{{/* Not empty if the chart makes an account for backups. With `auto` it does, unless they may depend on cloud rights of
+the nodes' account: these are bound to its name, so a new account would end the backups. */}}
+{{- define "warren.createsBackupAccount" -}}
+{{- $own := .Values.backup.serviceAccount | default dict }}
+{{- $nodes := .Values.serviceAccount }}
+{{- if kindIs "bool" $own.create }}{{ if $own.create }}true{{ end }}
+{{- else if or $own.name $own.annotations }}true
+{{- else if $nodes.create }}
+{{- $installed := lookup "batch/v1" "CronJob" .Release.Namespace (printf "%s-backup" (include "warren.fullname" .)) }}
+{{- $wasShared := eq (dig "spec" "jobTemplate" "spec" "template" "spec" "serviceAccountName" "" $installed) (include "warren.serviceAccount" .) }}
+{{- $hasKeys := false }}
+{{- with .Values.backup.existingSecret }}{{ $hasKeys = lookup "v1" "Secret" $.Release.Namespace . | dig "data" "AWS_ACCESS_KEY_ID" "" }}{{ end }}
+{{- if not (and .Values.backup.url (not $hasKeys) (or $nodes.annotations $nodes.name $wasShared)) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{- define "warren.backupAccount" -}}
+{{- $usual := ternary (include "warren.serviceAccount" .) (printf "%s-backup" (include "warren.fullname" .)) (empty (include "warren.createsBackupAccount" .)) }}
+{{- (.Values.backup.serviceAccount).name | default $usual }}
 {{- end }}
 
 {{/* Where backups are. These four take the values `backup` or `restore`. */}}

@@ -198,7 +198,7 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 
 {{/* Not empty if an init container may ask the API server for the zone of its machine. */}}
 {{- define "warren.readsZone" -}}
-{{- if ne (toString (.Values.rbac).create) "false" }}true{{ end }}
+{{- include "warren.createsRoles" . }}
 {{- end }}
 
 {{/* Takes a list of the variable's name and a field of the pod. */}}

@@ -15,12 +15,15 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
+      {{- with dig "activeDeadlineSeconds" 21600 .Values.backup | int64 }}
+      # Else one Job that never ends would keep all later ones from starting.
+      activeDeadlineSeconds: {{ . }}
+      {{- end }}
       template:
         metadata: {{- include "warren.jobPodMetadata" (list . "backup") | nindent 10 }}
         spec:
           {{- include "warren.jobPodSpec" . | nindent 10 }}
-          # For a cloud that gives credentials to service accounts.
-          serviceAccountName: {{ include "warren.serviceAccount" . }}
+          serviceAccountName: {{ include "warren.backupAccount" . }}
           containers:
             - name: backup
               {{- include "warren.jobContainer" . | nindent 14 }}
@@ -38,4 +41,17 @@ spec:
                 {{- end }}
               volumeMounts: {{- include "warren.backupMount" .Values.backup | nindent 16 }}
           volumes: {{- include "warren.backupVolume" .Values.backup | nindent 12 }}
+{{- if include "warren.createsBackupAccount" . }}
+---
+# For a cloud that gives credentials to service accounts: this one may delete backups, and the nodes' one need not.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ include "warren.backupAccount" . }}
+  labels: {{- include "warren.labels" . | nindent 4 }}
+  {{- with (.Values.backup.serviceAccount).annotations }}
+  annotations: {{- include "warren.texts" . | nindent 4 }}
+  {{- end }}
+automountServiceAccountToken: false
+{{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- if not .Values.cluster.existingSecret }}
+{{- if not (or .Values.cluster.existingSecret (include "warren.leavesClusterSecretToJob" .)) }}
 {{- $name := include "warren.clusterSecret" . }}
 {{- $stored := lookup "v1" "Secret" .Release.Namespace $name }}
 # The shared secret with which nodes authenticate each other.

@@ -1,4 +1,4 @@
-{{- if not .Values.auth.existingSecret }}
+{{- if not (or .Values.auth.existingSecret (include "warren.leavesLoginToJob" .)) }}
 {{- $name := include "warren.secret" . }}
 {{- $stored := lookup "v1" "Secret" .Release.Namespace $name }}
 apiVersion: v1

@@ -198,13 +198,7 @@ spec:
         {{- if include "warren.readsZone" . }}
         - name: warren-pod
           emptyDir: {}
-        - name: warren-api-access
-          projected:
-            sources:
-              - serviceAccountToken: {path: token, expirationSeconds: 600}
-              - configMap: {name: kube-root-ca.crt}
-              - downwardAPI:
-                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
+        {{- include "warren.apiAccessVolume" . | nindent 8 }}
         {{- end }}
         {{- if (.Values.restore).backup }}
         {{- include "warren.backupVolume" .Values.restore | nindent 8 }}
