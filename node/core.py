@@ -27,6 +27,7 @@ from node.control.alarms import propagate_alarms
 from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
 from node.control.leader_tasks import LeaderTaskRunner
+from node.control.memory_reports import MemoryReports
 from node.control.mqtt_cleanup import MqttCleanup
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.policy import MovePolicy
@@ -113,6 +114,8 @@ class NodeCore:
             host, self.metadata, self.queues, self.frontend.lag_control, relay=self.relay, postbox=postbox
         )
         self.usage_reports = UsageReports(host, self.shards, postbox)
+        self.memory_reports = MemoryReports(host, self.frontend.context.memory, postbox)
+        handlers[NoteKind.MEMORY] = self.memory_reports.receive
         handlers[NoteKind.USAGE] = self.usage_reports.receive
         handlers[NoteKind.STORED_BYTES] = self._quotas.receive
         handlers[NoteKind.FLOWS] = self._flows.receive_flows

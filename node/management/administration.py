@@ -20,9 +20,10 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.core import NodeCore
-from node.errors import AmqpError, PreconditionFailed
+from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.management.drain_watch import DrainWatch
 from node.management.ports import Caller, UnansweredError
+from node.session.flow_control import charges
 from node.session.queue_creation import arguments_command
 from node.session.token_scopes import Identity
 from node.system.cooperative import yield_if_due, yield_to_loop
@@ -78,9 +79,11 @@ class Administration:
 
     async def change(self, caller: Caller, text: str, command: Callable[[int], commands.Parts]) -> Any:
         try:
-            command(0)  # raises for what no command can carry, before anybody waits for a reply
+            parts = command(0)  # raises for what no command can carry, before anybody waits for a reply
         except UnicodeEncodeError:
             raise PreconditionFailed("a name or a text is not valid Unicode") from None
+        if (size_bytes := sum(map(len, parts))) > charges.SMALL_BYTES_MAX:
+            await self._admit(charges.SETTING.times(1, size_bytes))
         value = await self.submit(caller, text, METADATA_GROUP, command)
         if isinstance(value, AmqpError):
             raise value
@@ -89,11 +92,21 @@ class Administration:
         return value
 
     async def change_all(
-        self, caller: Caller, text: str, batch: Sequence[Callable[[int], commands.Parts]]
+        self,
+        caller: Caller,
+        text: str,
+        batch: Sequence[Callable[[int], commands.Parts]],
+        *,
+        is_growth: bool = False,
     ) -> list[Any]:
         logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
         replies: list[Any] = []
         for start in range(0, len(batch), SUBMIT_BATCH_MAX):
+            if is_growth:
+                done = f"; {start} of {len(batch)} changes are made, repeat the request for the rest"
+                await self._admit(
+                    charges.QUEUE.times(min(len(batch) - start, SUBMIT_BATCH_MAX)), done if start else ""
+                )
             pending = []
             for command in batch[start : start + SUBMIT_BATCH_MAX]:
                 pending.append(self._request(METADATA_GROUP, command, caller.name))
@@ -103,6 +116,14 @@ class Administration:
             [policy for reply in replies if isinstance(reply, PolicyChanged) for policy in reply.policies]
         )
         return replies
+
+    async def _admit(self, charge: charges.Charge, note: str = "") -> None:
+        """Raises ResourceError if the memory guard refuses the charge."""
+        guard = self._core.frontend.context.memory
+        waiter = _Waiter()
+        guard.when_due(charge, lambda: waiter.answered(guard.take(None, charge)))
+        if refusal := await waiter.future:
+            raise ResourceError(f"{refusal}{note}")
 
     async def change_queue(
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]

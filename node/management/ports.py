@@ -272,9 +272,17 @@ class AdminPort(Protocol):
         """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
 
     async def change_all(
-        self, caller: Caller, text: str, batch: Sequence[Callable[[int], tuple[bytes, ...]]]
+        self,
+        caller: Caller,
+        text: str,
+        batch: Sequence[Callable[[int], tuple[bytes, ...]]],
+        *,
+        is_growth: bool = False,
     ) -> list[Any]:
-        """Like `change` for many commands, in order. An AmqpError among the replies is returned, not raised."""
+        """Like `change` for many commands, in order. An AmqpError among the replies is returned, not raised.
+
+        With `is_growth`, each command is charged as a new queue. Raises ResourceError at the first that has no room.
+        """
 
     async def change_queue(
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]

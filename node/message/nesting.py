@@ -3,6 +3,9 @@
 from collections.abc import Iterator
 from typing import Any
 
+VALUE_BYTES = 160
+"""The most that a decoded value takes beside its text: its object, that of its name, and its place in a dict."""
+
 
 def is_deeper(value: Any, depth_max: int) -> bool:
     """Whether lists and dicts nest deeper than `depth_max`. A flat list has the depth 1."""
@@ -17,6 +20,17 @@ def has_more_values(value: Any, values_max: int) -> bool:
         if count > values_max:
             return True
     return False
+
+
+def decoded_bytes(value: Any) -> int:
+    """About how much memory a list or dict takes, with all that it holds."""
+    size_bytes = 0
+    for level in _levels(value):
+        for each in level:
+            members = [*each, *each.values()] if isinstance(each, dict) else each
+            texts = [len(member) for member in members if isinstance(member, (str, bytes))]
+            size_bytes += VALUE_BYTES * len(each) + sum(texts)
+    return size_bytes
 
 
 def _levels(value: Any) -> Iterator[list[Any]]:

@@ -39,6 +39,7 @@ class NoteKind(IntEnum):
     SUBSCRIBE = 4
     STORED_BYTES = 5
     USAGE = 6
+    MEMORY = 7
 
 
 NoteHandler = Callable[[int, int, Sequence[int]], None]

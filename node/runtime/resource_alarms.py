@@ -1,7 +1,7 @@
 """The disk and memory alarms of a node, and how it frees disk space while any node is low on it."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from cluster.host import Host
 from cluster.replication.envelope import Health
@@ -19,11 +19,22 @@ POLL_S = 0.25
 class ResourceAlarms:
     """Blocks publishers early enough that consuming and deleting, which write too, still work.
 
+    Args:
+        report_memory: gets the free bytes and the size of a reserve after each measurement.
+
     Attributes:
         disk, memory: the text of the alarm; None while it is off.
     """
 
-    def __init__(self, config: Config, host: Host, environment: Environment, writer: Writer) -> None:
+    def __init__(
+        self,
+        config: Config,
+        host: Host,
+        environment: Environment,
+        writer: Writer,
+        report_memory: Callable[[int, int], None],
+    ) -> None:
+        self._report_memory = report_memory
         self._free_bytes_min = config.disk_free_bytes_min
         self._host = host
         self._environment = environment
@@ -37,6 +48,7 @@ class ResourceAlarms:
         """Measure now, and then every `POLL_S`."""
         self.disk = disk_alarm(self._environment, self._free_bytes_min)
         self.memory = self._memory_alarm.poll()
+        self._report_memory(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
         shortage = Health.LOW_ON_DISK if self.disk else Health(0)
         self._host.shortage = shortage | Health.LOW_ON_MEMORY if self.memory else shortage
         self._timer = asyncio.get_running_loop().call_later(POLL_S, self.start)

@@ -110,7 +110,8 @@ class ClientSession(ClientConnection):
     # Flow control
 
     def charge(self, size_bytes: int) -> None:
-        self.context.pressure.charge(self, size_bytes)
+        """Count bytes that are no messages. An alarm blocks only a client that publishes: a consumer must go on."""
+        self.context.pressure.charge(self, size_bytes, may_block=False)
 
     def release(self, size_bytes: int) -> None:
         self.context.pressure.release(self, size_bytes)
@@ -153,6 +154,7 @@ class ClientSession(ClientConnection):
         self.stalled.clear()
         self.set_unread(0)
         self.context.pressure.remove(self)
+        self.context.memory.remove(self)
         self.context.throttles.remove(self)
         self.context.input_budget.remove(self)
         self.context.output_budget.remove(self)

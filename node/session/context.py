@@ -13,6 +13,7 @@ from node.session.events import EventPublisher
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.consumer_lag import LagControl
 from node.session.flow_control.input_budget import InputBudget
+from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
 from node.session.metadata_sync import MetadataSync
@@ -63,9 +64,9 @@ class SessionContext:
 
     __slots__ = (
         "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
-        "lag_control", "local_transient", "locator", "metadata_sync", "moves", "node", "options", "output_budget",
-        "outputs", "pressure", "queue_creator", "repair_waits", "requests", "stalled", "throttles", "timers",
-        "topics",
+        "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
+        "output_budget", "outputs", "pressure", "queue_creator", "repair_waits", "requests", "stalled", "throttles",
+        "timers", "topics",
     )  # fmt: skip
 
     def __init__(
@@ -82,6 +83,7 @@ class SessionContext:
         self.pressure = BackPressure(
             options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs
         )
+        self.memory = MemoryGuard(self.pressure, self.requests)
         self.throttles = Throttles(node, sessions, self.pressure, self.timers)
         self.metadata_sync = MetadataSync(node, self.timers, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user

@@ -22,8 +22,9 @@ from node.session.connection_limits import count_open
 from node.session.context import SessionContext, SessionOptions
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.events import OnBehalf
+from node.session.flow_control import charges
 from node.session.flow_control.unlimited_prefetch import UnlimitedWindows
-from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, QueueMoved, Write
+from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, QueueMoved, RequestRefused, Write
 from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
@@ -88,7 +89,9 @@ class Frontend:
             self._context, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
         session.local = local
-        if (self._is_cut_off or self.is_draining) and not session.is_internal:
+        if refusal := self._context.memory.take(session, charges.CONNECTION):
+            self._context.outputs.append(RequestRefused(conn, refusal))
+        if refusal or ((self._is_cut_off or self.is_draining) and not session.is_internal):
             # Before the handshake: some clients take an end during the login for a wrong password, and give up.
             self.disconnect(conn)
             self._context.outputs.append(Close(conn))
@@ -185,6 +188,7 @@ class Frontend:
     def tick(self) -> None:
         """Run timeouts, timers and batched work. Call this a few times a second."""
         self._context.requests.expire()
+        self._context.memory.tick()
         self._unlimited_windows.tick()
         self._context.consumers.tick()
         self._context.locator.tick()
@@ -211,6 +215,7 @@ class Frontend:
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record this node's own alarms. Each change is published as an event."""
+        self._context.memory.set_alarm(is_low_here=memory)
         self._context.events.set_alarms(disk=disk, memory=memory)
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:

@@ -46,8 +46,12 @@ class Sequencer(ABC, Generic[Event]):
             self._dispatch(event)
             return
         if not self._overtakes(event):
-            self.session.charge(EVENT_BYTES)
+            self.session.charge(self._waiting_bytes(event))
             self._waiting.append(event)
+
+    def _waiting_bytes(self, _event: Event) -> int:
+        """What an event is charged while it waits."""
+        return EVENT_BYTES
 
     @abstractmethod
     def _overtakes(self, event: Event) -> bool:
@@ -75,7 +79,7 @@ class Sequencer(ABC, Generic[Event]):
         """Resume the running script, then execute the waiting events."""
         self._step(value)
         while self._waiting and self._script is None:
-            self.session.release(EVENT_BYTES)
+            self.session.release(self._waiting_bytes(self._waiting[0]))
             self._dispatch(self._waiting.popleft())
 
     @abstractmethod
@@ -91,7 +95,7 @@ class Sequencer(ABC, Generic[Event]):
             self._drop_script()
         dropped = list(self._waiting)
         self._waiting.clear()
-        self.session.release(EVENT_BYTES * len(dropped))
+        self.session.release(sum(map(self._waiting_bytes, dropped)))
         return dropped
 
     def _step(self, value: object) -> None:

@@ -1,6 +1,6 @@
 """The memory of this process: its limits, the memory alarm, GC tuning, and returning free pages to the kernel.
 
-During the alarm, the node blocks publishers and refuses declarations.
+During the alarm, the node blocks publishers, and the memory guard refuses what would make it keep more.
 """
 
 import contextlib
@@ -32,6 +32,11 @@ ALARM_SHARE = 0.8
 """The alarm begins when this share of a limit is in use. The rest is for consumers, checkpoints and snapshots."""
 CLEAR_SHARE = 0.75
 """The alarm ends below this share."""
+ROOM_SHARE = 0.85
+"""The memory guard admits requests up to this share. It is above that of the alarm, which explains the refusals."""
+RESERVE_SHARE = 0.025
+RESERVE_BYTES_MIN = 4 << 20
+"""Of each reserve of the memory guard."""
 REUSABLE_SHARE = 0.1
 """Free memory that Python keeps counts as free up to this share of a limit, because only small objects can reuse it."""
 RECLAIM_INTERVAL_S = 2.0
@@ -88,6 +93,9 @@ class MemoryAlarm:
     Args:
         limit_bytes: the resident memory that the node may count on. RLIMIT_DATA and RLIMIT_AS count in any case.
         usage, reclaim, process_limit, clock: replaced in tests.
+
+    Attributes:
+        free_bytes, reserve_bytes: for the memory guard, as of the last poll.
     """
 
     def __init__(
@@ -107,6 +115,8 @@ class MemoryAlarm:
         self._reclaim_at_s = 0.0
         self._reusable = Reusable()
         self._text: str | None = None
+        self.free_bytes = 0
+        self.reserve_bytes = RESERVE_BYTES_MIN
 
     def poll(self) -> str | None:
         """Return the text of the alarm, or None if there is enough memory. Call it a few times a second."""
@@ -124,7 +134,7 @@ class MemoryAlarm:
         return self._text
 
     def _excess(self, share: float, reusable: Reusable) -> str | None:
-        """Describe the first limit of which more than `share` is in use."""
+        """Measure, and describe the first limit of which more than `share` is in use."""
         used = self._usage()
         data_max, space_max = map(self._process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS))
         # Nearly all of the address space is LMDB's map of its file. The share is of the rest.
@@ -134,12 +144,19 @@ class MemoryAlarm:
             ("that RLIMIT_DATA allows", used.data - reusable.heap, data_max),
             ("that RLIMIT_AS leaves", used.data - reusable.heap, space_max and max(space_max - mapped, 1)),
         )
-        for name, taken, limit in gauges:
-            in_use = taken - min(reusable.objects, int(limit * REUSABLE_SHARE))
-            if limit and in_use > limit * share:
+        levels = [
+            (name, taken - min(reusable.objects, int(limit * REUSABLE_SHARE)), limit)
+            for name, taken, limit in gauges
+            if limit
+        ]
+        self.free_bytes = max(min([int(limit * ROOM_SHARE) - in_use for _, in_use, limit in levels]), 0)
+        self.reserve_bytes = max(int(min([limit for *_, limit in levels]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
+        for name, in_use, limit in levels:
+            if in_use > limit * share:
                 return (
                     f"{in_use >> 20} MiB of memory are in use, of the {limit >> 20} MiB {name}; "
-                    "consume or purge messages, delete queues or bindings, or give the node more memory"
+                    "consume or purge messages, delete queues, bindings, MQTT sessions or retained messages, "
+                    "close connections, or give the node more memory"
                 )
         return None
 

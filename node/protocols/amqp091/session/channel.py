@@ -13,6 +13,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues import commands
 from node.errors import AmqpError, HardError, InternalError, NotFound
+from node.message.nesting import decoded_bytes
 from node.protocols.amqp091.connection.events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.protocols.amqp091.session.events import consumer_deleted
 from node.protocols.amqp091.wire import codec
@@ -25,6 +26,7 @@ from node.protocols.amqp091.wire.methods import (
 )
 from node.session.counters import Traffic
 from node.session.delivery.delivery_times import DeliveryTimes
+from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
 from node.session.pending_requests import Callback
 from node.session.publishing.publish import publish
@@ -178,7 +180,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         self._drop_script()
         for event in self._waiting:
             burst_bytes = charged_bytes(event.runs) if type(event) is Publish else 0
-            self.session.release(EVENT_BYTES + burst_bytes)
+            self.session.release(self._waiting_bytes(event) + burst_bytes)
         self._waiting.clear()
         self.session.release(self._held_bytes)
         self._held_bytes = 0
@@ -196,6 +198,7 @@ class ChannelSession(Sequencer[ChannelEvent]):
         leaving: dict[int, list[bytes]] = {}  # by group
         for consumer in self.consumers.values():
             consumer.end()
+            self._release_consumer(consumer)
             consumer_deleted(session, self.id, consumer, self.holders)
             leaving.setdefault(consumer.group, []).extend(consumer.leaving())
         self.consumers.clear()
@@ -318,9 +321,15 @@ class ChannelSession(Sequencer[ChannelEvent]):
         consumer.end()
         if self.consumers.get(consumer.tag) is consumer:
             del self.consumers[consumer.tag]
+            self._release_consumer(consumer)
             consumer_deleted(self.session, self.id, consumer, self.holders)
             if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
                 self.reply_consumer = None
+
+    def _release_consumer(self, consumer: "ClientConsumer") -> None:
+        method = self.holders[consumer.id].consume_method
+        charge = charges.CONSUMER.with_table(method and method.arguments)
+        self.session.context.memory.release(self.session, charge)
 
     def write_slice(self, group: int, piece: "Slice", head: bytes, tail: bytes, holder: int) -> None:
         """Frame and send a slice. `holder` is the id that holds its messages until they are settled; 0: no-ack."""
@@ -441,6 +450,10 @@ class ChannelSession(Sequencer[ChannelEvent]):
                 self._waiting.append(event)
             else:
                 self.session.release(EVENT_BYTES)
+
+    def _waiting_bytes(self, event: ChannelEvent) -> int:
+        arguments = getattr(event.method, "arguments", None) if type(event) is Request else None
+        return EVENT_BYTES + decoded_bytes(arguments) if arguments else EVENT_BYTES
 
     def _overtakes(self, event: ChannelEvent) -> bool:
         if self._awaits_move and type(event) is Settle:

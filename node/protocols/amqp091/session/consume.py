@@ -7,7 +7,7 @@ from cluster.ports import LostEntry, RepairPending
 from node.broker.effects import GetResult, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues import commands
-from node.errors import AmqpNotImplemented, NotAllowed, PreconditionFailed, ResourceLocked
+from node.errors import AmqpNotImplemented, NotAllowed, PreconditionFailed, ResourceError, ResourceLocked
 from node.message.field_types import type_name
 from node.protocols.amqp091.connection.events import Disposition
 from node.protocols.amqp091.session import reply_queue
@@ -22,6 +22,7 @@ from node.session.delivery.consumer import ClientConsumer, window_of
 from node.session.delivery.getter import Getter
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.direct_reply import QUEUE as REPLY_QUEUE
+from node.session.flow_control import charges
 from node.session.sequencer import Script
 
 if TYPE_CHECKING:
@@ -72,6 +73,9 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     tag = method.consumer_tag or generate_name(session, CONSUMER_TAG_PREFIX)
     if tag in channel.consumers:
         raise NotAllowed(f"attempt to reuse consumer tag '{tag}'")
+    charge = charges.CONSUMER.with_table(method.arguments)
+    if refusal := (yield from session.context.memory.admit(channel, charge)):
+        raise ResourceError(refusal)
     if name == REPLY_QUEUE:
         group, uid = reply_queue.open_queue(channel, method, tag)
         priority = 0

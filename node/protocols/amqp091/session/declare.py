@@ -5,7 +5,7 @@ declaration (node/broker/metadata/declare_checks.py), and it is answered when th
 uses the queue creates it in its group, just before the command that uses it. A deletion goes to the group of
 the queue first, because only that group knows whether the queue is empty or in use.
 
-Every node keeps the whole topology in memory. So while any node is low on memory, nothing new is declared or bound.
+Every node keeps the whole topology in memory. So what is new is charged to the memory guard first.
 """
 
 from collections.abc import Callable, Generator
@@ -35,6 +35,7 @@ from node.protocols.amqp091.session.lookup import (
 from node.protocols.amqp091.wire import methods
 from node.session.access_control import check_access, check_events, check_topic
 from node.session.direct_reply import QUEUE as REPLY_QUEUE
+from node.session.flow_control import charges
 from node.session.sequencer import Script
 
 if TYPE_CHECKING:
@@ -64,7 +65,9 @@ def exchange_declare(channel: "ChannelSession", method: methods.ExchangeDeclare)
             check_access(session, "read", "exchange", name)
             check_access(session, "write", "exchange", alternate)
         yield from _check_memory(
-            channel, "exchange", lambda: session.node.metadata.topology.exchange(session.vhost, name)
+            channel,
+            charges.EXCHANGE.with_table(method.arguments),
+            lambda: session.node.metadata.topology.exchange(session.vhost, name),
         )
         command = changes.declare_exchange(
             channel.request(METADATA_GROUP),
@@ -130,7 +133,9 @@ def queue_declare(channel: "ChannelSession", method: methods.QueueDeclare) -> Sc
         check_access(session, "configure", "queue", name)
         _check_dead_letters(session, name, method.arguments)
         yield from _check_memory(
-            channel, "queue", lambda: session.node.metadata.topology.queue(session.vhost, name)
+            channel,
+            charges.QUEUE.with_table(method.arguments),
+            lambda: session.node.metadata.topology.queue(session.vhost, name),
         )
         record, state = yield from _declare(channel, method, name, is_server_named=is_server_named)
         session.context.counters.churn.queue_declared += 1
@@ -206,17 +211,14 @@ def _check_dead_letters(session: "ClientSession", name: str, arguments: "Table")
 
 
 def _check_memory(
-    channel: "ChannelSession", kind: str, find: Callable[[], object]
+    channel: "ChannelSession", charge: charges.Charge, find: Callable[[], object]
 ) -> Generator[None, Any, None]:
-    """Raise 506 if a node is low on memory and `find` finds nothing. Consumers declare again what exists."""
-    if not channel.session.context.pressure.is_low_on_memory or find():
+    """Raise 506 if `find` finds nothing, and there is no memory for it. Consumers declare again what exists."""
+    if find() or not (refusal := (yield from channel.session.context.memory.admit(channel, charge))):
         return
     yield from await_metadata(channel)  # another node may have declared it a moment ago
     if not find():
-        raise ResourceError(
-            f"low on memory: no new {kind} until the memory alarm ends; "
-            "consume or purge messages, or delete queues or bindings"
-        )
+        raise ResourceError(refusal)
 
 
 def _declare(
@@ -285,7 +287,7 @@ def _bind_exchange(
         check_events(session, source)
         yield from _check_memory(
             channel,
-            "binding",
+            charges.BINDING.with_table(method.arguments),
             lambda: session.node.metadata.topology.has_binding(
                 session.vhost, source, (True, destination, method.routing_key, encode_table(method.arguments))
             ),
@@ -310,7 +312,7 @@ def _bind_queue(
         check_events(session, exchange)
         yield from _check_memory(
             channel,
-            "binding",
+            charges.BINDING.with_table(method.arguments),
             lambda: session.node.metadata.topology.has_binding(
                 session.vhost, exchange, (False, queue, routing_key, encode_table(method.arguments))
             ),

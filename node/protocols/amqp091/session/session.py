@@ -12,7 +12,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
-from node.errors import AmqpError, CommandInvalid, InternalError, NotAllowed
+from node.errors import AmqpError, CommandInvalid, InternalError, NotAllowed, ResourceError
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
     ChannelClosed,
@@ -45,6 +45,7 @@ from node.protocols.amqp091.wire.methods import (
 from node.session import client_events, connection_limits
 from node.session.access_control import vhost_error
 from node.session.client import ClientSession
+from node.session.flow_control import charges
 from node.session.flow_control.accounting import charged_bytes
 from node.session.pending_requests import Callback
 from node.session.ports import NOT_LOOPBACK, CheckLogin, Fault, LoginRefused
@@ -219,6 +220,7 @@ class AmqpSession(ClientSession):
         if self.channels.pop(channel.id, None) is None:
             return
         self.context.count_channel(self.user, -1)
+        self.context.memory.release(self, charges.CHANNEL)
         self.context.counters.churn.channel_closed += 1
         self.context.counters.publishers -= channel.traffic.publish > 0
         channel.free(is_awaited=False)
@@ -289,8 +291,12 @@ class AmqpSession(ClientSession):
 
     def _open_channel(self, event: ChannelOpened) -> None:
         limits = self.node.metadata.limits.of(Scope.USER, self.user)
+        error: AmqpError | None = None
         if is_reached(limits, CHANNELS, self.context.channel_counts.get(self.user, 0)):
             error = too_many_channels(self.user, limits[CHANNELS])
+        elif refusal := self.context.memory.take(self, charges.CHANNEL):
+            error = ResourceError(refusal)
+        if error is not None:
             error.class_id, error.method_id = ChannelOpen.class_id, ChannelOpen.method_id
             self.fail(error)
             return
@@ -311,6 +317,9 @@ class AmqpSession(ClientSession):
         self.user = user
         if self._violates_loopback() and not (self.context.options.takes_tokens and is_token(password)):
             self._refuse(NOT_LOOPBACK)
+            return
+        if refusal := self.context.memory.take(self, charges.LOGIN.with_table(self.amqp.client_properties)):
+            self.fail(ResourceError(refusal))
             return
         check = CheckLogin(self.conn, mechanism, user, password, self.host)
         self.context.metadata_sync.wait(self, lambda: self.context.outputs.append(check))

@@ -63,16 +63,18 @@ class Connection:
     Attributes:
         version: 3 for 3.1, 4 for 3.1.1, or 5; 0 before CONNECT.
         keep_alive_s, receive_maximum: the client's.
+        new_alias_bytes: by how much the topics of the client's aliases have grown. The session resets it.
         reading_paused: the node does not read the socket, so the client's silence does not count.
     """
 
     __slots__ = (
         "_aliases", "_buffer", "_chunks", "_is_kept", "_needed_bytes", "_options", "_packet_bytes_max", "_since_ms",
-        "_state", "_topics", "_wants_reasons", "keep_alive_s", "reading_paused", "receive_maximum", "version",
+        "_state", "_topics", "_wants_reasons", "keep_alive_s", "new_alias_bytes", "reading_paused", "receive_maximum",
+        "version",
     )  # fmt: skip
 
     def __init__(self, options: MqttOptions, now_ms: int) -> None:
-        self.version = self.keep_alive_s = 0
+        self.version = self.keep_alive_s = self.new_alias_bytes = 0
         self.receive_maximum = 0xFFFF
         self.reading_paused = False
         self._options = options
@@ -385,6 +387,8 @@ class Connection:
         if alias:
             if self._topics is None:
                 self._topics = {}
+            if header.topic:
+                self.new_alias_bytes += max(len(header.topic) - len(self._topics.get(alias, "")), 0)
             header = resolve_alias(header, alias, self._topics)
         if header.expiry_s >= 0:
             header = Header(*header[:5], wall_ms)

@@ -18,6 +18,7 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.stats import protocol_of
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events
+from node.session.flow_control import charges
 from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
@@ -33,11 +34,17 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
     node, service = session.node, session.service
     session.client_id = packet.client_id or f"warren-{node.random_bytes(ASSIGNED_ID_BYTES).hex()}"
     session.expiry_s = min(packet.session_expiry_s, service.options.session_expiry_s_max)
+    size_bytes = _size_of(packet)
+    login_bytes = size_bytes + len(packet.user or "") + len(packet.password or b"")
+    if refusal := session.context.memory.take(session, charges.LOGIN.plus(login_bytes)):
+        raise Refusal(Reason.SERVER_BUSY, refusal)  # it may not wait: it holds all this already
     vhost = yield from login.log_in(session, packet)
     yield from _await_shards(session, vhost)
     login.check_vhost(session, vhost)
     if packet.will is not None and (error := publish_error(session, vhost, packet.will.header.topic)):
         raise Refusal(Reason.NOT_AUTHORIZED, f"its will: {error}")
+    charge = charges.SESSION if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SESSION
+    yield from session.admit(charge.times(1, size_bytes))
     _open_session(session, vhost, packet)
     opened = yield
     if opened is Rejection.OTHER_USER:
@@ -48,9 +55,8 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
     session.is_kept = opened.is_present or session.expiry_s > 0
     if opened.is_present:
         yield from _resume(session, opened)
-    elif session.is_kept and session.context.pressure.is_low_on_memory:
-        session.expiry_s, session.has_will = 0, False
-        raise Refusal(Reason.SERVER_BUSY, "low on memory: no new kept sessions until the alarm ends")
+    elif session.is_kept:
+        yield from _admit_kept(session)
     if opened.has_will_pending:  # the old will must come before what the client publishes now
         uid = node.metadata.vhosts.uid_of(vhost)
         node.submit(
@@ -59,6 +65,20 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
         yield
     if not session.mqtt.closing:
         yield from _accept(session, packet, opened)
+
+
+def _size_of(packet: "Connect") -> int:
+    """What the home shard keeps of it."""
+    will = packet.will
+    will_bytes = len(will.header.topic) + len(will.header.properties) + len(will.payload) if will else 0
+    return len(packet.client_id) + will_bytes
+
+
+def _admit_kept(session: "MqttSession") -> "Script":
+    """Only the home shard knows that a session is new. If it is refused, it ends with its connection."""
+    expiry_s, session.expiry_s, session.has_will = session.expiry_s, 0, False
+    yield from session.admit(charges.KEPT_SESSION)
+    session.expiry_s, session.has_will = expiry_s, True
 
 
 def _await_shards(session: "MqttSession", vhost: str) -> "Script":

@@ -22,7 +22,6 @@ from node.protocols.mqtt.connection.events import (
     Unsubscribe,
 )
 from node.protocols.mqtt.session import connecting, stats
-from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.publishing.batch import Batch
@@ -35,6 +34,8 @@ from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events
 from node.session.client import ClientSession
+from node.session.flow_control import charges
+from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Callback
 from node.session.ports import Fault, LoginRefused, RequestRefused
 from node.session.sequencer import Script, Sequencer
@@ -174,6 +175,9 @@ class MqttSession(ClientSession):
         events = mqtt.receive_data(data, self.node.now_ms(), self.service.node.cluster_ms())
         if mqtt.partial_bytes != self.partial_bytes and not self.ended:
             self.context.input_budget.reserve(self, mqtt.partial_bytes)
+        if mqtt.new_alias_bytes:
+            self.context.memory.pace(self, charges.ALIAS.plus(mqtt.new_alias_bytes))
+            mqtt.new_alias_bytes = 0
         if events:
             self._handle(events)
         if mqtt.has_output:
@@ -205,17 +209,15 @@ class MqttSession(ClientSession):
     def _submit(self, batch: Batch | None) -> None:
         if batch is not None and not self.ended:
             self.context.pressure.charge(self, batch.size_bytes)
+            if batch.has_retained:
+                self.context.memory.pace(self, charges.RETAINED.times(len(batch.runs), batch.size_bytes))
             self.script.handle(batch)
 
     def _in_order(self, start: Callable[[], Script | None], count: int, filters: Iterable[str] = ()) -> None:
         """Run a request with `count` filters or packet ids behind the earlier ones."""
-        task = Task(start, count * MESSAGE_BYTES + sum(map(len, filters)))
+        task = Task(start, count * EVENT_BYTES + sum(map(len, filters)))
         self.charge(task.size_bytes)
         self.script.handle(task)
-
-    def charge(self, size_bytes: int) -> None:
-        """An alarm blocks only a client that publishes. A subscriber must go on, and empty its queue."""
-        self.context.pressure.charge(self, size_bytes, may_block=False)
 
     def _acknowledged(self, acks: Acks) -> None:
         outbound = self.outbound
@@ -287,6 +289,11 @@ class MqttSession(ClientSession):
     def request(self, group: int) -> int:
         """Open a request of the running script."""
         return self.script.request(group, has_deadline=False)
+
+    def admit(self, charge: charges.Charge) -> Script:
+        """Charge the running script for memory. A refusal ends the connection, so that the client tries again."""
+        if refusal := (yield from self.context.memory.admit(self.script, charge)):
+            raise Refusal(Reason.SERVER_BUSY, refusal)
 
     def request_home(self, then: Callable[[], None]) -> int:
         """Open a request to the home shard beside the scripts. `then` runs if this is still the session's owner."""

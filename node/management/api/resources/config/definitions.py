@@ -5,7 +5,6 @@ from typing import Annotated, Any
 from pydantic import WithJsonSchema
 
 from node.broker.version import Behaviour
-from node.errors import ResourceError
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, takes
 from node.management.api.request import ApiRequest, Tag
@@ -88,14 +87,13 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
         raise errors.bad_request(str(error)) from None
     if request.params(ImportParams).dry_run:
         return plan.show()
-    if request.node.core.frontend.is_low_on_memory and any(
-        step.section.name in GROWING for step in plan.steps
-    ):
-        raise ResourceError("low on memory: no new queues, exchanges or bindings until the memory alarm ends")
+    is_growth = any(step.section.name in GROWING for step in plan.steps)
     await request.require(await plan.version())
     text = f"definitions: {len(plan.steps)} entities"
     refused = await run_import(
-        plan, lambda commands: request.node.changes.change_all(request.caller, text, commands), LOGGED_MAX
+        plan,
+        lambda commands: request.node.changes.change_all(request.caller, text, commands, is_growth=is_growth),
+        LOGGED_MAX,
     )
     for entities in (plan.steps, *request.content.values()):
         if isinstance(entities, list):

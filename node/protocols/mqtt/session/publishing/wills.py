@@ -5,7 +5,6 @@ sends again whatever is not marked as done, and a leader that was deposed may fi
 """
 
 from collections.abc import Iterable, Iterator
-from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.types import METADATA_GROUP
@@ -13,6 +12,7 @@ from node.broker.effects import Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.protocols.mqtt.records import pack_records, unpack_records
+from node.protocols.mqtt.session.pages import pages
 from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.retained import store_command
 from node.session.moving_queues import QueueMoving
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 
 BATCH_WILLS_MAX: Final = 128
 """Wills of a shard in flight. When a node dies, those of all its clients are due at once."""
+BATCH_BYTES_MAX: Final = 128 << 10
+"""The same in bytes. Each is copied several times on its way, and a node may lead all shards."""
 RETRY_MS: Final = 100
 SHARD_SOURCE: Final = commands.NUMBERED | 1 << 61
 """With a shard's number, the source of its wills. It is above the uid of every queue."""
@@ -124,6 +126,11 @@ class _Batch:
 
     def abandoned(self) -> None:
         self.retry_ms = self._service.node.now_ms() + RETRY_MS
+        self._steps = iter(())  # they refer to this batch, and would keep its wills in memory
+
+
+def _size_of(will: "DueWill") -> int:
+    return len(will.record)
 
 
 class WillSender:
@@ -137,5 +144,5 @@ class WillSender:
         last = self._batches.get(shard)
         if last is not None and (last.retry_ms is None or self._service.node.now_ms() < last.retry_ms):
             return
-        if wills := list(islice(due, BATCH_WILLS_MAX)):
+        if wills := next(pages(due, _size_of, BATCH_WILLS_MAX, BATCH_BYTES_MAX), None):
             self._batches[shard] = _Batch(self._service, shard, wills)

@@ -8,6 +8,7 @@ from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
+from node.session.flow_control import charges
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.session.session import MqttSession
@@ -21,6 +22,11 @@ class CleanSubscriptions(Subscriptions):
         super().__init__(session)
         self.backlog = Backlog(session.outbound)
         self._replay: Replay | None = None  # of the SUBSCRIBE that is not acknowledged yet
+
+    def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
+        """A shared subscription is charged as a consumer, when the session joins it."""
+        own = [each for each in filters if not is_shared(each)]
+        return charges.FILTER.times(len(own), sum(map(len, own)))
 
     def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
         session = self.session
@@ -40,6 +46,7 @@ class CleanSubscriptions(Subscriptions):
 
     def _remove(self, removed: Sequence[str]) -> "Script":
         self._drop(removed)
+        self.session.context.memory.release(self.session, self._charge_of(removed))
         yield from ()
 
     def _drop(self, removed: Sequence[str]) -> None:

@@ -7,12 +7,12 @@ every message from a peer that lacks its table. So a peer that has just started 
 
 import json
 from collections.abc import Callable, Iterator
-from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.types import transient_group_of
 from node.broker.queues.commands.mqtt import announce
 from node.broker.topics.filter_trie import FilterTrie
+from node.protocols.mqtt.session.pages import pages
 from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from node.session.context import SessionContext
 
 PAGE_FILTERS_MAX: Final = 2_000
-"""A peer gets one such page of the table in a tick."""
+PAGE_SIZE_MAX: Final = 256 << 10
+"""Filters in one announcement, and their characters. A peer gets one such page of the table in a tick."""
 
 Change = tuple[str, str, bool]
 """A vhost, a filter, and whether the node wants it now."""
@@ -41,6 +42,14 @@ class Announcement(NamedTuple):
     is_first: bool = False
     is_last: bool = False
     revision: int = 0
+
+
+def _size_of(change: Change) -> int:
+    return len(change[0]) + len(change[1])
+
+
+def _paged(changes: list[Change]) -> Iterator[list[Change]]:
+    return pages(changes, _size_of, PAGE_FILTERS_MAX, PAGE_SIZE_MAX)
 
 
 class _Round:
@@ -72,7 +81,7 @@ class Interest:
         self._round = _Round()
         self._in_flight: dict[_Round, None] = {}
         self._followers: dict[int, int] = {}  # the boot epochs of the peers that get the changes
-        self._pages: dict[int, Iterator[tuple[str, str]]] = {}  # what each of them still lacks of the table
+        self._pages: dict[int, Iterator[list[Change]]] = {}  # what each of them still lacks of the table
         self._tables: dict[int, int] = {}  # by peer, the join to which its table here belongs
         self._incomplete: dict[int, None] = {}
 
@@ -102,8 +111,11 @@ class Interest:
         changes = [(*key, is_wanted) for key, is_wanted in sent.changes.items()]
         if changes or sent.revision or self._in_flight:  # a filter of an earlier round may be what is awaited
             sent.awaited = dict.fromkeys(self._followers)
+        *earlier, last = list(_paged(changes)) or [[]]
         for peer in list(sent.awaited):
-            news = Announcement(self.join_uid, changes, revision=sent.revision)
+            for page in earlier:
+                self._announce(peer, Announcement(self.join_uid, page), None)
+            news = Announcement(self.join_uid, last, revision=sent.revision)
             self._announce(peer, news, lambda _, peer=peer: self._arrived(sent, peer))  # type: ignore[misc]  # a default
         self._in_flight[sent] = None
         self._arrived(sent, 0)
@@ -132,17 +144,21 @@ class Interest:
             if peer not in self._followers:
                 self._followers[peer] = boot
                 table = [
-                    (vhost, each) for vhost, trie in self._topics.local.items() for each in trie.filters()
+                    (vhost, each, True)
+                    for vhost, trie in self._topics.local.items()
+                    for each in trie.filters()
                 ]
-                self._pages[peer] = iter(table)
+                self._pages[peer] = _paged(table)
                 self._send_page(peer, is_first=True)
 
     def _send_page(self, peer: int, *, is_first: bool = False) -> None:
-        page, local = list(islice(self._pages[peer], PAGE_FILTERS_MAX)), self._topics.local
-        is_last = len(page) < PAGE_FILTERS_MAX
+        page, local = next(self._pages[peer], []), self._topics.local
+        is_last = len(page) < PAGE_FILTERS_MAX and sum(map(_size_of, page)) < PAGE_SIZE_MAX
         if is_last:
             del self._pages[peer]
-        changes = [(vhost, each, True) for vhost, each in page if vhost in local and local[vhost].get(each)]
+        changes = [
+            (vhost, each, True) for vhost, each, _ in page if vhost in local and local[vhost].get(each)
+        ]
         self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last), None)
 
     def _announce(self, peer: int, news: Announcement, done: Callable[[object], None] | None) -> None:

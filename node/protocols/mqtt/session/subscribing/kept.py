@@ -20,6 +20,7 @@ from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.flow_control import charges
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.session.session import MqttSession
@@ -100,6 +101,9 @@ class KeptSubscriptions(Subscriptions):
         if not self.queue_uid:
             yield from self._commit({}, ())
 
+    def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
+        return charges.KEPT_FILTER.times(len(filters), sum(map(len, filters)))
+
     def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
         if not added:
             return
@@ -107,10 +111,6 @@ class KeptSubscriptions(Subscriptions):
             self._consumer.is_held = True
         known = self.session.node.metadata.mqtt.queue(self.queue_uid)
         is_new = known is None or any(known.filters.get(key) != value for key, value in added.items())
-        if is_new and self.session.context.pressure.is_low_on_memory:
-            raise Refusal(
-                Reason.SERVER_BUSY, "low on memory: no new filters of kept sessions until the alarm ends"
-            )
         if is_new and self._consumer is not None:
             yield from self._pin_qos(self._consumer, self._consumer.removed_qos)
         # An UNSUBSCRIBE of an earlier connection may be on its way, until a write of this one makes it void.

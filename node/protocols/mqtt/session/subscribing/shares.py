@@ -13,6 +13,7 @@ from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.share_consumer import ShareConsumer
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.flow_control import charges
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -39,6 +40,9 @@ class Shares:
         if share in self.by_filter:
             self.by_filter[share].subscription = subscription
             return
+        yield from session.admit(charges.CONSUMER.times(1, len(share)))
+        if session.node.metadata.topology.queue(session.vhost, share_queue_name(share)) is None:
+            yield from session.admit(charges.QUEUE.times(1, len(share)))
         while share not in self.by_filter:
             record = yield from self._declare(share)
             consumer = ShareConsumer(session.outbound, record, self._on_cancel, subscription, self.groups)
@@ -84,6 +88,7 @@ class Shares:
         session, consumer = self._session, self.by_filter.pop(share, None)
         if consumer is not None:
             consumer.end()
+            session.context.memory.release(session, charges.CONSUMER.times(1, len(share)))
             session.node.submit(consumer.group, consumer.detaching(session.request(consumer.group)))
             yield
             session.service.queue_expiry.suspect(consumer.uid)

@@ -18,6 +18,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 if TYPE_CHECKING:
     from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe
     from node.protocols.mqtt.session.session import MqttSession
+    from node.session.flow_control.charges import Charge
     from node.session.sequencer import Script
 
 ALWAYS, IF_NEW = 0, 1
@@ -48,6 +49,9 @@ class Subscriptions(ABC):
         self._shares: Shares | None = None
 
     def subscribe(self, packet: "Subscribe") -> "Script":
+        charge = self._charge_of([each.filter for each in packet.requests if each.filter not in self.filters])
+        if charge.size_bytes:
+            yield from self.session.admit(charge)
         added: dict[str, Subscription] = {}
         retained: list[tuple[str, Subscription]] = []
         reasons = [
@@ -135,6 +139,10 @@ class Subscriptions(ABC):
         self.begin()
         self.session.mqtt.send_unsuback(packet.packet_id, reasons)
         self.session.touch()
+
+    @abstractmethod
+    def _charge_of(self, filters: Sequence[str]) -> "Charge":
+        """The memory that these filters take."""
 
     @abstractmethod
     def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":

@@ -1,0 +1,36 @@
+"""Tells the memory guards of all nodes how much room this one has: each keeps what the clients of the others cause."""
+
+from collections.abc import Sequence
+
+from cluster.host import Host
+from cluster.replication import version
+from cluster.types import METADATA_GROUP
+from node.relay.endpoint import NoteKind
+from node.relay.postbox import Postbox
+from node.session.flow_control.memory_guard import MemoryGuard, Room
+
+
+class MemoryReports:
+    """A peer of an older release reports nothing. It is taken to have as much room as this node."""
+
+    def __init__(self, host: Host, guard: MemoryGuard, postbox: Postbox) -> None:
+        self._host = host
+        self._guard = guard
+        self._postbox = postbox
+        self._rooms: dict[int, Room] = {}
+
+    def report(self, free_bytes: int, reserve_bytes: int) -> None:
+        """Call this after each measurement. Nodes that join or leave do not count, as for the alarm."""
+        host, own = self._host, Room(free_bytes, reserve_bytes)
+        contacts = [node for node in host.failure_detector.contacts if node in host.peers]
+        self._rooms = {node: self._rooms[node] for node in contacts if node in self._rooms}
+        self._guard.set_rooms(
+            own, [self._rooms.get(node, own) for node in contacts if host.peers[node].is_active]
+        )
+        if host.groups[METADATA_GROUP].version >= version.RELAY:
+            for node in contacts:
+                self._postbox.put(node, METADATA_GROUP, NoteKind.MEMORY, list(own))
+
+    def receive(self, node: int, _group: int, numbers: Sequence[int]) -> None:
+        free_bytes, reserve_bytes, *_ = numbers
+        self._rooms[node] = Room(free_bytes, reserve_bytes)

@@ -1,0 +1,66 @@
+"""What the things that clients make a node keep are charged (`memory_guard.py`), whatever the protocol.
+
+The sizes are about twice what was measured, because a checkpoint or a peer message makes a copy for a while.
+"""
+
+from enum import Enum, auto
+from typing import Any, Final, NamedTuple
+
+from node.message.nesting import decoded_bytes
+
+COPIES: Final = 4
+"""Of a name or a payload that is replicated: in the request, the log, the state and the checkpoint."""
+
+
+class Need(Enum):
+    """What becomes of a charge during a memory alarm."""
+
+    ESSENTIAL = auto()  # consumers need it to empty their queues, so it has a reserve
+    OPTIONAL = auto()  # it ends with its connection, and has a reserve of its own
+    GROWTH = auto()  # it is refused
+
+
+class Charge(NamedTuple):
+    """Memory that a request takes for longer than it runs.
+
+    Args:
+        what: a noun for the text of a refusal.
+        is_shared: other nodes keep it too.
+    """
+
+    what: str
+    need: Need
+    size_bytes: int
+    is_shared: bool = True
+
+    def plus(self, size_bytes: int) -> "Charge":
+        return Charge(self.what, self.need, self.size_bytes + size_bytes, self.is_shared)
+
+    def with_table(self, table: Any) -> "Charge":
+        """For an entity with these arguments."""
+        return self.plus(2 * decoded_bytes(table)) if table else self
+
+    def times(self, count: int, characters: int = 0) -> "Charge":
+        """For several entities, whose names and payloads have so many characters together."""
+        return Charge(self.what, self.need, count * self.size_bytes + COPIES * characters, self.is_shared)
+
+
+CONNECTION: Final = Charge("connection", Need.ESSENTIAL, 12 << 10, is_shared=False)
+LOGIN: Final = Charge("connection", Need.ESSENTIAL, 0, is_shared=False)
+"""What the handshake brings: client properties, or a client id with a will."""
+CHANNEL: Final = Charge("channel", Need.ESSENTIAL, 4 << 10, is_shared=False)
+CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 4 << 10)
+SESSION: Final = Charge("session", Need.ESSENTIAL, 1 << 10)
+FILTER: Final = Charge("filter", Need.OPTIONAL, 1 << 10)
+ALIAS: Final = Charge("topic alias", Need.GROWTH, 0, is_shared=False)
+QUEUE: Final = Charge("queue", Need.GROWTH, 12 << 10)
+EXCHANGE: Final = Charge("exchange", Need.GROWTH, 3 << 10)
+BINDING: Final = Charge("binding", Need.GROWTH, 4 << 10)
+KEPT_SESSION: Final = Charge("kept session", Need.GROWTH, QUEUE.size_bytes)
+KEPT_FILTER: Final = Charge("filter of a kept session", Need.GROWTH, 2 << 10)
+LARGE_SESSION: Final = Charge("session with a large will or client id", Need.GROWTH, SESSION.size_bytes)
+RETAINED: Final = Charge("retained message", Need.GROWTH, 1 << 10)
+SETTING: Final = Charge("large setting", Need.GROWTH, 0)
+"""A policy, parameter or the like."""
+SMALL_BYTES_MAX: Final = 4 << 10
+"""A session or a setting with more than this is large."""

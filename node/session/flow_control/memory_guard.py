@@ -1,0 +1,189 @@
+"""The memory guard: whatever a client makes any node keep is charged here first, and refused when memory is short.
+
+The memory alarm alone comes too late: a measurement takes a second to reach the other nodes, and in that time clients
+can fill a node. So each node reports its room, and the charges of the last second count against it as not measured yet.
+A request that finds the room used up in this way waits for the next measurement, or is refused if it cannot wait.
+
+During an alarm nothing grows, but for small reserves: consumers must be able to connect and to empty their queues.
+What a connection has taken of them returns when it ends.
+
+Messages in queues are not charged. They are on disk, and back-pressure bounds those on their way.
+"""
+
+from collections import deque
+from collections.abc import Callable, Generator
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from cluster.cluster_time import TICK_MS
+from cluster.membership.failure_detector import REPORT_MS_MAX
+from cluster.types import METADATA_GROUP
+from node.session.flow_control.charges import Charge, Need
+
+if TYPE_CHECKING:
+    from node.session.connection import ClientConnection
+    from node.session.flow_control.backpressure import BackPressure
+    from node.session.pending_requests import PendingRequests
+    from node.session.sequencer import Sequencer
+
+UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
+"""From a charge until a peer has applied it, measured its memory, and reported that."""
+NEEDS: Final = 2
+"""Essential charges and the others each have half of a room, and a reserve."""
+RESERVE_PARTS: Final = 4
+"""One connection gets at most one of so many parts of a reserve."""
+REMEDY: Final = "consume or purge messages, delete queues or bindings, or close connections"
+
+
+class Room(NamedTuple):
+    """What a node can still keep for clients.
+
+    Args:
+        free_bytes: while there is no alarm. It reaches a little beyond the alarm, so that the alarm does begin.
+        reserve_bytes: of each reserve, during an alarm.
+    """
+
+    free_bytes: int
+    reserve_bytes: int
+
+
+UNMEASURED: Final = Room(1 << 50, 8 << 20)
+
+
+class _Account:
+    """The charges of one kind against one room, which so many `nodes` spend at the same time."""
+
+    __slots__ = ("_ticks", "held", "is_low", "nodes", "reserved_bytes", "room", "unmeasured_bytes", "waiting")
+
+    def __init__(self) -> None:
+        self.room = UNMEASURED
+        self.nodes = 1
+        self.is_low = False
+        self.unmeasured_bytes = 0
+        self._ticks = deque([0] * UNMEASURED_TICKS)  # its share of each tick, newest last
+        self.reserved_bytes = 0
+        self.held: dict[int, int] = {}  # the share of each connection in `reserved_bytes`
+        self.waiting: deque[Callable[[], None]] = deque()
+
+    @property
+    def is_spent(self) -> bool:
+        """Whether the next charge must wait for a measurement. The last one may have overdrawn the account."""
+        return not self.is_low and self.unmeasured_bytes * self.nodes * NEEDS > self.room.free_bytes
+
+    def spend(self, size_bytes: int) -> None:
+        self.unmeasured_bytes += size_bytes
+        self._ticks[-1] += size_bytes
+
+    def reserve(self, conn: int, size_bytes: int) -> bool:
+        held_bytes, reserve_bytes = self.held.get(conn, 0) + size_bytes, self.room.reserve_bytes
+        is_used_up = (self.reserved_bytes + size_bytes) * self.nodes > reserve_bytes
+        if is_used_up or held_bytes * RESERVE_PARTS > reserve_bytes:
+            return False
+        self.held[conn] = held_bytes
+        self.reserved_bytes += size_bytes
+        return True
+
+    def release(self, conn: int, size_bytes: int) -> None:
+        if conn in self.held:
+            size_bytes = min(size_bytes, self.held[conn])
+            self.held[conn] -= size_bytes
+            self.reserved_bytes -= size_bytes
+
+    def tick(self, *, is_low: bool) -> None:
+        self.is_low = is_low
+        if self.held and not is_low:
+            self.held, self.reserved_bytes = {}, 0
+        if self.unmeasured_bytes:
+            self._ticks.append(0)
+            self.unmeasured_bytes -= self._ticks.popleft()
+        while self.waiting and not self.is_spent:
+            self.waiting.popleft()()
+
+
+class MemoryGuard:
+    """Each method that may refuse a charge returns the reason for the client; "": it is admitted.
+
+    Essential charges have accounts of their own, so that a client that declares in bulk keeps nobody from connecting.
+    """
+
+    __slots__ = ("_accounts", "_is_low_here", "_pressure", "_requests")
+
+    def __init__(self, pressure: "BackPressure", requests: "PendingRequests") -> None:
+        self._pressure = pressure
+        self._requests = requests
+        self._is_low_here = False
+        # By `is_shared`, and by whether the need is essential.
+        self._accounts = {(a, b): _Account() for a in (False, True) for b in (False, True)}
+
+    # For the node
+
+    def set_rooms(self, own: Room, of_peers: list[Room]) -> None:
+        rooms = [own, *of_peers]
+        least = Room(min(room.free_bytes for room in rooms), min(room.reserve_bytes for room in rooms))
+        for (is_shared, _), account in self._accounts.items():
+            account.room, account.nodes = (least, len(rooms)) if is_shared else (own, 1)
+
+    def set_alarm(self, *, is_low_here: bool) -> None:
+        """Set this node's own alarm. `BackPressure` knows whether any node has one."""
+        self._is_low_here = is_low_here
+
+    def tick(self) -> None:
+        for (is_shared, _), account in self._accounts.items():
+            account.tick(is_low=self._is_low(is_shared=is_shared))
+
+    # For the sessions
+
+    def take(self, session: "ClientConnection | None", charge: Charge) -> str:
+        """Charge a request that cannot wait. Without a session, the request is an operator's."""
+        if charge.need is Need.ESSENTIAL and (session is None or session.is_internal):
+            return ""  # the HTTP API must work
+        account = self._account(charge)
+        if not account.is_low:
+            if account.is_spent or charge.size_bytes > account.room.free_bytes:
+                return f"low on memory: no room for a new {charge.what} now; try again, or {REMEDY}"
+            account.spend(charge.size_bytes)
+            return ""
+        has_reserve = charge.need is not Need.GROWTH
+        if has_reserve and session and not session.ended and account.reserve(session.conn, charge.size_bytes):
+            return ""
+        return f"low on memory: no new {charge.what} until the memory alarm ends; {REMEDY}"
+
+    def admit(self, script: "Sequencer[Any]", charge: Charge) -> Generator[None, Any, str]:
+        """Charge the running request of a script, after those that wait for a measurement already."""
+        if self._must_wait(charge):
+            request_id = script.request(METADATA_GROUP, has_deadline=False)
+            self.when_due(charge, lambda: self._requests.answer(request_id, None))
+            yield
+        return self.take(script.session, charge)
+
+    def pace(self, session: "ClientConnection", charge: Charge) -> None:
+        """Charge what a publisher has sent already. If that was too much, its socket is not read for a while."""
+        self._account(charge).spend(charge.size_bytes)
+        if self._must_wait(charge):
+            self.when_due(charge, self._pressure.pause_for_a_while(session))
+
+    def _must_wait(self, charge: Charge) -> bool:
+        account = self._account(charge)
+        return not account.is_low and (account.is_spent or bool(account.waiting))
+
+    def when_due(self, charge: Charge, then: Callable[[], None]) -> None:
+        """Call `then` when it is the turn of this charge: now, or in a later tick."""
+        if self._must_wait(charge):
+            self._account(charge).waiting.append(then)
+        else:
+            then()
+
+    def release(self, session: "ClientConnection", charge: Charge) -> None:
+        """The connection has given up what it was charged for."""
+        self._account(charge).release(session.conn, charge.size_bytes)
+
+    def remove(self, session: "ClientConnection") -> None:
+        for account in self._accounts.values():
+            account.reserved_bytes -= account.held.pop(session.conn, 0)
+
+    def _account(self, charge: Charge) -> _Account:
+        account = self._accounts[charge.is_shared, charge.need is Need.ESSENTIAL]
+        account.is_low = self._is_low(is_shared=charge.is_shared)
+        return account
+
+    def _is_low(self, *, is_shared: bool) -> bool:
+        return self._pressure.is_low_on_memory if is_shared else self._is_low_here

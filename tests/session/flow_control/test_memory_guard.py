@@ -1,0 +1,194 @@
+"""What clients make nodes keep is paced by the measurements, and refused when a node is short of memory."""
+
+from collections.abc import Callable
+
+import pytest
+
+from cluster.replication.envelope import Health
+from node.protocols.amqp091.wire import methods as m
+from node.protocols.mqtt.session.publishing import wills
+from node.protocols.mqtt.session.subscribing import interest
+from node.session.flow_control import charges
+from node.session.flow_control.memory_guard import RESERVE_PARTS, UNMEASURED, Room
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+from tests.session.loopback import Loopback
+from tests.session.ready import ready
+
+SERVER_BUSY = 0x89
+RESERVE_BYTES = 256 << 10
+LARGE = bytes(60_000)
+MEASURED_MS = 1_500
+
+
+def measure(fleet: Fleet, node: int, room: Room) -> None:
+    """One node has this room, and the others plenty."""
+    for _ in range(2):
+        for each, core in fleet.cores.items():
+            core.memory_reports.report(*(room if each == node else UNMEASURED))
+        fleet.wait(600)
+
+
+def raise_alarm(fleet: Fleet, node: int) -> None:
+    fleet.cores[node].host.shortage = Health.LOW_ON_MEMORY
+    measure(fleet, node, Room(0, RESERVE_BYTES))
+
+
+def under_alarm(broker: Loopback) -> Loopback:
+    broker.frontend.context.memory.set_rooms(Room(0, RESERVE_BYTES), [])
+    broker.frontend.set_shortage("low on memory", is_low_on_memory=True)
+    broker.frontend.set_alarms(disk=False, memory=True)
+    return broker
+
+
+def with_will(fleet: Fleet, payload: bytes = LARGE) -> Device:
+    return fleet.connect(will=wire.Will("will", payload))
+
+
+def subscribe(device: Device, count: int) -> list[tuple[str, int]]:
+    return kinds(device.send(wire.subscribe(1, *[(f"f/{number}", 0) for number in range(count)])))
+
+
+@pytest.mark.parametrize("node", [1, 2], ids=["own", "peer"])
+def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> None:
+    fleet = Fleet()
+    raise_alarm(fleet, node)
+    assert with_will(fleet).connack is None
+    assert not any(shard.mqtt.sessions.by_uid for shard in fleet.cores[1].shards.values())
+    assert subscribe(fleet.connect(), 1_000) == [("DISCONNECT", SERVER_BUSY)]
+    assert with_will(fleet, b"offline").subscribe(("one", 0)) == [0]
+    fleet.cores[node].host.shortage = Health(0)
+    measure(fleet, node, UNMEASURED)
+    assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
+
+
+def test_shared_subscription_can_be_joined_but_not_begun_during_an_alarm() -> None:
+    fleet = Fleet(1)
+    fleet.subscriber("$share/g/old", 1)
+    raise_alarm(fleet, 1)
+    assert fleet.connect().subscribe(("$share/g/old", 1)) == [1]
+    assert kinds(fleet.connect().send(wire.subscribe(1, ("$share/g/new", 1)))) == [
+        ("DISCONNECT", SERVER_BUSY)
+    ]
+    assert fleet.queue_names() == ["mqtt-share-g/old"]
+
+
+def test_room_of_a_smaller_peer_paces_the_clients_of_this_node() -> None:
+    """No alarm is on yet: it would come after the peer has ended."""
+    fleet = Fleet()
+    first, second, third = [fleet.connect() for _ in range(3)]
+    measure(fleet, 2, Room(1 << 20, RESERVE_BYTES))
+    assert subscribe(third, 2_000) == [("DISCONNECT", SERVER_BUSY)]
+    assert subscribe(first, 500)[0][0] == "SUBACK"
+    assert subscribe(second, 500) == []
+    assert fleet.connect().connack is not None
+    fleet.wait(MEASURED_MS)
+    assert [each.kind for each in second.take()] == ["SUBACK"]
+
+
+@pytest.mark.parametrize(
+    "send",
+    [
+        lambda device: device.publish("t", LARGE, retain=True),
+        lambda device: device.publish("t" * 60_000, properties={"topic_alias": 1}),
+    ],
+    ids=["retained", "alias"],
+)
+def test_publisher_that_uses_up_the_room_is_not_read_until_that_is_measured(
+    send: Callable[[Device], object],
+) -> None:
+    fleet = Fleet(1)
+    device, paused = fleet.connect(), fleet.cores[1].frontend.context.pressure.paused
+    measure(fleet, 1, Room(100_000, RESERVE_BYTES))
+    send(device)
+    assert list(paused) == [device.socket.conn]
+    fleet.wait(MEASURED_MS)
+    assert not paused
+
+
+def test_reserve_for_connections_is_bounded_and_returns() -> None:
+    fleet = Fleet(1)
+    raise_alarm(fleet, 1)
+    devices = [fleet.connect() for _ in range(RESERVE_BYTES // charges.CONNECTION.size_bytes + 1)]
+    assert [device.connack is None for device in devices[-2:]] == [False, True]
+    devices[0].drop()
+    assert fleet.connect().connack is not None
+
+
+def test_one_connection_cannot_take_the_reserve_by_its_channels() -> None:
+    broker = under_alarm(Loopback())
+    client = broker.connect().login()
+    fitting = (RESERVE_BYTES // RESERVE_PARTS - charges.CONNECTION.size_bytes) // charges.CHANNEL.size_bytes
+    client.open()
+    for _ in range(2 * fitting):
+        client.send(2, m.ChannelOpen(), m.ChannelClose())
+    assert not any(isinstance(each, m.ConnectionClose) for each in client.take_methods())
+    for number in range(2, fitting + 2):
+        client.send(number, m.ChannelOpen())
+    close = client.take_methods()[-1]
+    assert (close.reply_code, "low on memory: no new channel" in close.reply_text) == (506, True)
+    broker.connect().login().open()
+
+
+def test_consumers_come_and_go_during_an_alarm_but_none_with_large_arguments() -> None:
+    broker = Loopback()
+    client = ready(broker)
+    client.call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
+    under_alarm(broker)
+    for _ in range(RESERVE_BYTES // charges.CONSUMER.size_bytes):
+        client.call(m.BasicConsume(queue="q", consumer_tag="c"), m.BasicConsumeOk)
+        client.call(m.BasicCancel(consumer_tag="c"), m.BasicCancelOk)
+    large = m.BasicConsume(queue="q", arguments={str(number): {} for number in range(1_000)})
+    assert client.call(large, m.ConnectionClose).reply_code == 506
+
+
+def test_waiting_requests_count_for_their_arguments_and_block_no_consumer() -> None:
+    broker = Loopback()
+    client = ready(broker)
+    under_alarm(broker)
+    unbind = m.QueueUnbind(queue="q", exchange="amq.direct", arguments={"a": "x" * 60_000})
+    frontend = broker.frontend
+    frontend.receive(client.conn, m.method_frame(1, unbind) * 3)
+    assert (frontend.pending_bytes > 120_000, frontend.context.pressure.paused) == (True, {})
+    broker.tick(100)
+    assert frontend.pending_bytes == 0
+
+
+def test_due_wills_are_decoded_by_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """When a node has ended, all wills of its clients are due at once."""
+    sizes: list[int] = []
+    batch = wills._Batch
+
+    def recording(service: object, shard: int, due: list) -> object:
+        sizes.append(sum([len(will.record) for will in due]))
+        return batch(service, shard, due)
+
+    monkeypatch.setattr(wills, "_Batch", recording)
+    monkeypatch.setattr(wills, "BATCH_BYTES_MAX", 1_000)
+    fleet = Fleet()
+    watcher = fleet.subscriber("will", node=2)
+    for _ in range(20):
+        with_will(fleet, bytes(1_000))
+    fleet.kill(1)
+    assert (len(watcher.messages()), max(sizes) < 2_000) == (20, True)
+
+
+def test_long_filters_are_announced_in_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+    sizes: list[int] = []
+    announce = interest.announce
+    monkeypatch.setattr(interest, "PAGE_SIZE_MAX", 1_000)
+    monkeypatch.setattr(
+        interest, "announce", lambda number, payload: sizes.append(len(payload)) or announce(number, payload)
+    )
+    fleet = Fleet()
+    filters = [f"{number}/" + "f" * 1_000 for number in range(5)]
+    watcher = fleet.connect()
+    watcher.subscribe(*[(each, 0) for each in filters])
+    fleet.kill(2)
+    fleet.world.start(2)
+    fleet.wait(3_000)
+    publisher = fleet.connect(node=2)
+    for each in filters:
+        publisher.publish(each)
+    assert [topic for topic, _ in watcher.messages()] == filters
+    assert max(sizes) < 2_000
