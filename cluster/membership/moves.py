@@ -4,11 +4,13 @@ This is for operators, and nothing is decided here. Every node computes it from 
 failure detector, so it also works without a majority.
 """
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 
+from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.manager import MembershipManager
+from cluster.membership.outage import Outage, lacking
 from cluster.membership.usage import Room
 from cluster.raft.membership import is_voter
 from cluster.replication import version
@@ -16,7 +18,6 @@ from cluster.replication.group import Handle
 from cluster.roster import Departure, Member, State
 from cluster.types import METADATA_GROUP
 
-GROUPS_NAMED_MAX = 8
 COPYING = "is still copying data"
 """As `Lifecycle.unfit` says it."""
 NO_ROOM = "has too little disk space for a replica"
@@ -46,7 +47,9 @@ class Move:
 class Moves:
     """The moves of a cluster at one instant."""
 
-    def __init__(self, membership: MembershipManager, groups: Mapping[int, Handle]) -> None:
+    def __init__(
+        self, membership: MembershipManager, detector: FailureDetector, groups: Mapping[int, Handle]
+    ) -> None:
         self._roster = membership.roster
         self._voter_count = membership.roster.voter_count
         self._names = membership.names
@@ -54,6 +57,7 @@ class Moves:
         self._is_enabled = membership.requests.is_enabled
         self._leaving_last = membership.member if membership.leaves_last else None
         self._groups = groups
+        self._outage = Outage(membership, detector, groups)
         self._unfit = membership.lifecycle.unfit()
         voting = {gid: group.configuration.voters for gid, group in groups.items()}
         self._room = Room(self._roster, membership.lifecycle.usage, voting)
@@ -79,22 +83,14 @@ class Moves:
         lifecycle = self._lifecycle
         if lifecycle.is_running(member.id) or member.state is State.LEAVING:
             return ""
-        why = self._cluster_obstacle() or lifecycle.why_not_replaced(self._roster, member)
-        if why := why or self._without_majority(member):
+        if stopped := self._outage.stopped_by([member.id]):
+            return f"is not replaced: {self._outage.explain(stopped)}"
+        if why := self._cluster_obstacle() or lifecycle.why_not_replaced(self._roster, member):
             return f"is not replaced: {why}"
         left_s = max(0, lifecycle.dead_node_ms - lifecycle.silent_ms(member.id, now_ms)) // 1000
         return (
             f"is {'removed' if member.state is State.JOINING else 'replaced'} in {left_s} s unless it returns"
         )
-
-    def _without_majority(self, member: Member) -> str:
-        """The groups that cannot take away a member's vote, because too many of their voters are silent."""
-        stopped = []
-        for gid, group in self._groups.items():
-            voters = group.configuration.voters
-            if member.id in voters and 2 * sum(map(self._lifecycle.is_running, voters)) <= len(voters):
-                stopped.append(gid)
-        return _lacking(stopped, "majority")
 
     def _join(self, member: Member) -> Move:
         problem = self._unfit.get(member.id, COPYING)
@@ -169,17 +165,13 @@ class Moves:
         return self._unfit.get(node, COPYING if is_joining else "")
 
     def _cluster_obstacle(self) -> str:
+        if METADATA_GROUP in self._outage.stopped:
+            return f"the metadata has no majority: {self._outage.remedy()}"
         if not self._groups[METADATA_GROUP].leader:
             return "the metadata has no leader"
         return "" if self._is_enabled else "not all nodes have been up with the newest release yet"
 
     def _leaderless(self, gids: Collection[int]) -> str:
-        return _lacking([gid for gid in gids if not self._groups[gid].leader], "leader")
-
-
-def _lacking(gids: Sequence[int], what: str) -> str:
-    if len(gids) > GROUPS_NAMED_MAX:
-        return f"{len(gids)} groups have no {what}"
-    if len(gids) > 1:
-        return f"groups {', '.join(map(str, gids))} have no {what}"
-    return f"group {gids[0]} has no {what}" if gids else ""
+        if stopped := [gid for gid in gids if gid in self._outage.stopped]:
+            return self._outage.explain(stopped)
+        return lacking([gid for gid in gids if not self._groups[gid].leader], "leader")

@@ -11,6 +11,7 @@ from integration.harness import Cluster, Node, wait_for
 from integration.helpers.disk_damage import flip_a_bit, flip_bodies, lose_disk, truncate_table
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
+from tests.management.advice import advice_of
 
 CHANCE = random.Random(1)
 
@@ -104,11 +105,16 @@ def test_cluster_of_one_node_grows_when_its_configuration_names_three(tmp_path: 
         alone.nodes[0].stop()
         grown = alone.nodes[0]
         grown.amqp, grown.http = one.amqp, one.http
+
+        def waiting() -> str | None:
+            return next((each["text"] for each in two.status()["alarms"] if each["name"] == "waiting"), None)
+
         for node in (two, three):
             node.start()
         try:
-            assert wait_for(lambda: "waits for all nodes" in str(two.status()["alarms"]), 30)
-            alone.restart(grown)
+            with advice_of("waiting", waiting, lambda condition: wait_for(condition, 60)):
+                assert wait_for(lambda: "waits for all nodes" in str(waiting()), 30)
+                alone.restart(grown)
             assert wait_for(lambda: two.status()["is_ready"] and three.status()["is_ready"], 60)
             assert [kept(node) for node in (grown, two, three)] == [5, 5, 5]
         finally:

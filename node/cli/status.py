@@ -8,6 +8,7 @@ from typing import cast
 from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
 from node.cli.http_client import RequestError, Target, send_request
 from node.cli.output import table
+from node.management.alarm_table import ALARMS, Severity
 
 TIMEOUT_S = 10.0
 QUEUES_SHOWN_MAX = 50
@@ -65,13 +66,23 @@ def render(status: Json) -> str:
         parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
     if any(queue["ready"] is None for queue in shown):
         parts.append("?: no replica of the shard responds")
+    return "\n".join([*parts, "", *_alarms(status)])
+
+
+def _alarms(status: Json) -> list[str]:
+    """A node that is down is an alarm only after the time of a restart, but never a reason to say that all is well."""
+    down = [
+        f"{member['name']} is down" + (f", and {member['note']}" if member.get("note") else "")
+        for member in _list(status, "members")
+        if not member["is_up"]
+    ]
     alarms = _list(status, "alarms")
-    parts += (
-        ["", "alarms"] + [f"  {alarm['name']}: {alarm['text']}" for alarm in alarms]
-        if alarms
-        else ["", "no alarms"]
-    )
-    return "\n".join(parts)
+    if not alarms:
+        return down or ["no alarms"]
+    mild = [each for each in alarms if ALARMS.get(str(each["name"]), Severity.CRITICAL) != Severity.CRITICAL]
+    critical = [each for each in alarms if each not in mild]
+    lines = [f"  {alarm['name']}: {alarm['text']}" for alarm in critical + mild]
+    return [*([] if critical else down), "alarms", *lines]
 
 
 def _tolerance(status: Json) -> list[str]:

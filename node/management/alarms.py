@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from cluster.cluster_time import CLOSE_MS
+from cluster.membership.outage import lacking
 from cluster.replication.checksums import Divergence
 from node.core import NodeCore
 from node.management.health import ClusterHealth
@@ -96,21 +97,25 @@ class Alarms:
         if waiting:
             text = (
                 f"partially received messages take {frontend.partial_bytes >> 20} MiB, about all that "
-                f"memory_bytes_max leaves for them: {waiting} connections wait for others to complete theirs"
+                f"memory_bytes_max leaves for them: {waiting} connections wait for others to complete theirs; "
+                "wait for them, or raise that setting"
             )
             yield AlarmStatus("memory", text, self._full_since_ms)
 
     def _recovery_alarms(self, now_ms: int) -> Iterator[AlarmStatus]:
-        groups, peers = self._core.host.groups, self._core.host.peers
+        groups = self._core.host.groups
         recovering = sum(group.raft.recovering for group in groups.values())
         if not self._core.host.replicas.is_recovering:  # a copy for a planned move is no alarm
             self._recovering_since_ms = 0
             return
         self._recovering_since_ms = self._recovering_since_ms or now_ms
-        unreachable = [self._names[node] for node, peer in peers.items() if peer.is_active and not peer.up]
         text = f"{recovering} of {len(groups)} groups are recovering lost data from the peers"
-        if unreachable:
-            text += f"; start {', '.join(unreachable)}: without this node a majority must be up"
+        outage = self._health.outage()
+        # After a start, it takes a moment to reach the peers that run.
+        if outage.stopped and now_ms - self._recovering_since_ms > LEADERLESS_MS_MAX:
+            text += f"; {outage.explain(list(outage.stopped))}"
+        else:
+            text += ": wait, and keep the other nodes running"
         yield AlarmStatus("healing", text, self._recovering_since_ms)
 
     def _corruption_alarms(self) -> Iterator[AlarmStatus]:
@@ -131,7 +136,7 @@ class Alarms:
             remedy = (
                 f"start {', '.join(unreachable)}, which may have intact copies"
                 if unreachable
-                else "no node has an intact copy"
+                else "no node has an intact copy, so they are dropped in a few seconds"
             )
             messages = self._messages_in(overdue)
             text = (
@@ -139,7 +144,10 @@ class Alarms:
             )
             yield AlarmStatus("damaged_messages", text, min(one.since_ms for one in overdue.values()))
         if lost:
-            text = f"messages were dropped because no node has an intact copy: {self._messages_in(lost)}"
+            text = (
+                f"messages were dropped because no node has an intact copy: {self._messages_in(lost)}; "
+                "publish them again if you can, and check the disks; this alarm ends after a day"
+            )
             yield AlarmStatus("lost_messages", text, min(lost.values()))
 
     def _count_messages(self, group: int, index: int) -> dict[int, int]:
@@ -163,12 +171,18 @@ class Alarms:
     def format_divergence(self, divergence: Divergence) -> str:
         """Describe which replicas have diverged, and the consequence."""
         sides = [" and ".join([self._names[node] for node in side]) for side in divergence.sides]
-        queues = self._diverged_queues(divergence)
+        queues, outage = self._diverged_queues(divergence), self._health.outage()
         text = f"the replicas of group {divergence.group} differ{queues} as of entry {divergence.index}"
         if divergence.wrong:
             wrong = " and ".join([self._names[node] for node in divergence.wrong])
-            return f"{text}: {wrong} against the majority ({sides[0]}); {wrong} resyncs from the others"
-        return f"{text}: {' against '.join(sides)}; there is no majority that shows which is right"
+            text += f": {wrong} against the majority ({sides[0]}); {wrong} resyncs from the others"
+            return f"{text} when all nodes are up: {outage.remedy()}" if outage.down else text
+        text += f": {' against '.join(sides)}; there is no majority that shows which is right"
+        if set(outage.down).intersection(self._core.host.handles[divergence.group].configuration.voters):
+            return f"{text}: {outage.remedy()}"
+        if queues:
+            return f"{text}: consume what you need, then delete these queues and declare them again"
+        return f"{text}: take a backup, and restore it into a new cluster"
 
     def _diverged_queues(self, divergence: Divergence) -> str:
         """Name the queues that differ, as far as this node knows them."""
@@ -183,15 +197,17 @@ class Alarms:
     def _leaderless_alarms(self, now: int) -> Iterator[AlarmStatus]:
         """One for all groups that lack the same voters."""
         peers, contacts = self._core.host.peers, self._core.host.failure_detector.contacts
-        lacking: dict[str, list[int]] = {}
+        by_absent: dict[str, list[int]] = {}
         for gid, group in self._core.host.handles.items():
             if group.leader:
                 self._leaderless.pop(gid, None)
             elif now - self._leaderless.setdefault(gid, now) > LEADERLESS_MS_MAX:
                 voters = group.configuration.voters
                 down = [self._names[voter] for voter in voters if voter in peers and voter not in contacts]
-                lacking.setdefault(", ".join(down) or "none", []).append(gid)
-        for down_names, gids in lacking.items():
-            which = f"groups {', '.join(map(str, gids))} have" if len(gids) > 1 else f"group {gids[0]} has"
-            text = f"{which} no leader; voters that cannot be reached: {down_names}"
+                by_absent.setdefault(", ".join(down) or "none", []).append(gid)
+        for absent, gids in by_absent.items():
+            outage = self._health.outage()
+            is_stopped = any(gid in outage.stopped for gid in gids)
+            advice = outage.remedy() if is_stopped else "a majority runs: check its network and its disks"
+            text = f"{lacking(gids, 'leader')}; voters that cannot be reached: {absent}; {advice}"
             yield AlarmStatus("no_leader", text, min([self._leaderless[gid] for gid in gids]))

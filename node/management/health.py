@@ -1,9 +1,10 @@
 """Describes the cluster's health for operators: readiness, whether this node may stop, and alarms about peers."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from cluster.host import Host
 from cluster.membership.availability import Readiness
+from cluster.membership.outage import Outage, covering_names
 from cluster.replication.envelope import Health
 from cluster.roster import State, node_name_of
 from node.management.ports import AlarmStatus
@@ -19,9 +20,17 @@ def own_processes(host: Host) -> list[int]:
 
 
 class ClusterHealth:
-    """Formats the state of the host's failure detector and availability. `names`: of all nodes, by id."""
+    """Formats the state of the host's failure detector and availability.
 
-    def __init__(self, host: Host, names: Mapping[int, str]) -> None:
+    Args:
+        names: of all nodes, by id.
+        refusals: why a peer's link is rejected, by peer, phrased to follow the peer's name.
+    """
+
+    def __init__(
+        self, host: Host, names: Mapping[int, str], refusals: Callable[[], Mapping[int, str]]
+    ) -> None:
+        self._refusals = refusals
         self._host = host
         self._names = names
         self._short_since_ms: dict[Health, int] = {}
@@ -31,6 +40,11 @@ class ClusterHealth:
         """False while this node joins, and once it is removed: then it lacks leaders and data as a matter of course."""
         member = self._host.membership.member
         return member is not None and member.state is not State.JOINING
+
+    def outage(self) -> Outage:
+        return Outage(
+            self._host.membership, self._host.failure_detector, self._host.handles, self._refusals()
+        )
 
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
@@ -89,14 +103,20 @@ class ClusterHealth:
         availability = self._host.availability
         text = f"this node {self.unready_reason()}; it disconnects its clients"
         if availability.readiness is Readiness.NO_MAJORITY:
-            count = len(self._host.roster.node_names)
-            advice = (
-                f"start the nodes (on Kubernetes, scale back to {count} pods), or repair the network; "
-                "only if they are lost for good, see `warren recover`"
-            )
-            yield AlarmStatus("no_majority", f"{text}; {advice}", availability.since_ms)
+            yield AlarmStatus("no_majority", f"{text}; {self._way_back()}", availability.since_ms)
         elif availability.readiness is Readiness.NO_LEADER:
-            yield AlarmStatus("cut_off", text, availability.since_ms)
+            yield AlarmStatus("cut_off", f"{text}; {self._way_back()}", availability.since_ms)
+
+    def _way_back(self) -> str:
+        """What lets this node serve again. Peers that others still reach need no start."""
+        outage = self.outage()
+        if running := [node for node in self._unreachable() if node not in outage.down]:
+            return f"repair its links to {self._join_names(running)}"
+        if not self._host.availability.has_majority and (remedy := outage.remedy()):
+            return remedy
+        if Health.LOW_ON_DISK in self._host.shortage:
+            return "make room on its disk"
+        return "wait until it has caught up"
 
     def _peers_low_on(self, resource: Health, name: str) -> tuple[str, int] | None:
         """Text and start time of the alarm, if it is active."""
@@ -105,7 +125,10 @@ class ClusterHealth:
         if not nodes:
             self._short_since_ms.pop(resource, None)
             return None
-        text = f"publishers are blocked because {name} is low on {self._join_names(nodes)}"
+        text = (
+            f"publishers are blocked because {name} is low on {self._join_names(nodes)}: "
+            f"consume or purge messages, or add {name} there"
+        )
         return text, self._short_since_ms.setdefault(resource, self._host.now_ms)
 
     def _unreachable(self) -> list[int]:
@@ -116,8 +139,4 @@ class ClusterHealth:
         return self._host.roster.members[node].state is State.JOINING
 
     def _join_names(self, nodes: Iterable[int]) -> str:
-        names = [self._names[node] for node in nodes]
-        # A node's name covers its further processes.
-        return ", ".join(
-            [name for name in names if name == node_name_of(name) or node_name_of(name) not in names]
-        )
+        return ", ".join(covering_names([self._names[node] for node in nodes]))

@@ -27,7 +27,7 @@ class Members:
         votes_wanted = Counter([node for placement in placements for node in placement.voters])
         leads = Counter([handle.leader for handle in handles])
         leads_wanted = Counter([placement.leader for placement in placements])
-        moves = Moves(host.membership, host.handles)
+        moves = Moves(host.membership, host.failure_detector, host.handles)
         return fold_members(
             MemberStatus(
                 node,
@@ -50,9 +50,10 @@ class Members:
         return self._host.membership.profile_refusal if member.id == self._host.node else ""
 
     def moves(self) -> list[MoveStatus]:
-        moves = Moves(self._host.membership, self._host.handles).in_flight()
+        host = self._host
+        moves = Moves(host.membership, host.failure_detector, host.handles).in_flight()
         if not moves:
-            self._at_rest = (self._host.receivers.received_bytes, set(self._host.groups))
+            self._at_rest = (host.receivers.received_bytes, set(host.groups))
         return fold_moves([self._move(move) for move in moves])
 
     def _move(self, move: Move) -> MoveStatus:

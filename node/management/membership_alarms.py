@@ -1,16 +1,17 @@
-"""Alarms about the members: several that are down, a move that is stuck, too few replicas, and a poor spread."""
+"""Alarms about the members: some that are down, a move that is stuck, too few replicas, and a poor spread."""
 
 from collections import Counter
 from collections.abc import Iterator
 
 from cluster.host import Host
 from cluster.roster import Departure, Member, State
+from node.management.health import ClusterHealth
 from node.management.members import Members
 from node.management.ports import AlarmStatus, MoveStatus
 from node.management.processes import by_node
 
 DOWN_MS_MAX = 15_000
-"""Several members that are silent for so long are no restart."""
+"""A member that is silent for so long is not just restarting."""
 WAITING_MS_MAX = 120_000
 """For a move that waits for something."""
 STALLED_MS_MAX = 600_000
@@ -19,13 +20,15 @@ DOMAINS_MIN = {"host": 2, "zone": 3}
 """With fewer, sharing is intended: all nodes on one machine, or two zones, of which one has the majority anyway."""
 
 _NOUNS = {"join": "join", "drain": "drain", "replace": "replacement", "rebalance": "rebalance"}
+_SLOW_COPY = "look for the cause in the logs of the nodes that copy"
 _MoveKey = tuple[str, str | None]
 
 
 class MembershipAlarms:
     """Poll `active`: an alarm dates from the first call that sees its condition."""
 
-    def __init__(self, host: Host, members: Members) -> None:
+    def __init__(self, host: Host, members: Members, health: ClusterHealth) -> None:
+        self._health = health
         self._host = host
         self._members = members
         self._progress: dict[_MoveKey, tuple[object, int]] = {}  # of each move, and since when it is that
@@ -56,12 +59,12 @@ class MembershipAlarms:
             for name, processes in by_node((each.name, each) for each in members).items()
         }
         down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
-        if len(down) < 2 or not host.availability.has_majority:
+        if not down or not host.availability.has_majority:
             return
-        text = (
-            f"{', '.join(down)} are down, but still members: start them (on Kubernetes, scale back to "
-            f"{len(silent_ms)} pods), or take them out with `warren drain {' '.join(down)}`"
-        )
+        outage = self._health.outage()
+        state = "is down, but still a member" if len(down) == 1 else "are down, but still members"
+        advice = f"; {outage.explain(list(outage.stopped))}" if outage.stopped else f": {outage.remedy()}"
+        text = f"{', '.join(down)} {state}{advice}"
         yield AlarmStatus("nodes_down", text, host.now_ms - min([silent_ms[name] for name in down]))
 
     def _stuck_moves(self, moves: list[MoveStatus]) -> Iterator[AlarmStatus]:
@@ -74,10 +77,12 @@ class MembershipAlarms:
             self._progress[key] = (progress, since_ms)
             name = f"the {_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
             if move.waits_for and now_ms - since_ms > WAITING_MS_MAX:
-                yield AlarmStatus("move_stuck", f"{name} waits because {move.waits_for}", since_ms)
+                yield AlarmStatus(
+                    "move_stuck", f"{name} waits because {move.waits_for}; {_way_on(move)}", since_ms
+                )
             elif move.groups_done is not None and now_ms - since_ms > STALLED_MS_MAX:
                 text = f"{name} makes no progress: {move.groups_done} of {move.groups} groups are done"
-                yield AlarmStatus("move_stuck", text, since_ms)
+                yield AlarmStatus("move_stuck", f"{text}; {_SLOW_COPY}", since_ms)
 
     def _few_replicas(self) -> str:
         """A cluster that was founded with fewer nodes than replicas is meant to be so."""
@@ -112,3 +117,8 @@ class MembershipAlarms:
                     f"have no majority: add a node on another {kind}"
                 )
         return ""
+
+
+def _way_on(move: MoveStatus) -> str:
+    cancel = f", or cancel it with `warren undrain {move.node}`" if move.kind == "drain" else ""
+    return f"remove that cause{cancel}"

@@ -71,9 +71,9 @@ class CoreStatus:
         self._started_s = time.monotonic()
         self._names = core.names
         self._members = Members(core.host, log_bytes)
-        self._health = ClusterHealth(core.host, self._names)
+        self._health = ClusterHealth(core.host, self._names, refusals)
         self._alarms = Alarms(core, self._names, self._health, local_alarms)
-        self._membership_alarms = MembershipAlarms(core.host, self._members)
+        self._membership_alarms = MembershipAlarms(core.host, self._members, self._health)
         self.serving = False
         self.pid = os.getpid()
         self.unready_siblings: Callable[[], str | None] = lambda: None

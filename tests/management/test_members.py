@@ -1,7 +1,6 @@
 """What a node reports of members that join, leave or are down: moves, their reasons, readiness and alarms."""
 
 import re
-from collections.abc import Callable
 from functools import partial
 
 import pytest
@@ -9,56 +8,8 @@ import pytest
 from cluster.membership import roster_changes
 from cluster.roster import Profile
 from node.management import membership_alarms
-from node.management.ports import MoveStatus
-from tests.management.test_status import status_of
-from tests.sim.cluster import SimCluster
+from tests.management.watched import Watched
 from tests.sim.limits import Limits
-
-STEP_MS = 50
-
-
-class Watched:
-    """A simulated cluster, whose nodes are asked for their alarms as time passes."""
-
-    def __init__(self, nodes: int, limits: Limits | None = None) -> None:
-        self.cluster = SimCluster(1, nodes, shards=2, limits=limits)
-        self.statuses = {node: status_of(self.cluster, node, {}) for node in self.cluster.cores}
-        self.first = self.statuses[1]
-        self.seen_alarms: set[str] = set()
-        self.seen_unready: dict[int, set[str | None]] = {}
-        self.run_until(lambda: all(status.unready_reason() is None for status in self.statuses.values()))
-        self.run(2_000)
-
-    def run(self, duration_ms: int) -> None:
-        end_ms = self.cluster.world.now_ms + duration_ms
-        self.run_until(lambda: self.cluster.world.now_ms >= end_ms)
-
-    def run_until(self, condition: Callable[[], object]) -> None:
-        world = self.cluster.world
-        deadline_ms = world.now_ms + 60_000
-        while not condition():
-            assert world.now_ms < deadline_ms, self.moves()
-            world.run(until_ms=world.now_ms + STEP_MS)
-            for node in self.cluster.running():
-                status = self.statuses[node] = self.statuses.get(node) or status_of(self.cluster, node, {})
-                self.seen_alarms |= {alarm.name for alarm in status.alarms()}
-                self.seen_unready.setdefault(node, set()).add(status.unready_reason())
-
-    def moves(self) -> list[MoveStatus]:
-        return self.first.status().moves
-
-    def alarms(self) -> dict[str, str]:
-        return {alarm.name: alarm.text for alarm in self.first.alarms()}
-
-    def note(self, name: str) -> str:
-        return next(member.note for member in self.first.status().members if member.name == name)
-
-    def drain(self, *names: str) -> None:
-        self.cluster.request(1, partial(roster_changes.drain, names=names, unfit={}))
-        self.run_until(self.moves)
-
-    def settle(self) -> None:
-        self.run_until(lambda: not self.moves())
 
 
 def test_join_and_drain_show_as_moves_and_raise_no_alarm() -> None:
@@ -101,7 +52,7 @@ def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader(
 ) -> None:
     watched = Watched(5)
     watched.settle()
-    monkeypatch.setattr(f"{__name__}.STEP_MS", 1)
+    monkeypatch.setattr("tests.management.watched.STEP_MS", 1)
     cores = watched.cluster.cores
     watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=5))
 
@@ -118,8 +69,8 @@ def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader(
     for group in cores[node].host.groups.values():
         if group.gateway is not None and node not in group.configuration.voters:
             group.gateway.leader = 0  # as when no status has come for a while
-    assert watched.statuses[node].unready_reason() is None
-    assert watched.statuses[node].alarms() == []
+    assert watched.status(node).unready_reason() is None
+    assert watched.status(node).alarms() == []
 
 
 def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,7 +81,10 @@ def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytes
     watched.run(3_000)
     assert (watched.moves()[0].waits_for, watched.alarms()) == ("n2 is down", {})
     watched.run_until(watched.alarms)
-    assert watched.alarms() == {"move_stuck": "the drain of n4 waits because n2 is down"}
+    assert watched.alarms() == {
+        "move_stuck": "the drain of n4 waits because n2 is down; "
+        "remove that cause, or cancel it with `warren undrain n4`"
+    }
     watched.cluster.world.start(2)
     watched.settle()
     assert watched.alarms() == {}
@@ -177,30 +131,34 @@ def test_no_replacement_is_announced_while_a_group_has_no_majority() -> None:
         [str(gid) for gid, each in enumerate(placements) if gid and set(lost) < set(each.voters)]
     )
     assert re.fullmatch(
-        f"is not replaced: groups? {stopped} ha(s|ve) no majority", watched.note(f"n{lost[0]}")
+        f"is not replaced: groups? {stopped} ha(s|ve) no majority: start .*`warren recover .*",
+        watched.note(f"n{lost[0]}"),
     )
 
 
 def test_progress_of_a_drain_never_falls_back(monkeypatch: pytest.MonkeyPatch) -> None:
     watched = Watched(4)
-    monkeypatch.setattr(f"{__name__}.STEP_MS", 2)
+    monkeypatch.setattr("tests.management.watched.STEP_MS", 2)
     watched.drain("n2")
     done = []
     while moves := [move for move in watched.moves() if move.kind == "drain"]:
         done.append(moves[0].groups_done or 0)
-        watched.run(STEP_MS)
+        watched.run(2)
     assert done == sorted(done)
     assert done[0] < done[-1] == len(watched.cluster.roster.placements)
 
 
-def test_alarms_say_how_to_go_back_after_nodes_were_taken_away() -> None:
+def test_alarms_say_how_to_go_back_after_pods_were_taken_away() -> None:
     watched = Watched(5)
+    for node in range(1, 6):
+        watched.cluster.register(node, Profile(f"shop-warren-{node - 1}"))
+    watched.run(3_000)
     watched.cluster.crash(4)
-    watched.cluster.crash(5)
     watched.run_until(lambda: "nodes_down" in watched.alarms())
-    assert watched.alarms()["nodes_down"].endswith(
-        "scale back to 5 pods), or take them out with `warren drain n4 n5`"
-    )
+    assert "scale back" not in watched.alarms()["nodes_down"], "the last pod runs"
+    watched.cluster.crash(5)
+    watched.run(1_000)
+    assert "scale back to 5 pods" in watched.alarms()["nodes_down"]
     watched.cluster.crash(3)
     watched.run_until(lambda: "no_majority" in watched.alarms())
     assert "nodes_down" not in watched.alarms()

@@ -61,7 +61,7 @@ def test_node_is_not_ready_without_a_majority(
 
 
 def test_recovering_node_is_not_ready() -> None:
-    """A rolling restart would otherwise take the next node away; the alarm names whom the node needs."""
+    """A rolling restart would otherwise take the next node away."""
     cluster = SimCluster(1, shards=1)
     cluster.world.run(until_ms=cluster.world.now_ms + 2_000)
     cluster.crash(1)
@@ -72,7 +72,6 @@ def test_recovering_node_is_not_ready() -> None:
     status = status_of(cluster, 1, {})
     assert status.unready_reason() == "is recovering lost data from its peers"
     assert "2 of 2 groups are recovering" in status.alarms()[0].text
-    assert "start n2: without this node a majority must be up" in status.alarms()[0].text
     cluster.world.start(2)
     cluster.world.run(until_ms=cluster.world.now_ms + 5_000)
     assert status.unready_reason() is None and status.alarms() == []
@@ -163,7 +162,7 @@ def test_alarm_names_queue_and_count_of_lost_messages() -> None:
     assert [alarm.name for alarm in damaged.status.alarms()] == ["damaged_messages"]
     damaged.run(10_000)
     (alarm,) = damaged.status.alarms()
-    assert alarm.text.endswith("no node has an intact copy: 1 of queue 'q' of vhost '/'")
+    assert "no node has an intact copy: 1 of queue 'q' of vhost '/'; " in alarm.text
     assert damaged.consumed == [b"whole"]
 
 
@@ -202,7 +201,7 @@ def test_groups_without_a_leader_are_one_alarm() -> None:
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     assert status.alarms() == []
     cluster.world.run(until_ms=cluster.world.now_ms + LEADERLESS_MS_MAX + 100)
-    assert [alarm.text.partition("; start the nodes")[0] for alarm in status.alarms()] == [
+    assert [alarm.text.partition("; start n2, n3")[0] for alarm in status.alarms()] == [
         "this node has no majority: it does not reach n2, n3; it disconnects its clients",
         "groups 0, 1, 2, 3 have no leader; voters that cannot be reached: n2, n3",
     ]

@@ -11,6 +11,7 @@ from node.runtime.resource_alarms import disk_alarm
 from node.storage import flusher, writer
 from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve
 from node.storage.errors import DiskFull
+from tests.management.advice import advice_of
 from tests.storage.conftest import FIRST, SEGMENT_BYTES, Harness, entries, entry
 
 BODY = b"x" * 50_000
@@ -51,11 +52,11 @@ def test_store_without_space_waits_and_loses_nothing(harness: Harness) -> None:
 def test_trims_make_space_for_the_records_before_them(harness: Harness) -> None:
     """The purge stands behind the record for which LMDB has no space. Free pages count, though the file stays."""
     last = filled(harness)
-    harness.write(GroupWrite(1, compact_to=last - 1, compact_term=1, trims=list(range(1, last))))
-    while harness.environment.space.stalled:
-        harness.run()
-        os.sched_yield()
-    assert disk_alarm(harness.environment, 1 << 20) is None
+    with advice_of("disk", lambda: disk_alarm(harness.environment, 1 << 20)):
+        harness.write(GroupWrite(1, compact_to=last - 1, compact_term=1, trims=list(range(1, last))))
+        while harness.environment.space.stalled:
+            harness.run()
+            os.sched_yield()
     again = harness.reopen()
     assert list(again.store.stored_below(1, last)) == [last]
     assert again.store.entry(1, last) == entry(last, BODY)

@@ -9,6 +9,7 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from cluster.membership import roster_changes
 from cluster.membership.moves import MoveKind
+from cluster.membership.outage import Outage
 from cluster.membership.roster_changes import ChangeRefused, UnknownMember
 from cluster.membership.roster_requests import Change
 from cluster.roster import Roster, node_name_of
@@ -92,6 +93,7 @@ class ClusterMembers(Resource, path="cluster/members", read_tag=Tag.MONITORING, 
                     roster = roster_changes.undrain(roster, name)
             return membership.drain(roster, _other_members(roster, names))
 
+        _check_majorities(request, _other_members(membership.roster, names))
         roster = await _change(request, f"keep only the nodes {names}", keep)
         return _draining(request, roster, _other_members(roster, names))
 
@@ -148,8 +150,20 @@ def _draining(request: ApiRequest, roster: Roster, names: list[str]) -> dict[str
 
 
 async def _drain(request: ApiRequest, names: list[str]) -> Roster:
+    _check_majorities(request, names)
     change = partial(request.node.core.host.membership.drain, names=names)
     return await _change(request, f"drain the nodes {names}", change)
+
+
+def _check_majorities(request: ApiRequest, names: list[str]) -> None:
+    """Refuse to drain nodes that are down if a group has no majority without them: it could not commit that."""
+    host = request.node.core.host
+    outage = Outage(host.membership, host.failure_detector, host.handles)
+    down = [node for node in outage.down if host.roster.members[node].profile.node_name in names]
+    if stopped := outage.stopped_by(down):
+        raise errors.bad_request(
+            f"the drain of {', '.join(names)} could not end, since {outage.explain(stopped)}"
+        )
 
 
 async def _change(request: ApiRequest, text: str, change: Change) -> Roster:

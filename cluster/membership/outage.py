@@ -1,0 +1,146 @@
+"""An outage: the members that are down, the groups that they stop, and what an operator can do about it.
+
+Alarms, notes, moves and refusals all take this advice from here, so that none recommends what cannot work. A drain or
+a replacement is itself committed by each group, so without a group's majority only a recovery helps.
+"""
+
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from cluster.membership import roster_changes
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.manager import MembershipManager
+from cluster.replication.envelope import Health
+from cluster.replication.group import Handle
+from cluster.roster import State, node_name_of
+
+GROUPS_NAMED_MAX = 8
+_POD_NAME = re.compile(r"(.+)-([0-9]{1,4})")
+"""Of a pod of a StatefulSet."""
+
+
+class Outage:
+    """At one instant, as one node sees it.
+
+    Args:
+        refusals: why a peer that runs rejects this node's link, phrased to follow the peer's name.
+
+    Attributes:
+        down: the members that no node is known to reach.
+        stopped: the groups without a majority, each with the voters that are down or lack their data.
+    """
+
+    def __init__(
+        self,
+        membership: MembershipManager,
+        detector: FailureDetector,
+        groups: Mapping[int, Handle],
+        refusals: Mapping[int, str] | None = None,
+    ) -> None:
+        self._membership = membership
+        self._roster = roster = membership.roster
+        self._groups = groups
+        self._refusals = refusals or {}
+        self._reports = detector.reports_health
+        self.down = [node for node in roster.members if not membership.lifecycle.is_running(node)]
+        absent = {*self.down, *[node for node in roster.members if self._reports(node, Health.RECOVERING)]}
+        self.stopped = {
+            gid: [node for node in group.configuration.voters if node in absent]
+            for gid, group in groups.items()
+            if not group.leader and self._is_stopped_by(gid, absent)
+        }
+
+    def _is_stopped_by(self, gid: int, nodes: Collection[int]) -> bool:
+        voters = self._groups[gid].configuration.voters
+        return bool(voters) and 2 * sum([node in nodes for node in voters]) >= len(voters)
+
+    def stopped_by(self, nodes: Collection[int]) -> list[int]:
+        """The groups without a majority in which one of these members is missed."""
+        return [gid for gid, absent in self.stopped.items() if any(node in nodes for node in absent)]
+
+    def explain(self, gids: Sequence[int]) -> str:
+        """That these groups have no majority, and what helps."""
+        return f"{lacking(gids, 'majority')}: {self.remedy()}"
+
+    def remedy(self) -> str:
+        """What ends the outage, as an instruction; empty if there is none."""
+        if refusing := [node for node in self.down if node in self._refusals]:
+            causes = "; ".join([f"{self._names([node])[0]} {self._refusals[node]}" for node in refusing])
+            return f"{causes}: correct that, and restart the node that was wrong"
+        if self.stopped:
+            return self._regain_majority()
+        return self._replace() if self.down else ""
+
+    def _regain_majority(self) -> str:
+        running = sorted({node for absent in self.stopped.values() for node in absent}.difference(self.down))
+        full = [node for node in running if self._reports(node, Health.LOW_ON_DISK)]
+        blank = [node for node in running if node not in full]
+        if any(self._is_stopped_by(gid, blank) for gid in self.stopped):
+            return (
+                f"put the lost data of {', '.join(self._names(blank))} back (docs/operations/recovery.md); "
+                f"only if it is lost for good, {self._recover([*self.down, *blank])}"
+            )
+        steps = [f"make room on the disk of {', '.join(self._names(full))}"] if full else []
+        if self.down:
+            steps.append(
+                f"{self._start()}; only if {self._they_are} lost for good, {self._recover(self.down)}"
+            )
+        return "; ".join(steps)
+
+    def _recover(self, lost: Iterable[int]) -> str:
+        return f"run `warren recover --lost {','.join(self._names(lost))}`, which can lose confirmed messages"
+
+    def _replace(self) -> str:
+        nodes = [name for name in self._names(self.down) if name == node_name_of(name)]
+        if not nodes:  # only further processes, which their node starts again
+            return self._start()
+        if self._can_drain(nodes):
+            step = f"run `warren drain {' '.join(nodes)}`"
+        else:
+            step = (
+                f"start {'a new node under its name' if len(nodes) == 1 else 'new nodes under their names'}"
+            )
+            step += " with an empty data directory"
+        return f"{self._start()}; if {self._they_are} lost for good, {step}"
+
+    def _can_drain(self, names: list[str]) -> bool:
+        try:
+            self._membership.drain(self._roster, names)
+        except roster_changes.ChangeRefused:
+            return False
+        return self._membership.requests.is_enabled
+
+    def _start(self) -> str:
+        names = self._names(self.down)
+        return f"start {', '.join(names)}{self._scale_back(names)}, or repair the network"
+
+    def _scale_back(self, down: Collection[str]) -> str:
+        """A StatefulSet that was scaled down has lost the pods with the highest ordinals."""
+        members = self._roster.members.values()
+        names = {each.profile.node_name for each in members if each.state is not State.LEAVING} | {*down}
+        pods = [match for name in names if (match := _POD_NAME.fullmatch(node_name_of(name)))]
+        if len(pods) < len(names) or len({pod[1] for pod in pods}) > 1:
+            return ""
+        last = max(pods, key=lambda pod: int(pod[2]))
+        return f" (on Kubernetes, scale back to {int(last[2]) + 1} pods)" if last[0] in down else ""
+
+    @property
+    def _they_are(self) -> str:
+        return "it is" if len(self._names(self.down)) == 1 else "they are"
+
+    def _names(self, nodes: Iterable[int]) -> list[str]:
+        return covering_names([self._membership.names[node] for node in sorted(nodes)])
+
+
+def covering_names(names: Sequence[str]) -> list[str]:
+    """Leave out the further processes of a node that is named itself."""
+    return [name for name in names if name == node_name_of(name) or node_name_of(name) not in names]
+
+
+def lacking(gids: Sequence[int], what: str) -> str:
+    """That these groups have no `what`; empty without groups."""
+    if len(gids) > GROUPS_NAMED_MAX:
+        return f"{len(gids)} groups have no {what}"
+    if len(gids) > 1:
+        return f"groups {', '.join(map(str, gids))} have no {what}"
+    return f"group {gids[0]} has no {what}" if gids else ""

@@ -1,0 +1,343 @@
+"""Each alarm about the cluster is raised in the simulator, and ends when the test does what its text says."""
+
+from collections.abc import Callable
+from dataclasses import asdict
+from functools import partial
+from typing import Any
+
+import pytest
+
+from cluster.membership import roster_changes
+from cluster.replication.envelope import Health
+from cluster.roster import Profile
+from node.cli.status import render
+from node.management import alarms, membership_alarms
+from node.protocols.amqp091.wire.methods import QueueDelete
+from tests.management.advice import advice_of, command_in, named_after
+from tests.management.api.simulated import apis_of
+from tests.management.test_status import HOUR, DamagedMessage
+from tests.management.watched import Watched
+from tests.sim.recovery import recover
+from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish
+
+Remedy = Callable[[Watched, str], None]
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(membership_alarms, "DOWN_MS_MAX", 6_000)
+    monkeypatch.setattr(membership_alarms, "WAITING_MS_MAX", 2_000)
+    monkeypatch.setattr("tests.management.watched.STEP_MS", 250)
+
+
+def start(watched: Watched, text: str) -> None:
+    for node in named_after("start", text):
+        watched.cluster.world.start(node)
+
+
+def drain(watched: Watched, text: str) -> None:
+    api = apis_of(watched.cluster)[min(watched.cluster.running())]
+    assert api("POST", "cluster/drain", {"names": command_in(text, "drain")}).status == 200
+    watched.settle()
+
+
+def replace(watched: Watched, text: str) -> None:
+    assert "with an empty data directory" in text and "`warren" not in text
+    for node in named_after("start", text):
+        watched.cluster.join(f"n{node}")
+
+
+def give_up(watched: Watched, text: str) -> None:
+    flag, names = command_in(text, "recover")
+    assert flag == "--lost"
+    survivor = next(node for node in watched.cluster.running() if f"n{node}" not in names.split(","))
+    recover(watched.cluster, survivor, *names.split(","))
+
+
+def assert_well(watched: Watched) -> None:
+    """No other alarm takes the place of the one that has ended, but that nodes are missing after a recovery."""
+    watched.run_until(
+        lambda: all(set(watched.alarms(node)) <= {"few_replicas"} for node in watched.cluster.running())
+    )
+    watched.run_until(lambda: all(shard.leader for shard in watched.first.status().shards))
+
+
+def lose_disk(watched: Watched, node: int) -> None:
+    cluster = watched.cluster
+    cluster.crash(node)
+    cluster.resync(cluster.world.nodes[node])
+    cluster.world.start(node)
+
+
+def with_stopped_shard() -> tuple[Watched, list[int]]:
+    """Five nodes, of which two voters of shard 1 are down."""
+    watched = Watched(5)
+    dead = list(watched.cluster.roster.placements[1].voters[-2:])
+    for node in dead:
+        watched.cluster.crash(node)
+    return watched, dead
+
+
+@pytest.mark.parametrize(("nodes", "remedy"), [(3, start), (3, replace), (4, drain)])
+def test_one_node_is_down(nodes: int, remedy: Remedy) -> None:
+    watched = Watched(nodes)
+    watched.cluster.crash(nodes)
+    with watched.advice_of("nodes_down") as text:
+        remedy(watched, text)
+    assert_well(watched)
+
+
+@pytest.mark.parametrize("remedy", [start, give_up])
+def test_two_of_five_nodes_are_down(remedy: Remedy) -> None:
+    watched, dead = with_stopped_shard()
+    with watched.advice_of("nodes_down") as text, watched.advice_of("no_leader") as other:
+        for each in (other, *[watched.note(f"n{node}") for node in dead]):
+            assert each.endswith(text[text.index("start n") :])
+        assert "warren drain" not in text
+        remedy(watched, text)
+    assert_well(watched)
+
+
+@pytest.mark.parametrize("route", ["drain", "all-but", "member"])
+def test_drain_that_could_not_end_is_refused_with_what_helps(route: str) -> None:
+    watched, dead = with_stopped_shard()
+    watched.run(4_000)
+    running = watched.cluster.running()
+    api = apis_of(watched.cluster)[running[0]]
+    answer = api(
+        *{
+            "drain": ("POST", "cluster/drain", {"names": [f"n{node}" for node in dead]}),
+            "all-but": ("PUT", "cluster/members", {"names": [f"n{node}" for node in running]}),
+            "member": ("PUT", f"cluster/members/n{dead[0]}/drain", None),
+        }[route]
+    )
+    assert (answer.status, watched.moves()) == (400, [])
+    assert command_in(answer.json["reason"], "recover") == ["--lost", f"n{dead[0]},n{dead[1]}"]
+
+
+def test_drain_that_began_before_the_loss_was_noticed_says_what_helps() -> None:
+    watched, dead = with_stopped_shard()
+    watched.drain(*[f"n{node}" for node in dead])
+    with watched.advice_of("move_stuck") as text:
+        assert all("`warren recover" in move.waits_for for move in watched.moves() if move.kind == "drain")
+        give_up(watched, text)
+    assert_well(watched)
+
+
+def test_drain_that_waits_is_cancelled() -> None:
+    watched = Watched(4)
+    watched.cluster.crash(2)
+    watched.drain("n4")
+    with watched.advice_of("move_stuck") as text:
+        (name,) = command_in(text, "undrain")
+        watched.cluster.request(1, partial(roster_changes.undrain, name=name))
+
+
+@pytest.mark.parametrize("remedy", [start, give_up])
+def test_majority_is_down(remedy: Remedy) -> None:
+    watched = Watched(3)
+    watched.cluster.crash(2)
+    watched.cluster.crash(3)
+    with watched.advice_of("no_majority") as text:
+        remedy(watched, text)
+    assert_well(watched)
+
+
+def test_nodes_that_run_and_refuse_are_neither_to_be_started_nor_given_up() -> None:
+    watched = Watched(3)
+    watched.cluster.world.isolate(1)
+    watched.refusals |= dict.fromkeys((2, 3), "has another cluster_secret")
+    with watched.advice_of("no_majority") as text:
+        assert "n2 has another cluster_secret" in text
+        assert not any("start n" in each or "recover" in each for each in watched.alarms().values())
+        watched.refusals.clear()
+        watched.cluster.world.heal()
+
+
+def repair_links(watched: Watched, node: int, others: list[int]) -> None:
+    for other in others:
+        for link in ((node, other), (other, node)):
+            watched.cluster.world.rules[link].cut = False
+
+
+def test_node_is_cut_off_from_a_shard() -> None:
+    watched = Watched(7)
+    watched.settle()
+    metadata, *shards = (placement.voters for placement in watched.cluster.roster.placements)
+    shard = next(each for each in shards if 1 not in each and len(set(metadata) - set(each)) >= 3)
+    cut(watched.cluster, *[(1, voter) for voter in shard])
+    with watched.advice_of("cut_off") as text:
+        assert not any("start n" in each for each in watched.alarms().values())
+        repair_links(watched, 1, named_after("repair its links to", text))
+
+
+def test_link_is_broken() -> None:
+    watched = Watched(3)
+    cut(watched.cluster, (2, 3))
+    with watched.advice_of("partition") as text:
+        node, other = named_after("reach each other:", text)
+        repair_links(watched, node, [other])
+
+
+def test_node_that_resyncs_asks_to_start_no_node_that_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+    watched = Watched(3)
+    monkeypatch.setattr("tests.management.watched.STEP_MS", 5)
+    lose_disk(watched, 3)
+    with watched.advice_of("healing", 3) as text:
+        assert text.endswith("wait, and keep the other nodes running")
+
+
+@pytest.mark.parametrize("remedy", [start, give_up])
+def test_node_resyncs_while_another_is_down(remedy: Remedy) -> None:
+    watched = Watched(3)
+    watched.cluster.crash(2)
+    lose_disk(watched, 3)
+    watched.run(8_000)
+    with watched.advice_of("healing", 3) as text:
+        assert named_after("start", text) == [2]
+        assert "empty data directory" not in watched.alarms(1)["nodes_down"]
+        remedy(watched, text)
+    assert_well(watched)
+
+
+def test_two_of_three_nodes_have_lost_their_data() -> None:
+    watched = Watched(3)
+    lose_disk(watched, 2)
+    lose_disk(watched, 3)
+    with watched.advice_of("no_leader") as text:
+        assert "start n" not in text
+        give_up(watched, text)
+
+
+@pytest.mark.parametrize("adds_a_node", [False, True])
+def test_too_few_replicas(adds_a_node: bool) -> None:
+    watched = Watched(3)
+    watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=4))
+    with watched.advice_of("few_replicas") as text:
+        if adds_a_node:
+            assert "add nodes" in text
+            watched.cluster.join("n4")
+        else:
+            (replicas,) = command_in(text, "replicas")
+            watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=int(replicas)))
+    watched.settle()
+    assert watched.alarms() == {}
+
+
+def test_voters_share_a_host() -> None:
+    watched = Watched(3)
+    for node, host in enumerate("aab", start=1):
+        watched.cluster.register(node, Profile(f"n{node}", host=host))
+    with watched.advice_of("placement") as text:
+        assert text.endswith("add a node on another host")
+        watched.cluster.join("n4", host="c")
+    watched.settle()
+    assert watched.alarms() == {}
+
+
+def test_peer_is_low_on_disk_or_memory() -> None:
+    watched = Watched(3)
+    watched.cluster.cores[2].host.shortage = Health.LOW_ON_DISK
+    watched.cluster.cores[3].host.shortage = Health.LOW_ON_MEMORY
+    with watched.advice_of("peer_disk") as disk, watched.advice_of("peer_memory") as memory:
+        for text, shortage in ((disk, Health.LOW_ON_DISK), (memory, Health.LOW_ON_MEMORY)):
+            for node in named_after("is low on", text):
+                watched.cluster.cores[node].host.shortage &= ~shortage
+
+
+def test_clock_is_wrong() -> None:
+    watched = Watched(3, walls_ms={1: HOUR, 2: 0, 3: 0})
+    with watched.advice_of("clock", 1) as text:
+        assert "correct it, then restart this node" in text
+        watched.cluster.crash(1)
+        watched.cluster.world.nodes[1].wall_ms = 0
+        watched.cluster.world.start(1)
+        watched.run(2 * alarms.CLOCK_MS_MAX)
+
+
+def test_clocks_were_ahead() -> None:
+    watched = Watched(1, walls_ms={1: 4_000})
+    watched.cluster.crash(1)
+    watched.cluster.world.nodes[1].wall_ms = 0
+    watched.cluster.world.start(1)
+    with watched.advice_of("time") as text:
+        assert "until they have caught up" in text
+
+
+class Compared(Watched):
+    """Three nodes with the queue q, whose replicas are compared every second."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr("cluster.repair.consistency_check.COMPARE_MS", 1_000)
+        monkeypatch.setattr("cluster.repair.consistency_check.FIRST_MS", 100)
+        super().__init__(3)
+        self.client = client_of(self.cluster, 1)
+        declare(self.cluster, self.client, "q", durable=True)
+        self.run(3_000)
+        self.queue = self.cluster.cores[1].metadata.topology.queue("/", "q")
+
+
+def test_two_replicas_differ_while_the_third_is_down(monkeypatch: pytest.MonkeyPatch) -> None:
+    watched = Compared(monkeypatch)
+    cluster = watched.cluster
+    cluster.crash(3)
+    cluster.cores[2].host.groups[watched.queue.group].rolling_hash.value ^= 1
+    publish(cluster, watched.client, "q")
+    with watched.advice_of("replicas_differ") as text:
+        start(watched, text)
+        watched.run_until(lambda: cluster.cores[2].host.consistency_check.resync_lock.is_complete)
+        lose_disk(watched, 2)  # as its shell does
+
+
+def test_all_replicas_of_a_queue_differ(monkeypatch: pytest.MonkeyPatch) -> None:
+    watched = Compared(monkeypatch)
+    for node, core in watched.cluster.cores.items():
+        machine = core.shards[watched.queue.group]
+
+        def drifted(start: int, size: int, node: int = node, real: Any = machine.checksums) -> Any:
+            sums, rest = real(start, size)
+            return {
+                uid: each ^ node if uid == watched.queue.uid else each for uid, each in sums.items()
+            }, rest
+
+        monkeypatch.setattr(machine, "checksums", drifted)
+    publish(watched.cluster, watched.client, "q")
+    with watched.advice_of("replicas_differ") as text:
+        assert "in queue 'q'" in text and "delete these queues" in text
+        watched.client.amqp.send(1, QueueDelete(queue="q"))
+        watched.client.flush()
+
+
+def damage_alarm(damaged: DamagedMessage, name: str) -> Callable[[], str | None]:
+    return lambda: next((alarm.text for alarm in damaged.status.alarms() if alarm.name == name), None)
+
+
+def test_message_is_damaged_on_all_nodes_that_run() -> None:
+    damaged = DamagedMessage(1, 2)
+    damaged.cluster.crash(3)
+    damaged.run(5_000)
+    with advice_of("damaged_messages", damage_alarm(damaged, "damaged_messages")) as text:
+        for node in named_after("start", text):
+            damaged.cluster.world.start(node)
+        damaged.run(3_000)
+
+
+def test_message_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(alarms, "LOST_MS", 8_000)
+    damaged = DamagedMessage(1, 2, 3)
+    damaged.run(15_000)
+    with advice_of("lost_messages", damage_alarm(damaged, "lost_messages")) as text:
+        assert text.endswith("this alarm ends after a day")
+        damaged.run(alarms.LOST_MS)
+
+
+def test_status_does_not_say_no_alarms_beside_a_node_that_has_just_died() -> None:
+    watched = Watched(3)
+
+    def last_line() -> str:
+        return render(asdict(watched.first.status()) | {"queues": []}).splitlines()[-1]
+
+    assert last_line() == "no alarms"
+    watched.cluster.crash(2)
+    watched.run(500)
+    assert last_line().startswith("n2 is down")
