@@ -102,7 +102,9 @@ class ConsistencyCheck:
             state = self._state(gid)
             if not group.leads or len(members(group.raft.configuration)) < 2:
                 state.due_ms = now_ms + FIRST_MS
-            elif state.due_ms <= now_ms and (state.following or group.applied > state.index):
+            elif state.due_ms <= now_ms and (
+                state.following or group.applied > state.index or state.divergence
+            ):
                 due.append((state.due_ms, gid))
         if due:
             gid = min(due)[1]
@@ -154,6 +156,8 @@ class ConsistencyCheck:
         if len(sides) < 2:
             if len(reports) >= len(nodes):
                 del state.reports[index]
+                if not own.following and state.divergence and state.divergence.index < state.began <= index:
+                    state.divergence = None  # a whole pass has agreed, and in an idle group no other follows
             return
         has_majority = 2 * len(sides[0]) > len({*nodes, *reports})  # some may have left since they reported
         awaited = [
