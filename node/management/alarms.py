@@ -7,6 +7,7 @@ from typing import NamedTuple
 from cluster.cluster_time import CLOSE_MS
 from cluster.membership.outage import lacking
 from cluster.replication.checksums import Divergence
+from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.health import ClusterHealth
 from node.management.ports import AlarmStatus
@@ -180,7 +181,7 @@ class Alarms:
         text += f": {' against '.join(sides)}; there is no majority that shows which is right"
         if set(outage.down).intersection(self._core.host.handles[divergence.group].configuration.voters):
             return f"{text}: {outage.remedy()}"
-        if queues:
+        if divergence.entities and divergence.group != METADATA_GROUP:
             return f"{text}: consume what you need, then delete these queues and declare them again"
         return f"{text}: take a backup, and restore it into a new cluster"
 

@@ -18,7 +18,7 @@ from tests.management.api.simulated import apis_of
 from tests.management.test_status import HOUR, DamagedMessage
 from tests.management.watched import Watched
 from tests.sim.recovery import recover
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish
+from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, wait
 
 Remedy = Callable[[Watched, str], None]
 
@@ -65,6 +65,7 @@ def assert_well(watched: Watched) -> None:
 def lose_disk(watched: Watched, node: int) -> None:
     cluster = watched.cluster
     cluster.crash(node)
+    wait(cluster, 10)  # until the peers have noticed
     cluster.resync(cluster.world.nodes[node])
     cluster.world.start(node)
 
@@ -250,9 +251,11 @@ def test_clock_is_wrong() -> None:
     with watched.advice_of("clock", 1) as text:
         assert "correct it, then restart this node" in text
         watched.cluster.crash(1)
+        wait(watched.cluster, 10)
         watched.cluster.world.nodes[1].wall_ms = 0
         watched.cluster.world.start(1)
         watched.run(2 * alarms.CLOCK_MS_MAX)
+    assert_well(watched)
 
 
 def test_clocks_were_ahead() -> None:
@@ -287,6 +290,7 @@ def test_two_replicas_differ_while_the_third_is_down(monkeypatch: pytest.MonkeyP
         start(watched, text)
         watched.run_until(lambda: cluster.cores[2].host.consistency_check.resync_lock.is_complete)
         lose_disk(watched, 2)  # as its shell does
+    assert_well(watched)
 
 
 def test_all_replicas_of_a_queue_differ(monkeypatch: pytest.MonkeyPatch) -> None:
