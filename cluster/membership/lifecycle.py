@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from cluster.membership import planner, roster_changes
 from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.low_disks import LowDisks
 from cluster.membership.peer import Peer
 from cluster.membership.trades import Trader
 from cluster.membership.usage import Usage
@@ -48,8 +49,31 @@ class Lifecycle:
         self._last_fences: dict[int, int] = {}  # by leaving member: see `_remove`
         self._planned: object = None  # the input of the last plan that changed nothing
         self.usage = Usage()
+        self._low_disks = LowDisks(self.usage)
         self._trader = Trader()
         self._reviewed_ms = 0
+
+    def watch_disks(self, roster: Roster, now_ms: int) -> None:
+        """Call this on every node, about twice a second."""
+        low = [node for node in roster.members if self._detector.reports_health(node, Health.LOW_ON_DISK)]
+        evacuating = self.usage.evacuating
+        self._low_disks.update(low, now_ms)
+        if self.usage.evacuating != evacuating:
+            self._planned = None
+
+    def needs_disk_of(self, roster: Roster, node: int) -> bool:
+        """Whether a shard is to stay on a member, or has no majority without it until it has moved.
+
+        Otherwise the member may decline new messages, as it does when its disk is full.
+        """
+        unfit = {node, *self.unfit()}
+        for gid, placement in enumerate(roster.placements):
+            if gid != METADATA_GROUP:
+                voters = self._groups[gid].configuration.voters
+                has_majority = 2 * len(set(voters) - unfit) > len(voters)
+                if node in placement.voters or (node in voters and not has_majority):
+                    return True
+        return False
 
     def next_roster(self, roster: Roster, now_ms: int) -> Roster:
         """What the roster should be now, at the same revision."""

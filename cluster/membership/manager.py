@@ -110,6 +110,7 @@ class MembershipManager:
         if self._idle_ticks > 0 or not self.requests.is_enabled or self.member is None:
             return
         self._idle_ticks = 0 if self._reconfiguration.tick(roster, now_ms) else IDLE_TICKS
+        self.lifecycle.watch_disks(roster, now_ms)
         if self._metadata.register.revision >> GENERATION_SHIFT < roster.generation:
             self._metadata.propose_roster(roster)  # a recovery has made it without the group
         elif self._metadata.follows(roster):

@@ -1,11 +1,11 @@
 """The planner: decides which members should vote in each group, and which should lead it.
 
 It is a pure function of the roster, and moves as little as it can. No two voters of a group are processes of one node.
-In the order of their weight, its other aims are: enough voters, none on a member that leaves; different hosts;
-different zones; equal shares of votes; equal shares of leaderships. The metadata counts for no share, since every
-member keeps it. The planner never gives a new vote to a member that is unavailable or lacks the room, and takes none
-away because a member is down: that is decided in lifecycle.py. Its result is a fixed point, so a cluster at rest
-stays at rest.
+In the order of their weight, its other aims are: enough voters, none on a member that leaves; none on a member that is
+low on disk; different hosts; different zones; equal shares of votes; equal shares of leaderships. The metadata counts
+for no share, since every member keeps it. The planner never gives a new vote to a member that is unavailable or lacks
+the room, and takes none away because a member is down: that is decided in lifecycle.py. Its result is a fixed point,
+so a cluster at rest stays at rest.
 """
 
 from collections import Counter, defaultdict, deque
@@ -38,8 +38,7 @@ def plan(
         available: the members that could take a vote now.
         voting: the actual voters of each group.
     """
-    room = Room(roster, usage or Usage(), voting)
-    return _with_leaders(roster, _VoterPlanner(roster, available, voting, room).plan())
+    return _with_leaders(roster, _VoterPlanner(roster, available, voting, usage or Usage()).plan())
 
 
 def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) -> Roster:
@@ -87,7 +86,7 @@ def _pairs(counts: Mapping[str, int]) -> int:
 
 class _VoterPlanner:
     def __init__(
-        self, roster: Roster, available: Collection[int], voting: Mapping[int, Collection[int]], room: Room
+        self, roster: Roster, available: Collection[int], voting: Mapping[int, Collection[int]], usage: Usage
     ) -> None:
         self._roster = roster
         self._active = roster.ids(State.ACTIVE)
@@ -98,7 +97,8 @@ class _VoterPlanner:
         arriving = roster.nodes_of([node for node in roster.ids(State.JOINING) if node in available])
         self._awaits_third = bool(arriving - self._nodes) and len(self._nodes) == 2 and roster.replicas > 2
         self._voting = voting
-        self._room = room
+        self._usage = usage
+        self._room = room = Room(roster, usage, voting)
         self._fits: dict[tuple[frozenset[int], frozenset[int]], list[int]] = {}
         self._voters: list[list[int]] = [[] for _ in roster.placements]
         self._load = dict.fromkeys(roster.members, 0)
@@ -112,6 +112,9 @@ class _VoterPlanner:
         groups = [gid for gid, voters in enumerate(self._voters) if not self._waits(gid, voters)]
         for gid in groups:
             self._resize(gid)
+        if self._usage.evacuating:
+            for gid in sorted(groups, key=lambda gid: -self._usage.stored.get(gid, 0)):
+                self._evacuate(gid)
         while any([self._improve(gid) for gid in groups]):  # noqa: C419 - each group gets a step in each pass
             pass
         return self._voters
@@ -152,6 +155,22 @@ class _VoterPlanner:
                 self._add(gid, node)
         while len(voters) > count:
             self._remove(gid, min(voters, key=lambda node: self._worth(gid, node)))
+
+    def _evacuate(self, gid: int) -> None:
+        """Move the votes of members that are low on disk. One for which no other node has room to spare stays."""
+        voters, usage = self._voters[gid], self._usage
+        if gid != METADATA_GROUP and gid not in usage.stored:
+            return
+        for old in sorted(usage.evacuating.intersection(voters)):
+            unfit = [
+                node
+                for node in self._candidates
+                if node not in usage.free or self._node_of[node] == self._node_of[old]
+            ]
+            rest = [node for node in voters if node != old]
+            if spare := self._best_fits(rest, self._room.cramped(gid).union(unfit)):
+                self._remove(gid, old)
+                self._add(gid, min(spare, key=lambda node: (self._load[node], node)))
 
     def _worth(self, gid: int, node: int) -> tuple[object, ...]:
         """Orders the voters of a group by how much it would miss them."""

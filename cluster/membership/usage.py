@@ -22,11 +22,15 @@ class Usage:
         load: by shard: messages a second, in which an entry counts as several; smoothed.
         stored: by shard: the bytes of one replica.
         free: by member: the bytes that it can store before its disk alarm.
+        evacuating: the members that should give up their votes, because they are low on disk (low_disks.py).
+        backing_off: the members that are low on disk, or were lately. They get no replica that could wait.
     """
 
     load: dict[int, int] = field(default_factory=dict)
     stored: dict[int, int] = field(default_factory=dict)
     free: dict[int, int] = field(default_factory=dict)
+    evacuating: frozenset[int] = frozenset()
+    backing_off: frozenset[int] = frozenset()
 
 
 class Room:
@@ -41,6 +45,7 @@ class Room:
 
     def __init__(self, roster: Roster, usage: Usage, voting: Mapping[int, Collection[int]]) -> None:
         self._stored = usage.stored
+        self._backing_off = usage.backing_off
         self._voting = voting
         self._node_of = {n: each.profile.node_name for n, each in roster.members.items() if n in usage.free}
         self._free: dict[str, int] = {}
@@ -57,6 +62,8 @@ class Room:
 
     def fits(self, gid: int, node: int, *, is_needed: bool = False) -> bool:
         """Whether a member can take a replica. `is_needed`: otherwise the shard lacks one, or a drain waits."""
+        if node in self._backing_off and not is_needed:
+            return False
         if not (size_bytes := self._to_copy(gid, node)):
             return True
         name = self._node_of[node]
@@ -64,7 +71,7 @@ class Room:
 
     def cramped(self, gid: int, *, is_needed: bool = False) -> frozenset[int]:
         """The members on which a replica does not fit."""
-        members = self._node_of if self._stored.get(gid) else ()
+        members = {*self._backing_off, *(self._node_of if self._stored.get(gid) else ())}
         return frozenset([node for node in members if not self.fits(gid, node, is_needed=is_needed)])
 
     def is_cheap(self, gid: int) -> bool:

@@ -7,10 +7,22 @@ from cluster.replication.envelope import Health
 from node.session.frontend import Frontend
 
 
+def blocking_shortages(host: Host) -> dict[int, Health]:
+    """What blocks publishers, by member, this one first. A low disk does not if the shards can do without it."""
+    blocking = {}
+    for node, shortage in ({host.node: host.shortage} | host.failure_detector.shortages()).items():
+        is_spared = Health.LOW_ON_DISK in shortage and not host.membership.lifecycle.needs_disk_of(
+            host.roster, node
+        )
+        if rest := shortage & ~Health.LOW_ON_DISK if is_spared else shortage:
+            blocking[node] = rest
+    return blocking
+
+
 def propagate_alarms(host: Host, frontend: Frontend, local_node: int, names: Mapping[int, str]) -> None:
-    """Block publishers while any node is low on disk or memory."""
-    shortages = {local_node: host.shortage} | host.failure_detector.shortages()
-    alarmed = next((node for node, shortage in shortages.items() if shortage), 0)
+    """Block publishers while any node is low on memory, or on disk space that a shard needs."""
+    shortages = blocking_shortages(host)
+    alarmed = next(iter(shortages), 0)
     reason = None
     if alarmed:
         reason = "low on disk" if shortages[alarmed] & Health.LOW_ON_DISK else "low on memory"

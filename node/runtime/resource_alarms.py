@@ -7,6 +7,7 @@ from cluster.host import Host
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from node.config.settings import Config
+from node.control.alarms import blocking_shortages
 from node.storage.environment import Environment
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
@@ -63,13 +64,13 @@ class ResourceAlarms:
         return space.free_bytes - max(self._free_bytes_min, space.low_bytes)
 
     def reclaim(self) -> None:
-        """Free the space of deleted replicas, and all that can be freed while this node or a peer is low on disk.
+        """Free the space of deleted replicas, and all that can be freed while a low disk blocks publishers.
 
         A full peer may wait for a snapshot of this node that omits the removed messages.
         """
         self._writer.flush_deletions()
-        of_peers = self._host.failure_detector.shortages().values()
-        if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in of_peers):
+        blocking = blocking_shortages(self._host).values()
+        if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
 
 
@@ -84,7 +85,8 @@ def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
         text += "; writes of this node wait for space"
     elif space.is_full:
         text += "; this node does not catch up until queues are emptied or its disk has space"
-    return text + "".join(f"; {directory} takes space, too" for directory in quarantined(environment.path))
+    text += "".join(f"; {directory} takes space, too" for directory in quarantined(environment.path))
+    return f"{text}; consume or purge the longest queues, delete other files, or grow the disk"
 
 
 def reclaim_disk_space(groups: Iterable[Group], environment: Environment, writer: Writer) -> None:

@@ -1,0 +1,120 @@
+"""A node that is low on disk gives its replicas to nodes with room, and publishers go on."""
+
+import pytest
+
+from cluster.membership import lifecycle, low_disks
+from cluster.replication.envelope import Envelope, Health
+from node.control.alarms import blocking_shortages
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_backpressure import connected
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_gateway_limits import placed
+from tests.sim.world import SimNode
+
+GIB = 1 << 30
+
+
+@pytest.fixture(autouse=True)
+def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lifecycle, "REVIEW_MS", 1_000)
+    monkeypatch.setattr(low_disks, "EVACUATE_AFTER_MS", 2_000)
+    monkeypatch.setattr(low_disks, "BACKOFF_MS_MIN", 4_000)
+
+
+def run(cluster: SimCluster, time_ms: int) -> None:
+    cluster.world.run(until_ms=cluster.world.now_ms + time_ms)
+
+
+def set_free(cluster: SimCluster, node: int, free_bytes: int) -> None:
+    """0: its alarm is on."""
+    core = cluster.cores[node]
+    core.usage_reports.free_bytes = lambda: free_bytes
+    core.host.shortage = Health(0) if free_bytes else Health.LOW_ON_DISK
+
+
+def four_nodes(free_bytes: int = 100 * GIB) -> SimCluster:
+    """Each shard has 1 GiB."""
+    cluster = placed(4, 4)
+    for node, core in cluster.cores.items():
+        core.usage_reports.stored_bytes = lambda _: GIB
+        set_free(cluster, node, free_bytes)
+    run(cluster, 7_000)
+    return cluster
+
+
+def publisher(cluster: SimCluster, node: int) -> SimClient:
+    client = connected(cluster, node)
+    client.amqp.confirm_select(1)
+    return client
+
+
+def is_confirmed(cluster: SimCluster, client: SimClient) -> bool:
+    """Twice, since the message that shows a client to be a publisher may still pass."""
+    for _ in range(2):
+        client.amqp.publish(1, "", "q", b"")
+        step(cluster, client, 200)
+    return client.is_open and not client.amqp.unconfirmed(1)
+
+
+def shards_of(cluster: SimCluster, node: int) -> int:
+    return len(cluster.cores[node].host.groups) - 1
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_replicas_leave_and_publishers_go_on_at_every_node(*, is_full: bool) -> None:
+    cluster = four_nodes()
+    low = cluster.cores[1].host.groups[0].leader
+    clients = [publisher(cluster, node) for node in cluster.cores]
+    set_free(cluster, low, 0)
+    cluster.world.nodes[low].disk.is_full = is_full
+    run(cluster, 500)
+    assert not is_confirmed(cluster, clients[0])
+    run(cluster, 6_000)
+    assert cluster.is_placed() and not shards_of(cluster, low)
+    assert all(low not in placement.voters for placement in cluster.roster.placements)
+    assert all(is_confirmed(cluster, client) for client in clients)
+
+
+def test_replicas_return_once_the_alarm_has_stayed_away() -> None:
+    """An alarm that comes and goes moves them once."""
+    cluster = four_nodes()
+    before = cluster.roster
+    for _ in range(6):
+        set_free(cluster, 4, 0)
+        run(cluster, 1_000)
+        set_free(cluster, 4, 100 * GIB)
+        run(cluster, 1_500)
+    assert cluster.roster.revision == before.revision + 1 and not shards_of(cluster, 4)
+    run(cluster, 6_000)
+    assert cluster.is_placed() and shards_of(cluster, 4) >= 2
+
+
+@pytest.mark.parametrize("free_of_others", [0, GIB // 2], ids=["all are low", "no room"])
+def test_nothing_moves_if_no_other_node_has_room(free_of_others: int) -> None:
+    cluster = four_nodes(GIB // 2)
+    client, before = publisher(cluster, 1), cluster.roster
+    for node in cluster.cores:
+        set_free(cluster, node, 0 if node == 4 else free_of_others)
+    run(cluster, 6_000)
+    assert cluster.roster.placements[1:] == before.placements[1:] and cluster.is_placed()
+    assert not is_confirmed(cluster, client)
+
+
+def test_publishers_wait_while_a_shard_has_no_majority_without_the_low_node() -> None:
+    """The copy has not ended, and another voter is down."""
+    cluster = placed(4, 1)
+    (spare,) = cluster.gateways(1)
+    other, down, low = cluster.roster.placements[1].voters
+
+    def lose_copy(sim: SimNode, envelope: Envelope) -> None:
+        if sim.id == spare:
+            envelope.messages = [(gid, message) for gid, message in envelope.messages if gid != 1]
+
+    cluster.world.on_receive.append(lose_copy)
+    set_free(cluster, low, 0)
+    run(cluster, 4_000)
+    host = cluster.cores[other].host
+    assert low not in host.roster.placements[1].voters and not blocking_shortages(host)
+    cluster.world.crash(down)
+    run(cluster, 1_000)
+    assert blocking_shortages(host) == {low: Health.LOW_ON_DISK}
