@@ -18,9 +18,9 @@ from node.management.stats.queue_reader import Lengths
 from node.management.stats.time_series import LENGTHS, SAMPLE_S, Key
 
 INTERVALS_MAX: Final = 500
-"""Age divided by increment, as in RabbitMQ."""
+"""Age divided by increment. RabbitMQ refuses more."""
 SAMPLES_MAX: Final = 50_000
-"""Rows of an answer, times the samples of a range."""
+"""Rows of an answer, times the samples of a range. Beyond either bound, a multiple of the increment is used."""
 LAG_S: Final = 1
 """A range ends at least this long ago, because a sampling round takes a moment."""
 
@@ -46,7 +46,7 @@ class SampleRange:
     """One range of a request. If the query does not have it, the methods do nothing.
 
     Args:
-        request: raises 400 if its range is empty or has too many samples.
+        request: raises 400 if its range is empty.
         prefix: of the parameters, such as "lengths".
         ends_ahead: the newest sample is the number as it is now, with the time of the next increment.
     """
@@ -54,25 +54,26 @@ class SampleRange:
     def __init__(self, request: ApiRequest, prefix: str, *, ends_ahead: bool = False) -> None:
         self._stats = request.node.stats
         self._times_s: Sequence[int] = ()
-        self._is_ahead = False
+        self._is_ahead = ends_ahead
+        self._age_s = self._step_s = 0
         self._changes: Changes = {}
         age, increment = request.query.get(f"{prefix}_age", ""), request.query.get(f"{prefix}_incr", "")
         if not (_INTEGER.fullmatch(age) and _INTEGER.fullmatch(increment)):
             return  # RabbitMQ, too, ignores an incomplete range
         age_s, step_s = int(age), int(increment)
-        if age_s <= 0 or step_s <= 0 or age_s // step_s > INTERVALS_MAX:
+        if age_s <= 0 or step_s <= 0:
             raise errors.bad_request(f"Invalid range parameters: age {age_s}, incr {step_s}")
-        last_s = (int(time.time()) - LAG_S) // step_s * step_s + (step_s if ends_ahead else 0)
-        self._times_s = range(last_s - age_s, last_s + 1, step_s)
-        self._is_ahead = ends_ahead
+        self._age_s, self._step_s = age_s, step_s
 
     async def load(self, keys: Iterable[Key], *, rows: int = 1) -> None:
-        """Fetch these series from the nodes. Raises 400 if a response of `rows` rows would be too large."""
-        if not self._times_s:
+        """Fetch these series from the nodes, for a response of `rows` rows."""
+        if not self._age_s:
             return
-        if rows * len(self._times_s) > SAMPLES_MAX:
-            text = f"{rows} rows with {len(self._times_s)} samples each are more than {SAMPLES_MAX}"
-            raise errors.bad_request(f"{text}: ask for a page, or for a larger increment")
+        samples_max = max(1, min(INTERVALS_MAX + 1, SAMPLES_MAX // max(1, rows)))
+        step_s = self._step_s * (self._age_s // (self._step_s * samples_max) + 1)
+        last_s = (int(time.time()) - LAG_S) // step_s * step_s + (step_s if self._is_ahead else 0)
+        age_s = self._age_s if step_s == self._step_s else self._age_s // step_s * step_s
+        self._times_s = range(last_s - age_s, last_s + 1, step_s)
         self._changes = await self._stats.samples(list(keys), self._times_s)
 
     def add_to(self, shown: dict[str, Any], keys: Iterable[Key]) -> dict[str, Any]:

@@ -113,7 +113,7 @@ def test_queues_are_sorted_by_growth(api: ApiDriver) -> None:
     ]
 
 
-@pytest.mark.parametrize(("age", "increment"), [(501, 1), (0, 5), (5, 0), (-5, 5)])
+@pytest.mark.parametrize(("age", "increment"), [(0, 5), (5, 0), (-5, 5)])
 def test_invalid_range_is_refused(api: ApiDriver, age: int, increment: int) -> None:
     answer = api("GET", f"queues?lengths_age={age}&lengths_incr={increment}")
     assert (answer.status, answer.json["reason"]) == (
@@ -127,9 +127,27 @@ def test_incomplete_range_is_ignored(api: ApiDriver, query: str) -> None:
     assert api("GET", f"queues/%2F/jobs?{query}").json["messages_details"] == {"rate": 4.0}
 
 
-def test_too_many_samples_are_refused_but_a_page_is_not(
-    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(
+    ("age", "increment", "count", "apart"), [(2500, 5, 501, 5), (3600, 5, 361, 10), (501, 1, 251, 2)]
+)
+def test_too_fine_a_range_gets_a_multiple_of_its_increment(
+    api: ApiDriver, age: int, increment: int, count: int, apart: int
 ) -> None:
+    """Release 0.3.0 answered any range."""
+    details = api("GET", f"queues/%2F/jobs?lengths_age={age}&lengths_incr={increment}").json[
+        "messages_details"
+    ]
+    newest, before, *_ = samples = details["samples"]
+    assert (len(samples), newest["timestamp"] - before["timestamp"], newest["sample"]) == (
+        count,
+        apart * 1000,
+        31,
+    )
+
+
+def test_many_rows_get_fewer_samples_than_a_page(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rate_details, "SAMPLES_MAX", 5)
-    assert "ask for a page" in api("GET", f"queues?{RANGES}").json["reason"]
-    assert api("GET", f"queues?{RANGES}&page=1&page_size=1").status == 200
+    assert len(values(api("GET", f"queues?{RANGES}").json, "messages")) == 2
+    assert len(values(api("GET", f"queues?{RANGES}&page=1&page_size=1").json["items"], "messages")) == 3
+    monkeypatch.setattr(rate_details, "SAMPLES_MAX", 1)
+    assert values(api("GET", f"queues?{RANGES}").json, "messages") == [31]
