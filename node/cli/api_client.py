@@ -10,6 +10,7 @@ from typing import Any, NoReturn
 from urllib.parse import quote, urlencode
 
 from node.cli.http_client import RequestError, Response, Target, Unavailable, open_request, send_request
+from node.cli.output import print_note
 from node.config.settings import ConfigError
 from node.config.textfile import SecretFile, TextError, read_secret_file
 
@@ -50,7 +51,11 @@ def _default_login() -> tuple[str, SecretFile]:
             try:
                 return user, read_secret_file(Path(file))
             except TextError as error:
-                raise ConfigError(f"{variable}_FILE: {error}") from None
+                if variable.startswith("WARREN_"):
+                    raise ConfigError(f"{variable}_FILE: {error}") from None
+                # It may be meant for another program.
+                print_note(f"{variable}_FILE is not used: {error}")
+                return os.environ.get("WARREN_DEFAULT_USER", "guest"), SecretFile("guest", None)
         if variable in os.environ and (os.environ[variable] or variable.startswith("WARREN_")):
             return user, SecretFile(os.environ[variable], None)
     return user, SecretFile("guest", None)

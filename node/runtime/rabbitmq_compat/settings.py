@@ -35,13 +35,9 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     """
     own = load(file, flags)
     is_image = image.is_image()
-    rabbitmq = (
-        sources.read_all(os.environ, root / "etc/rabbitmq")
-        if is_image
-        else sources.read_variables(os.environ)
-    )
+    rabbitmq = sources.read_all(os.environ, root / "etc/rabbitmq") if is_image else _read_variables(own)
     if not is_image and not rabbitmq.entries:
-        return own
+        return own.with_notes(rabbitmq.notes)
     translation = translate(rabbitmq.entries, rabbitmq.plugins)
     explicit = set(own.model_fields_set)
     notes, defaults = [*rabbitmq.notes, *translation.notes], {}
@@ -72,6 +68,17 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     if "loopback_users" in defaults and "loopback_users" not in explicit:
         config = config.with_guest_open_while_alone()
     return config.with_notes([*notes, *_notes_on_unused(translation.unused, rabbitmq)])
+
+
+def _read_variables(own: Config) -> Sources:
+    """Outside the image they may be meant for another program, so a fault in them stops the node only for safety."""
+    try:
+        return sources.read_variables(os.environ)
+    except ConfigError as error:
+        is_open_to_others = own.default_user not in own.loopback_users and not has_data(own.data)
+        if "default_password" not in own.model_fields_set and (is_open_to_others or own.reset_default_user):
+            raise
+        return Sources(notes=[f"{error}; so no RABBITMQ_DEFAULT_* variable has an effect"])
 
 
 def _image_defaults(
