@@ -1,6 +1,7 @@
 """python -m bench.soak [--minutes 120] [--pace 3] [--to FOLDER] [--draw]: churn, and curves of what it leaves.
 
 Writes samples.csv, which grows during the run, and curves.svg at the end, or from what another run has saved.
+Every ten minutes it prints the memory of each node, and how many sessions have come and gone.
 """
 
 import argparse
@@ -9,16 +10,19 @@ import sys
 import time
 from collections import Counter
 from pathlib import Path
+from typing import TextIO
 
 from bench import machine
 from bench.clusters import ClusterError, Warren
-from bench.soak import churn
-from bench.soak.client import Refused
-from bench.soak.curves import draw
+from bench.soak import churn, mqtt_churn
+from bench.soak.client import Client, Refused
+from bench.soak.curves import MIB, draw
+from bench.soak.device import Device
 from bench.soak.samples import Sample, Sampler
 
 MINUTES_MAX = 24 * 60
 SAMPLE_S = 10
+PRINT_S = 600
 ERRORS_SHOWN = 5
 
 
@@ -53,27 +57,39 @@ def main() -> int:
 def run(seconds: float, pace: float, to: Path) -> Counter[str]:
     """Run scenarios on all nodes in turn, and write samples; returns what went wrong, and how often."""
     errors: Counter[str] = Counter()
-    with Warren() as cluster, to.open("w") as file:
+    with Warren(has_mqtt=True) as cluster, to.open("w") as file:
         churn.prepare(cluster.hosts[0])
         sampler = Sampler(cluster)
+        scenarios = [(each, cluster.hosts) for each in churn.SCENARIOS]
+        scenarios += [(each, cluster.mqtt_hosts) for each in mqtt_churn.Churn(cluster.mqtt_hosts).scenarios]
         print(Sample.header(), file=file)
         started = time.monotonic()
         number, sampled_s = 0, -SAMPLE_S
         while (now := time.monotonic() - started) < seconds:
             if now - sampled_s >= SAMPLE_S:
                 sampled_s = int(now) // SAMPLE_S * SAMPLE_S
-                for sample in sampler.sample(sampled_s):
-                    print(sample.line(), file=file, flush=True)
-            scenario = churn.SCENARIOS[number % len(churn.SCENARIOS)]
-            round_ = number // len(churn.SCENARIOS)
+                _sample(sampler, sampled_s, file)
+            round_, turn = divmod(number, len(scenarios))
+            scenario, hosts = scenarios[turn]
             try:
-                scenario(cluster.hosts[round_ % len(cluster.hosts)], round_)
+                scenario(hosts[round_ % len(hosts)], round_)
             except (OSError, Refused) as error:
                 errors[f"{scenario.__name__}: {error}"] += 1
             number += 1
             time.sleep(max(0.0, started + number / pace - time.monotonic()))
+        _sample(sampler, int(seconds), file, is_last=True)
         sampler.close()
     return errors
+
+
+def _sample(sampler: Sampler, time_s: int, file: TextIO, *, is_last: bool = False) -> None:
+    samples = sampler.sample(time_s)
+    for sample in samples:
+        print(sample.line(), file=file, flush=True)
+    if is_last or time_s % PRINT_S == 0:
+        memory = ", ".join(f"{sample.private_bytes / MIB:.1f}" for sample in samples)
+        counts = f"{Device.count} MQTT and {Client.count} AMQP connections"
+        print(f"{time_s / 60:.0f} minutes: {memory} MiB of private memory after {counts}", flush=True)
 
 
 if __name__ == "__main__":

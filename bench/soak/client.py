@@ -29,7 +29,11 @@ class Client:
         confirmed: the highest confirm number that the broker has named.
     """
 
+    count = 0
+    """Of all connections so far."""
+
     def __init__(self, host: str, user: str = "guest") -> None:
+        Client.count += 1
         name, _, port = host.partition(":")
         self._socket = socket.create_connection((name, int(port)), TIMEOUT_S)
         self._buffer = b""
