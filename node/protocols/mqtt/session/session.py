@@ -3,6 +3,7 @@
 CONNECT, PUBLISH, SUBSCRIBE and UNSUBSCRIBE run as scripts, one after the other. Acknowledgements overtake them.
 """
 
+import weakref
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -101,8 +102,8 @@ class MqttSession(ClientSession):
     """
 
     __slots__ = (
-        "_outbound", "_publishing", "_subscriptions", "certified_user", "expiry_s", "generation", "has_will", "home",
-        "is_kept", "is_websocket", "mqtt", "script", "service", "uid",
+        "__weakref__", "_outbound", "_publishing", "_subscriptions", "certified_user", "expiry_s", "generation",
+        "has_will", "home", "is_kept", "is_websocket", "mqtt", "script", "service", "uid",
     )  # fmt: skip
 
     client_id: str
@@ -386,6 +387,16 @@ class MqttSession(ClientSession):
         if self.may_own:
             self.may_own = False
             self.node.submit(METADATA_GROUP, changes.close_session(0, self.id))
+        self._break_cycles()
+
+    def _break_cycles(self) -> None:
+        """A node hardly ever collects cycles (`tune_gc`). Replies on their way keep the parts that wait for them."""
+        if self._outbound is not None:
+            self._outbound.held.clear()
+        if self._publishing is not None:
+            self._publishing.close()
+        self._outbound = self._publishing = None
+        self.script.session = weakref.proxy(self)
 
     # For the node
 

@@ -24,6 +24,10 @@ class AckOrder:
         )  # QoS and packet ids, from the number `_first` on
         self._done: list[tuple[int, int, Reason]] = []  # a heap of ranges
 
+    def close(self) -> None:
+        """Send no more, and let go of the sender."""
+        self._send = lambda *_: None
+
     def expect(self, qos: int, packet_ids: list[int]) -> None:
         """The next messages wait for `finish`."""
         self._waiting.append((qos, packet_ids))

@@ -79,6 +79,11 @@ class Publishing:
     def resume(self, next_number: int, received: dict[int, int]) -> None:
         self._next_number, self._received = next_number, received
 
+    def close(self) -> None:
+        """The connection has ended. Confirms that still come go nowhere."""
+        if self._acks is not None:
+            self._acks.close()
+
     def deliver_at_once(self, publish: "Publish") -> bool:
         """Do without a batch and a script, if the last topic comes again and only clean sessions of this node want it.
 

@@ -260,4 +260,5 @@ class KeptSubscriptions(Subscriptions):
     def close(self) -> None:
         if self._consumer is not None:
             self._consumer.end()
+            self._consumer = None  # it refers to this object
         super().close()

@@ -106,5 +106,6 @@ class Shares:
             consumer.end()
             session.node.submit(consumer.group, consumer.leaving())
             session.service.queue_expiry.suspect(consumer.uid)
+        self.by_filter.clear()  # each refers to this object
         for group in self.groups:
             session.node.submit(group, commands.close_session(0, session.id))
