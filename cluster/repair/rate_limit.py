@@ -19,8 +19,8 @@ class RateLimit:
     def is_exceeded(self, now_ms: int) -> bool:
         return self._paid_at_us > now_ms * 1000
 
-    def charge(self, size_bytes: int, now_ms: int) -> None:
+    def charge(self, size_bytes: int, now_ms: int, *, is_exempt: bool = False) -> None:
         self.total_bytes += size_bytes
-        if self._bytes_per_s_max:
+        if self._bytes_per_s_max and not is_exempt:
             start_us = max(self._paid_at_us, (now_ms - BURST_MS) * 1000)
             self._paid_at_us = start_us + size_bytes * 1_000_000 // self._bytes_per_s_max

@@ -42,6 +42,7 @@ class SnapshotSender:
     received: int = 0
     finished: bool = False  # the last part was sent
     lacks_entry: bool = False  # the next part waits for an entry that must come from another member first
+    is_follow_up: bool = False  # the member stands where its last snapshot has left it
     _parts: Iterator[SnapshotPart | None] | None = None
 
     def begin(self, store: LogStore, entry: Callable[[int, int], Entry], applied: int) -> None:
@@ -119,6 +120,7 @@ class SnapshotReceiver:
     meta: SnapshotMeta
     transfer: int
     start_after: int = 0  # this node needs no entry up to this index
+    is_follow_up: bool = False  # this node stands where its last snapshot has left it
     parts: int = 0
     complete: bool = False
     rows: list[tuple[bytes, bytes]] = field(default_factory=list)

@@ -2,6 +2,7 @@
 
 A sender has only a few parts in flight, so a receiver slows it down by holding back its replies: until the part is
 durable, and while the rate limit is exceeded. That bounds the sum over all senders, whatever release they run.
+A follow-up snapshot has no rate limit (snapshot_senders.py).
 """
 
 from collections import deque
@@ -63,6 +64,7 @@ class SnapshotReceivers:
         self._envelope = envelope
         self._dispatch = dispatch
         self._receivers: dict[int, SnapshotReceiver] = {}
+        self._completed: dict[int, int] = {}  # by group: the index of the last snapshot that came whole
         self._unwritten: deque[_Answer] = deque()
         self._throttled: list[_Answer] = []
         self._keepalive_at_ms = 0
@@ -83,6 +85,7 @@ class SnapshotReceivers:
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
         self._receivers.pop(gid, None)
+        self._completed.pop(gid, None)
 
     def _receive_offer(self, node: int, offer: SnapshotOffer) -> None:
         group = self._groups[offer.group]
@@ -90,6 +93,7 @@ class SnapshotReceivers:
             return
         receiver = SnapshotReceiver(node, offer.term, offer.meta, offer.transfer)
         receiver.start_after = self._stored_until(group, offer.meta.index)
+        receiver.is_follow_up = self._completed.get(offer.group) == group.applied
         self._receivers[offer.group] = receiver
         # It waits behind earlier parts. Else each new transfer would add to what a stuck disk has not written.
         self._unwritten.append(_Answer(receiver, receiver.accept(offer.group), 0))
@@ -115,11 +119,12 @@ class SnapshotReceivers:
             group.throttle.back_off()
             self._envelope(node).rare.append(reply._replace(ok=False))
             return
-        self._limit.charge(part_bytes(part), self._clock.now_ms)
+        self._limit.charge(part_bytes(part), self._clock.now_ms, is_exempt=receiver.is_follow_up)
         has_written = self._write_entries(group, receiver)
         self._unwritten.append(_Answer(receiver, reply, None if has_written else 0))
         if receiver.complete:
             del self._receivers[part.group]
+            self._completed[part.group] = receiver.meta.index
             self._install(group, receiver)
 
     def is_too_large(self, receiver: SnapshotReceiver) -> bool:
@@ -180,4 +185,4 @@ class SnapshotReceivers:
     def _can_wait(self, answer: _Answer) -> bool:
         """Only replies within a running transfer wait. So a small snapshot never waits for large ones."""
         is_running = self._receivers.get(answer.message.group) is answer.receiver
-        return is_running and isinstance(answer.message, SnapshotPartReply)
+        return is_running and not answer.receiver.is_follow_up and isinstance(answer.message, SnapshotPartReply)

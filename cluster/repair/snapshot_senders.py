@@ -2,7 +2,8 @@
 
 A group is pinned from the offer until the member has caught up, so that the member finds the log after the snapshot.
 But a pinned log only grows. So the pin goes when the log is too long or the disk is low, and the transfer goes on
-without it. The member then needs another snapshot, which brings only the live entries after the first one.
+without it. The member then needs another snapshot, which brings only the live entries after the first one. Such
+a follow-up stands in for the log, and like the log it has no rate limit: a backlog could outrun that for ever.
 """
 
 from collections.abc import Callable, Mapping
@@ -55,6 +56,7 @@ class SnapshotSenders:
         self._envelope = envelope
         self._senders: dict[Key, SnapshotSender] = {}
         self._pins: dict[Key, _Pin] = {}
+        self._completed: dict[Key, int] = {}  # the index of the last snapshot that the member has taken whole
         self._begun = 0
 
     @property
@@ -97,12 +99,12 @@ class SnapshotSenders:
         now_ms = self._clock.now_ms
         is_exceeded = self._limit.is_exceeded(now_ms)
         for sender in self._senders.values():
-            if is_exceeded:
+            if is_exceeded and not sender.is_follow_up:
                 if sender.has_begun and sender.received == sender.sent:
                     sender.moved_at_ms = now_ms  # it waits for this node alone
                 continue
             for part in sender.next_parts():
-                self._limit.charge(part_bytes(part), now_ms)
+                self._limit.charge(part_bytes(part), now_ms, is_exempt=sender.is_follow_up)
                 self._envelope(sender.peer).rare.append(part)
             if sender.lacks_entry:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
@@ -112,6 +114,7 @@ class SnapshotSenders:
         if sender is None or (accept.term, accept.index) != (sender.term, sender.meta.index):
             return
         sender.moved_at_ms = self._clock.now_ms
+        sender.is_follow_up = self._completed.get((accept.group, node)) == accept.applied
         sender.begin(self._store, self._live_entry, accept.applied)
 
     def _live_entry(self, gid: int, index: int) -> Entry:
@@ -130,6 +133,7 @@ class SnapshotSenders:
         sender.received = max(sender.received, reply.number + 1)
         sender.moved_at_ms = self._clock.now_ms
         if sender.finished and sender.received == sender.sent:
+            self._completed[key] = sender.meta.index
             self._end(key, ok=True)
 
     def _end(self, key: Key, *, ok: bool) -> None:
@@ -146,6 +150,7 @@ class SnapshotSenders:
         """A peer has a new process, or is removed: give up the transfers to it."""
         for key in [key for key in self._senders if key[1] == node]:
             self._end(key, ok=False)
+        self._completed = {key: index for key, index in self._completed.items() if key[1] != node}
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""

@@ -189,6 +189,15 @@ def test_a_copy_under_a_load_above_its_rate_finishes_and_pins_a_bounded_log() ->
     assert copy.copied_bytes() < copy.backlog_bytes * 1.1
 
 
+@pytest.mark.parametrize("limited", [(1, 2), (LATE,)])
+def test_a_copy_finishes_though_the_backlog_grows_faster_than_its_rate(limited: tuple[int, ...]) -> None:
+    """Five times as fast. What was there at the beginning keeps the limit."""
+    copy = Copy(dict.fromkeys(limited, RATE), entries=50)
+    copy.world.start(LATE)
+    assert 0.9 < copy.finish(lambda: copy.write(KEEP)) * RATE / copy.backlog_bytes < 2
+    assert copy.hosts[LATE].groups[1].installs > 1
+
+
 def test_a_pin_lasts_while_the_member_gains_on_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.repair.snapshot_senders.SKIPPED_CHECKPOINTS_MAX", 1000)
     monkeypatch.setattr("cluster.raft.leader.window_bytes", lambda *_: 500_000)
