@@ -185,4 +185,6 @@ class SnapshotReceivers:
     def _can_wait(self, answer: _Answer) -> bool:
         """Only replies within a running transfer wait. So a small snapshot never waits for large ones."""
         is_running = self._receivers.get(answer.message.group) is answer.receiver
-        return is_running and not answer.receiver.is_follow_up and isinstance(answer.message, SnapshotPartReply)
+        return (
+            is_running and not answer.receiver.is_follow_up and isinstance(answer.message, SnapshotPartReply)
+        )

@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 ADDRESSES_MAX = 8
 """Addresses of one name that are tried. Each takes a file descriptor while it is."""
+_ABSENT = (socket.EAI_NONAME, socket.EAI_NODATA)
 
 
 def is_ip_address(host: str) -> bool:
@@ -38,6 +39,7 @@ class Resolver:
     Attributes:
         addresses: as of the last look-up that has ended.
         error: why the last look-up failed; "" if it did not.
+        is_absent: DNS has answered that the name has no address. A name server that fails says nothing of that.
         is_busy: a look-up is running.
     """
 
@@ -48,6 +50,7 @@ class Resolver:
         self._is_name = not is_ip_address(host)
         self.addresses = [] if self._is_name else [host]
         self.error = ""
+        self.is_absent = False
         self.is_busy = False
 
     def refresh(self) -> None:
@@ -61,13 +64,14 @@ class Resolver:
 
     def _resolve_in_thread(self, loop: asyncio.AbstractEventLoop) -> None:
         try:
-            addresses, error = resolve(self._host), ""
+            addresses, error = resolve(self._host), None
         except (OSError, UnicodeError) as failure:
-            addresses, error = [], str(failure)
+            addresses, error = [], failure
         with contextlib.suppress(RuntimeError):  # the loop has been closed meanwhile
             loop.call_soon_threadsafe(self._set_result, addresses, error)
 
-    def _set_result(self, addresses: list[str], error: str) -> None:
+    def _set_result(self, addresses: list[str], error: Exception | None) -> None:
         self.addresses = addresses[: self._addresses_max]
-        self.error, self.is_busy = error, False
+        self.error, self.is_busy = str(error or ""), False
+        self.is_absent = isinstance(error, socket.gaierror) and error.errno in _ABSENT
         self._on_answer()

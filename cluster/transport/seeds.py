@@ -21,6 +21,7 @@ ADMISSION_TIMEOUT_S = 10.0
 SEED_ADDRESSES_MAX = 128
 """Of one name: twice as many as a cluster can have nodes."""
 NO_ANSWER = "does not answer"
+NO_ADDRESS = "has no address in DNS"
 
 
 class Seed(NamedTuple):
@@ -44,11 +45,6 @@ class Seeds:
         self._identity = identity
         self._resolvers: dict[str, Resolver] = {}
         self._resolved = asyncio.Event()
-
-    def is_resolving(self, host: str) -> bool:
-        """Whether the first look-up of a name has yet to end."""
-        resolver = self._resolvers[host]
-        return not resolver.addresses and not resolver.error
 
     async def inquire(self, endpoints: Iterable[Endpoint]) -> Answers:
         """Ask all addresses concurrently what they know."""
@@ -81,7 +77,9 @@ class Seeds:
         self, seed: Seed, timeout_s: float, profile: Profile | None = None, cluster: str = ""
     ) -> JoinReply | str:
         if not seed.ip:
-            return "has no address in DNS"
+            resolver = self._resolvers[seed.host]
+            failure = resolver.error or "no name server has answered yet"
+            return NO_ADDRESS if resolver.is_absent else f"cannot be looked up in DNS ({failure})"
         channel = open_channel(self._identity, seed.ip, seed.port, JOIN, name=seed.host)
         try:
             async with channel, asyncio.timeout(timeout_s):

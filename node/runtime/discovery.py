@@ -16,7 +16,7 @@ from cluster.roster import Profile
 from cluster.transport.discovery import Discovery
 from cluster.transport.hello import ANYBODY, PeerIdentity
 from cluster.transport.join import NO_JOIN_CALL, JoinReply
-from cluster.transport.seeds import NO_ANSWER, Answers, Seed, Seeds
+from cluster.transport.seeds import NO_ADDRESS, NO_ANSWER, Answers, Seed, Seeds
 from node.config.addresses import Address
 from node.config.settings import Config
 from node.runtime.address_book import advertised_address, is_loopback, source_ip
@@ -169,7 +169,7 @@ class Discoverer:
         return f"cannot join: {describe_answers(refusals)}"
 
     def _doubtful(self, answers: Answers) -> Answers:
-        """The seeds, apart from the peers, that may have the data of a cluster. A name without addresses has none."""
+        """The seeds, apart from the peers, that may have the data of a cluster. A name that DNS denies has none."""
         peers = {tuple(peer.address) for peer in self._config.peers}
         cleared = {
             (seed.ip, seed.port)
@@ -181,7 +181,7 @@ class Discoverer:
             seed: reply
             for seed, reply in answers.items()
             if (seed.host, seed.port) not in peers
-            and ((seed.ip, seed.port) not in cleared if seed.ip else self._seeds.is_resolving(seed.host))
+            and ((seed.ip, seed.port) not in cleared if seed.ip else reply != NO_ADDRESS)
         }
 
     def _waiting_reason(self, replies: Replies, answers: Answers) -> str:

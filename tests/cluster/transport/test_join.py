@@ -1,6 +1,7 @@
 """The join call, rosters in the handshake, and links that follow the members."""
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -159,7 +160,7 @@ def test_name_stands_for_all_its_addresses(monkeypatch: pytest.MonkeyPatch) -> N
 
     def resolve(host: str) -> list[str]:
         if host != "many":
-            raise OSError("no such name")
+            raise socket.gaierror(socket.EAI_NONAME, "no such name")
         return [*dead, HOST]
 
     async def run() -> None:
