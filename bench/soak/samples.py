@@ -67,8 +67,14 @@ class Sampler:
         self._cluster = cluster
         self._folders = [Path(cluster.data) / f"n{node + 1}" for node in range(len(cluster.hosts))]
         self._stores = [
+            # A node shares its table of readers with no other process.
             lmdb.open(
-                str(folder / "store"), readonly=True, map_size=MAP_BYTES, max_dbs=TABLES_MAX, readahead=False
+                str(folder / "store"),
+                readonly=True,
+                lock=False,
+                map_size=MAP_BYTES,
+                max_dbs=TABLES_MAX,
+                readahead=False,
             )
             for folder in self._folders
         ]

@@ -33,20 +33,22 @@ RUN update-ca-certificates \
     && sed "/^# Developers' tools/,\$d" /requirements.lock > /requirements.txt \
     && python3 -m venv /opt/warren \
     && /opt/warren/bin/pip install --quiet --no-compile --only-binary=:all: --require-hashes -r /requirements.txt
-# The command `warren` and the compiled codec are made without the rest of the code. The installation is editable, so
+# The command `warren` and the compiled parts are made without the rest of the code. The installation is editable, so
 # it finds the code that the last stage puts beside them.
 WORKDIR /opt/warren/src
 COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
 COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
+COPY node/storage/journal/_write_loop.pyx node/storage/journal/
 # Strip the debug symbols from the wheels, and remove the build tools. Only backups in S3 use botocore and what it
 # imports: these get no bytecode, and botocore keeps only the models of S3 and of the services that give credentials.
 # Of websockets, a node imports only the sans-IO layer.
 RUN mkdir cluster && touch README.md cluster/__init__.py node/message/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
+        node/storage/__init__.py node/storage/journal/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
-    && rm -rf README.md pyproject.toml ./*.egg-info node/message/_codec.c node/protocols/amqp091/wire/_codec.c \
+    && rm -rf README.md pyproject.toml ./*.egg-info node/message/_codec.c node/protocols/amqp091/wire/_codec.c node/storage/journal/_write_loop.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \

@@ -96,14 +96,14 @@ class DiskSpace:
 def check_space_to_open(path: Path, segment_bytes: int) -> None:
     """Check that the disk has space for the files that a store lacks.
 
-    Half a file would look damaged, and LMDB's mapped lock file would end the process by SIGBUS.
+    Half a file would look damaged.
 
     Raises:
         DiskFull
     """
-    if (path / "lock.mdb").exists():
+    if (path / "data.mdb").exists():
         return
-    needed = SMALL_FILES_BYTES + (0 if (path / "data.mdb").exists() else SEGMENTS * segment_bytes)
+    needed = SMALL_FILES_BYTES + SEGMENTS * segment_bytes
     if (available := _available_bytes(path)) < needed:
         sizes = f"{available >> 20} MiB are free, and a start needs {needed >> 20} MiB"
         raise DiskFull(f"disk of data directory {path} is full: {sizes}")

@@ -13,6 +13,7 @@ from functools import cache
 from typing import Any, Literal, NamedTuple
 
 from node.errors import PreconditionFailed
+from node.system.log_writer import LogWriter
 
 LEVELS = ("debug", "info", "warning", "error")
 PARAMETER = "log_levels"
@@ -59,7 +60,7 @@ AREAS = {
 
 def configure(level: str, log_format: Literal["text", "json"], node: str, process: str = "") -> "Levels":
     """Log to stderr, with `level` as the default of all areas. `process`: its name, if the node has several."""
-    handler = logging.StreamHandler(sys.stderr)
+    handler = LogWriter(sys.stderr)
     handler.setFormatter(_Lines(process) if log_format == "text" else _Json(node, process))
     logging.basicConfig(level=level.upper(), handlers=[handler])
     return Levels(level)

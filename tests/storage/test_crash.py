@@ -59,7 +59,6 @@ def test_killed_writer_leaves_a_consistent_prefix(tmp_path: Path) -> None:
 CALL = re.compile(
     r"(pwrite64|pwritev|writev|write|fdatasync|fsync)\(\d+<([^>]*)>(?:, .*, (\d+))?.*\) += \d+$"
 )
-SUBMIT = re.compile(r"io_submit\(.*aio_fildes=\d+<([^>]*)>.*aio_offset=(\d+)")
 REPORT = re.compile(r"write\(1(<[^>]*>)?, \"durable")
 STORED = re.compile(r"(data\.mdb|journal\.\d+)$")
 
@@ -87,12 +86,13 @@ def power_loss_violations(trace: str) -> list[str]:
     """Reads `strace -f -y` and returns what power loss could turn into a lie.
 
     A turn is durable when its record is: written to the journal through a descriptor that was opened O_DSYNC, or
-    flushed. So at every `durable` line nothing in the journal may be unflushed, or on its way. A segment of the
-    journal may be written over when LMDB has what was in it: a commit must have been flushed since.
+    flushed. So at every `durable` line nothing in the journal may be unflushed, and a write must have ended
+    since the last such line. A segment of the journal may be written over when LMDB has what was in it: a commit must
+    have been flushed since.
     """
     violations = []
     dirty: set[str] = set()
-    in_flight = False
+    has_written = False
     synced: set[str] = set()  # files that are written through O_DSYNC descriptors only
     unflushed: set[str] = set()  # segments of the journal that were written since LMDB's last flush
     for call in joined_calls(trace):
@@ -103,15 +103,8 @@ def power_loss_violations(trace: str) -> list[str]:
         ):
             (synced.add if "O_DSYNC" in call or "O_SYNC" in call else synced.discard)(stored[0])
         elif REPORT.match(call):
-            violations += [call] if dirty or in_flight else []
-        elif submitted := SUBMIT.match(call):
-            name = Path(submitted[1]).name
-            in_flight = True
-            dirty |= set() if name in synced else {name}
-            violations += [call] if submitted[2] == "0" and name in unflushed else []
-            unflushed.add(name)
-        elif re.match(r"io_getevents\(.*\) += 1$", call):
-            in_flight = False
+            violations += [call] if dirty or not has_written else []
+            has_written = False
         elif (done := CALL.match(call)) and (stored := STORED.search(done[2])):
             name, writes = stored[1], "write" in done[1]
             if name == "data.mdb":
@@ -119,6 +112,7 @@ def power_loss_violations(trace: str) -> list[str]:
             elif not writes:
                 dirty.discard(name)
             else:
+                has_written = True
                 dirty |= set() if name in synced else {name}
                 violations += [call] if done[3] == "0" and name in unflushed else []
                 unflushed.add(name)
@@ -130,7 +124,7 @@ def power_loss_violations(trace: str) -> list[str]:
 def test_durable_is_reported_after_the_flush_only(tmp_path: Path, sync: str, is_safe: bool) -> None:
     """Power loss takes all that was not flushed; without sync the same check finds the lie."""
     trace = tmp_path / "trace"
-    calls = "trace=openat,open,write,writev,pwrite64,pwritev,pwritev2,io_submit,io_getevents,fdatasync,fsync,msync"
+    calls = "trace=openat,open,write,writev,pwrite64,pwritev,pwritev2,fdatasync,fsync,msync"
     traced = [
         "strace",
         "-f",
@@ -148,8 +142,9 @@ def test_durable_is_reported_after_the_flush_only(tmp_path: Path, sync: str, is_
         pytest.skip("strace may not trace here: the container forbids ptrace")
     assert b"durable 60\n" in result.stdout
     text = trace.read_text()
-    submitted = [found.groups() for call in joined_calls(text) if (found := SUBMIT.match(call))]
-    begun = [name for name, offset in submitted if name.endswith("journal.1") and offset == "0"]
+    running = text[text.index('"durable') :]  # before, the files are filled
+    written = [found.groups() for call in joined_calls(running) if (found := CALL.match(call))]
+    begun = [name for _, name, offset in written if name.endswith("journal.1") and offset == "0"]
     assert len(begun) >= 2, "the ring did not turn"
     violations = power_loss_violations(text)
     assert (violations == []) is is_safe, violations[:3]

@@ -36,7 +36,6 @@ LOGGERS = {
         "node.runtime.recovery",
         "node.runtime.restored_start",
         "node.storage.crash_marker",
-        "node.storage.journal.aio",
         "node.storage.roster_file",
         "node.storage.salvage",
     ],
@@ -130,6 +129,7 @@ def test_json_has_one_event_a_line(capsys: pytest.CaptureFixture[str]) -> None:
             raise ValueError("of ours")
         except ValueError:
             logging.getLogger("node.net.listener").exception("client %s", "a\nb")
+        logging.root.handlers[0].flush()
     finally:
         logging.root.handlers[:] = before
     (line,) = capsys.readouterr().err.splitlines()

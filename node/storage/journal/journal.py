@@ -111,10 +111,9 @@ class Journal:
 
     def close(self) -> None:
         fds, self._fds, self._readable = self._fds + self._readable, [], []
+        self._disk.close()
         for fd in fds:
             os.close(fd)
-        if fds:
-            self._disk.close()
 
     @property
     def unflushed_bytes(self) -> int:

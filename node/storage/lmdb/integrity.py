@@ -5,7 +5,9 @@ hide other keys from a search. Values have checksums of their own (schema.py).
 """
 
 import os
-from collections.abc import Mapping
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from struct import Struct
 from typing import Any, NamedTuple
@@ -17,6 +19,8 @@ from node.storage.errors import StoreError, damaged, unknown_version
 MAP_BYTES_MIN = 1 << 30
 TABLES_MAX = 1100
 """One log table for each of 1024 shards, and the shared tables. Each transaction allocates memory for all of them."""
+SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 - only a private directory is made there
+LOCK_BYTES_MAX = 1 << 20
 
 # mdb.c: each of the first two pages has a page header, and then struct MDB_meta, which begins with this number.
 _MAGIC = Struct("=I").pack(0xBEEFC0DE)
@@ -47,21 +51,42 @@ def open_environment(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, in
     size = _extend_to_page_count(path)
     while True:
         try:
-            environment = lmdb.open(
-                str(path),
-                map_size=map_bytes,
-                max_dbs=TABLES_MAX,
-                # Bodies are read at random places, so what the kernel would read around them is of no use.
-                readahead=False,
-                meminit=False,
-                sync=sync,
-                metasync=sync,
-            )
+            with _with_lock_in_memory(path) as directory:
+                environment = lmdb.open(
+                    str(directory),
+                    map_size=map_bytes,
+                    max_dbs=TABLES_MAX,
+                    # Bodies are read at random places, so what the kernel would read around them is of no use.
+                    readahead=False,
+                    meminit=False,
+                    sync=sync,
+                    metasync=sync,
+                )
             return environment, size
         except (lmdb.MemoryError, MemoryError, OverflowError) as error:
             if map_bytes <= MAP_BYTES_MIN:
                 raise StoreError(f"data directory {path}: no address space for {map_bytes} bytes") from error
             map_bytes //= 2
+
+
+@contextmanager
+def _with_lock_in_memory(path: Path) -> Iterator[Path]:
+    """A directory through which LMDB opens the file in `path`, and makes its lock file in memory.
+
+    Each reader writes to that mapped file. On the disk, it would wait for a frozen file system, and die of a full one
+    that copies on write. No other process needs it, because the data directory is locked. Without shared memory, this
+    is `path` itself.
+    """
+    with ExitStack() as stack:
+        try:
+            memory = os.statvfs(SHARED_MEMORY)
+            directory = path
+            if memory.f_bavail * memory.f_frsize >= LOCK_BYTES_MAX:
+                directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=SHARED_MEMORY)))
+                (directory / "data.mdb").symlink_to(path.absolute() / "data.mdb")
+        except OSError:
+            directory = path
+        yield directory
 
 
 def check_size(path: Path, size: int, needed: int) -> None:
