@@ -20,8 +20,9 @@ from cluster.membership.manager import MembershipManager
 from cluster.membership.peer import Peer
 from cluster.membership.peer_validation import PeerValidator, check_shard
 from cluster.membership.session_expiry import SessionExpiry
+from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
 from cluster.membership.upgrade import Upgrade
-from cluster.ports import AnyGroup, DamagedRow, LogStore, Stream
+from cluster.ports import AnyGroup, DamagedRow, GroupWrite, LogStore, Stream
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import AppendEntries, Heartbeat, HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
@@ -57,8 +58,6 @@ from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 
 RESEND_MS = 1_000
 """If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
-PAUSE_MS_MAX = 1_000
-"""If turns and ticks are further apart, this process was paused. Then the silence of others proves nothing."""
 TICK_TASKS = 10
 """Ticks between two rounds of the host's background tasks."""
 STATUS_REPORTS = 4
@@ -79,6 +78,7 @@ class HostOptions:
         dead_node_ms: a member that is silent for longer is replaced, if others can take its votes. 0: never.
         copy_bytes_per_s_max: for all snapshots that this node sends, and for all that it receives. 0: no limit.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
+        processor_ms: the processor time that this process has used.
     """
 
     node: int
@@ -91,6 +91,7 @@ class HostOptions:
     version: int = FIRST
     dead_node_ms: int = 600_000
     copy_bytes_per_s_max: int = 0
+    processor_ms: Callable[[], int] = lambda: 0
 
 
 @dataclass(slots=True)
@@ -149,6 +150,9 @@ class Host:
         self._durable = self._written = 0
         self._waiting: deque[_Waiting] = deque()
         self.failure_detector = FailureDetector(self.node, self.peers, options.silent_ms_max)
+        self.stalls = StallDetector(
+            options.silent_ms_max, usual_ms=self._usual_ms, processor_ms=options.processor_ms
+        )
         self.shortage = Health(0)  # set from outside: what this node is low on
         self.is_drained = False  # set from outside: this node is leaving, and its clients have gone
         self.has_stalled = False  # it stood still for so long that it may count as dead; cleared from outside
@@ -349,6 +353,7 @@ class Host:
         """About 50 ms have passed. After a pause it may be more, but it is still one tick."""
         self.set_clock(now_ms)
         self._ticks += 1
+        self._check_progress()
         for group in self.groups.values():
             if messages := group.tick():
                 self._send(group, messages)
@@ -374,6 +379,7 @@ class Host:
         if self._ticks % TICK_TASKS == 0:
             self._expire_sessions()
             self._check_own_boot(self.newest_boot(self.node))
+            self.balancer.stand_aside()
             self.balancer.avoid_broken_links(self.now_ms)
             self.balancer.rebalance(self.roster, self.now_ms)
             self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.shortage)
@@ -411,12 +417,23 @@ class Host:
         for link in self.links.values():
             link.progress_ms = self.now_ms
 
+    def _check_progress(self) -> None:
+        stalls, detector = self.stalls, self.failure_detector
+        stalls.tick(self.now_ms, written=self._written, durable=self._durable)
+        detector.write_ms, detector.pause_ms = stalls.disk.peak_ms, stalls.loop.peak_ms
+        if stalls.wants_probe(is_compared=detector.longest_write_ms >= LATE_MS and not self._store.is_full):
+            self._turn.writes.append(GroupWrite(METADATA_GROUP))
+
+    def _usual_ms(self) -> int | None:
+        return self.failure_detector.usual_ms(self.groups[METADATA_GROUP].configuration.voters, self.now_ms)
+
     def _check_links(self) -> None:
         """Update the failure detector, the leases and the readiness, and send the health reports that are due."""
         detector, now_ms = self.failure_detector, self.now_ms
         detector.update(now_ms)
+        detector.health = self.stalls.health  # the leases depend on this part, and the rest on them
         self.leases.update()
-        detector.health = self._health()
+        detector.health |= self._health()
         self.availability.update(now_ms)
         for node, report in detector.due_reports(now_ms, self._turn.envelopes):
             self._envelope(node).rare.append(report)
@@ -807,10 +824,18 @@ class Host:
 
     def _send(self, group: Group, messages: list[RaftMessage]) -> None:
         for message in messages:
-            if type(message) is HeartbeatReply and self._can_wait(group.id, message):
-                self._deferred_replies.setdefault(message.target, []).append((group.id, message))
-            else:
-                self._envelope(message.target).messages.append((group.id, message))
+            if type(message) is HeartbeatReply:
+                if self.stalls.waiting_ms > PAUSE_MS_MAX and self._backs_off(group):
+                    continue
+                if self._can_wait(group.id, message):
+                    self._deferred_replies.setdefault(message.target, []).append((group.id, message))
+                    continue
+            self._envelope(message.target).messages.append((group.id, message))
+
+    def _backs_off(self, group: Group) -> bool:
+        """After each answer to a heartbeat, a leader sends again what still waits for this disk."""
+        detector = self.failure_detector
+        return Health.STALLED in detector.health and detector.can_spare(group.configuration.voters)
 
     def _can_wait(self, group: int, reply: HeartbeatReply) -> bool:
         """Whether a reply can wait for the next envelope or heartbeat, because no read waits for it."""

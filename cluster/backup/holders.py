@@ -9,6 +9,8 @@ from cluster.replication.group import Group, Handle
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
+AILING = Health.LOW_ON_DISK | Health.RECOVERING | Health.DEGRADED
+
 
 def choose_holders(
     node: int, roster: Roster, handles: Mapping[int, Handle], peers: Mapping[int, Peer]
@@ -29,7 +31,7 @@ def _holder(node: int, wanted: tuple[int, ...], handle: Handle, peers: Mapping[i
 
     def unfitness(voter: int) -> tuple[bool, bool, bool]:
         report = peers[voter].report
-        is_ailing = report is not None and bool(report.health & (Health.LOW_ON_DISK | Health.RECOVERING))
+        is_ailing = report is not None and bool(report.health & AILING)
         return is_ailing, voter not in wanted, voter != handle.leader
 
     voters = [voter for voter in handle.configuration.voters if voter in peers and peers[voter].up]

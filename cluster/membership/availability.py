@@ -3,7 +3,7 @@
 A node that is alive but partitioned must disconnect its clients, or they wait for ever although other nodes would
 serve them. It is cut off in two ways: it has no contact with a majority of the metadata's voters, or it lacks the
 leader of one group, which a peer has. Shards that have no leader anywhere cut nobody off: no other node would do
-better, and the other shards still work.
+better, and the other shards still work. A node that is stalled (stall_detector.py) disconnects its clients, too.
 """
 
 from collections.abc import Mapping
@@ -24,10 +24,11 @@ class Readiness(Enum):
     SERVING = "serving"
     NO_MAJORITY = "no majority"
     NO_LEADER = "no leader"  # for some groups, although a peer has one for each
+    STALLED = "stalled"  # its disk or its processor is far too slow, and those of the others are not
 
     @property
     def is_cut_off(self) -> bool:
-        return self in (Readiness.NO_MAJORITY, Readiness.NO_LEADER)
+        return self in (Readiness.NO_MAJORITY, Readiness.NO_LEADER, Readiness.STALLED)
 
 
 class Availability:
@@ -71,6 +72,9 @@ class Availability:
     def _readiness(self, now_ms: int) -> Readiness:
         detector = self._detector
         grace_ms = detector.grace_ms
+        if Health.STALLED in detector.health:
+            self._behind_ms, self._minority_ms = {}, now_ms
+            return Readiness.STALLED
         if not self.has_majority:
             self._behind_ms, self._minority_ms = {}, now_ms
             is_over = (

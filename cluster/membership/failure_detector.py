@@ -18,6 +18,8 @@ REPORT_MS_MAX = 500
 REPORTS_PER_GRACE = 10
 CONFIRM_REPORTS = 3
 """A link is broken once it was missing for so many reports: peers notice at different times that a node has gone."""
+STUCK_GRACES = 2
+"""A node whose write has taken so many grace periods is of no use, even if no other node is better."""
 
 
 class FailureDetector:
@@ -29,7 +31,7 @@ class FailureDetector:
     Attributes:
         contacts: the peers that this node is in contact with, ascending.
         broken: since when two nodes that are both alive have no contact, by the pair of them, ascending.
-        health: of this node, for its reports.
+        health, write_ms, pause_ms: of this node, for its reports.
     """
 
     def __init__(self, node: int, peers: Mapping[int, Peer], grace_ms: int) -> None:
@@ -40,6 +42,7 @@ class FailureDetector:
         self.contacts: tuple[int, ...] = ()
         self.broken: dict[tuple[int, int], int] = {}
         self.health = Health(0)
+        self.write_ms = self.pause_ms = 0
         # The newest one of each contact; those of other peers are out of date.
         self._reports: dict[int, HealthReport] = {}
         self._reached: dict[int, tuple[int, ...]] = {}  # the contacts of this node, and of each of these
@@ -95,17 +98,19 @@ class FailureDetector:
     # -- reports ---------------------------------------------------------------------------------------
 
     def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, HealthReport]]:
-        """The reports to send now, by peer: those that are periodic, and those whose content has changed.
+        """The reports to send now, by peer: those that are periodic, and those whose facts have changed.
 
         Peers in `addressed` get an envelope now anyway. Their reports go early, and save an envelope later.
         """
         due = []
         shortages = tuple(self._direct_shortages())
         for node, peer in self._peers.items():
-            report = HealthReport(peer.clock_ms, self.contacts, self.health, shortages)
+            report = HealthReport(
+                peer.clock_ms, self.contacts, self.health, shortages, self.write_ms, self.pause_ms
+            )
             sent_ms, sent = self._reported.get(node, (0, None))
             period_ms = self.report_ms // 2 if node in addressed else self.report_ms
-            if sent is None or now_ms - sent_ms >= period_ms or sent[1:] != report[1:]:
+            if sent is None or now_ms - sent_ms >= period_ms or sent[1:4] != report[1:4]:
                 self._reported[node] = (now_ms, report)
                 due.append((node, report))
         return due
@@ -125,6 +130,30 @@ class FailureDetector:
             return health in self.health
         report = self._reports.get(node)
         return report is not None and health in report.health
+
+    def usual_ms(self, voters: tuple[int, ...], now_ms: int) -> int | None:
+        """The delay within which a majority of these nodes works without this one; None: too few are heard.
+
+        It goes by their last reports, because a starved node is too slow to stay in contact.
+        """
+        delays = sorted(
+            max(peer.report.write_ms, peer.report.pause_ms)
+            for node, peer in self._peers.items()
+            if node in voters and peer.report is not None
+            if not peer.ended and now_ms - peer.heard_ms <= self.grace_ms
+        )
+        return delays[len(voters) // 2] if len(delays) * 2 > len(voters) else None
+
+    @property
+    def longest_write_ms(self) -> int:
+        """Of the contacts."""
+        return max([report.write_ms for report in self._reports.values()], default=0)
+
+    def is_stuck(self, node: int) -> bool:
+        """Whether this node, or a contact, makes no progress that a client or a quorum could wait for."""
+        report = self._reports.get(node)
+        write_ms = self.write_ms if node == self._node else report.write_ms if report is not None else 0
+        return write_ms >= STUCK_GRACES * self.grace_ms or self.reports_health(node, Health.STALLED)
 
     def shortages(self) -> dict[int, Health]:
         """The other active members that are low on disk or memory, ascending.
@@ -166,15 +195,21 @@ class FailureDetector:
         """When a link between this node and another one that is alive was last missing; 0: never."""
         return self._suspected_ms.get(node, 0)
 
+    def can_spare(self, voters: tuple[int, ...]) -> bool:
+        """Whether these voters have a quorum without this node, and without any other that is degraded."""
+        degraded = [node for node in voters if self.reports_health(node, Health.DEGRADED)]
+        return self.has_quorum(voters, (self._node, *degraded))
+
     def has_quorum(self, voters: tuple[int, ...], without: Container[int] = ()) -> bool:
         """Whether one of these voters could lead them now, if the nodes `without` failed.
 
-        A node that is recovering does not count.
+        A node that is recovering or stuck does not count.
         """
         able = [
             v
             for v in voters
-            if v in self._alive and v not in without and not self.reports_health(v, Health.RECOVERING)
+            if v in self._alive and v not in without
+            if not self.reports_health(v, Health.RECOVERING) and not self.is_stuck(v)
         ]
         return any(
             sum([(min(leader, other), max(leader, other)) not in self._missing for other in able]) * 2

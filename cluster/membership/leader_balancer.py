@@ -4,7 +4,8 @@ A node that was away leads its groups again when it has been healthy for a while
 its leaderships, so nobody has to wait for an election.
 
 Every node needs the leader of every group. Raft keeps a leader that reaches a majority, so a leader at one end of a
-broken link transfers leadership to a voter that reaches more nodes.
+broken link transfers leadership to a voter that reaches more nodes. It also keeps a leader that commits
+nothing, so a degraded node (stall_detector.py) gives up its leaderships.
 """
 
 from collections.abc import Mapping
@@ -12,6 +13,8 @@ from collections.abc import Mapping
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leadership_transfers import LeadershipTransfers
 from cluster.membership.peer import Peer
+from cluster.raft.damaged_entries import NO_CAMPAIGN_TIMEOUTS
+from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from cluster.roster import Roster
 
@@ -77,6 +80,26 @@ class LeaderBalancer:
             is_better = best and detector.broken_count(best) < own and group.raft.keeps_up(best)
             if is_better and self.transfers.begin(group, best):
                 self._yielded_ms[gid] = now_ms
+
+    def stand_aside(self) -> None:
+        """While this node is degraded, leave to the others each group that can do without it.
+
+        None of this needs the disk: neither a transfer nor stepping down changes the own term or vote.
+        """
+        if Health.DEGRADED not in self._detector.health:
+            return
+        for group in self._groups.values():
+            raft = group.raft
+            if not raft.leader or not self._detector.can_spare(raft.configuration.voters):
+                continue
+            # This runs out if the others elect nobody: then they may need this node after all.
+            raft.no_campaign_until = raft.ticks + NO_CAMPAIGN_TIMEOUTS * raft.options.election_ticks
+            if not raft.is_leader or raft.transferee:
+                continue
+            # A transfer saves an election timeout. But it needs applied entries, which may never come.
+            if self.transfers.was_tried(group) or not self.transfers.begin(group, self._successor(group)):
+                raft.become_follower(raft.term, 0)
+                group.touch()
 
     def transfer_leadership(self) -> bool:
         """This node will stop: offer each group that it leads to another voter. False when nothing is left to offer."""

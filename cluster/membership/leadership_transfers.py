@@ -19,14 +19,19 @@ class LeadershipTransfers:
         them. Not before: while any shard has no leader, no node has all its leases.
         """
         raft, detector = group.raft, self._detector
-        has_failed = self._terms.get(group.id) == raft.term
+        has_failed = self.was_tried(group)
         return [
             node
             for node in raft.configuration.voters
             if node in detector.contacts
             and not raft.progress[node].recovering
+            and not detector.reports_health(node, Health.DEGRADED)
             and (not has_failed or detector.reports_health(node, Health.LEASED))
         ]
+
+    def was_tried(self, group: Group) -> bool:
+        """Whether a transfer has begun in this term."""
+        return self._terms.get(group.id) == group.raft.term
 
     def begin(self, group: Group, successor: int) -> bool:
         """False: the successor could not win now, or another transfer is in flight."""

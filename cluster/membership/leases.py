@@ -5,7 +5,7 @@ consumers. The node learns of this only when it applies that entry. Until then i
 and they would be duplicates without the mark `redelivered`. So its lease in a group lapses as soon as it loses
 contact with the leader or with a majority, which is before any leader may give up on it for its silence
 (failure_detector.py). A barrier renews the lease: when it has passed, the node has applied whatever was decided about
-it meanwhile.
+it meanwhile. A stalled node has no leases: leaders end its sessions when it reports that.
 
 No confirm and no read depends on a lease.
 """
@@ -13,6 +13,7 @@ No confirm and no read depends on a lease.
 from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
+from cluster.replication.envelope import Health
 from cluster.replication.group import Group, Handle
 from cluster.types import METADATA_GROUP
 
@@ -32,10 +33,11 @@ class Leases:
     def update(self) -> None:
         """Let leases lapse, and request those that can be renewed."""
         has_majority = self._detector.has_majority(self._groups[METADATA_GROUP].configuration.voters)
+        may_hold = has_majority and Health.STALLED not in self._detector.health
         for gid, group in self._groups.items():
             if isinstance(group, Group) and group.throttle.is_backing_off:
                 self.lapsed.setdefault(gid, 0)  # it falls behind, and its clients had better go elsewhere
-            if not (has_majority and self._follows_leader(group)):
+            if not (may_hold and self._follows_leader(group)):
                 self.lapsed[gid] = 0
             elif self.lapsed.get(gid) == 0:
                 self._request_id -= 1

@@ -178,6 +178,9 @@ class Lifecycle:
                 unfit[node] = "is low on disk space"
             elif detector.reports_health(node, Health.RECOVERING):
                 unfit[node] = "is still copying data"
+            elif detector.reports_health(node, Health.DEGRADED):
+                is_starved = detector.reports_health(node, Health.STARVED)
+                unfit[node] = "is starved of processor time" if is_starved else "has a slow disk"
         return unfit
 
     def why_not_replaced(self, roster: Roster, member: Member) -> str:
@@ -210,6 +213,8 @@ class Lifecycle:
         ]
 
     def has_clients(self, node: int) -> bool:
-        """Whether a leaving member has yet to report that its clients have gone. A silent one has none."""
+        """Whether a leaving member has yet to report that its clients have gone. A silent or stalled one has none."""
+        if self._detector.reports_health(node, Health.STALLED):
+            return False
         is_reached = node == self._node or node in self._detector.contacts
         return is_reached and not self._detector.reports_health(node, Health.DRAINED)

@@ -94,7 +94,7 @@ class Outage:
         nodes = [name for name in self._names(self.down) if name == node_name_of(name)]
         if not nodes:  # only further processes, which their node starts again
             return self._start()
-        if self._can_drain(nodes):
+        if self.can_drain(nodes):
             step = f"run `warren drain {' '.join(nodes)}`"
         else:
             step = (
@@ -103,7 +103,7 @@ class Outage:
             step += " with an empty data directory"
         return f"{self._start()}; if {self._they_are} lost for good, {step}"
 
-    def _can_drain(self, names: list[str]) -> bool:
+    def can_drain(self, names: list[str]) -> bool:
         try:
             self._membership.drain(self._roster, names)
         except roster_changes.ChangeRefused:

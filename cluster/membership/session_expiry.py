@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.peer import Peer
+from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from cluster.replication.origin import ENDED, EPOCH_SHIFT
 from cluster.replication.transient_group import TransientLink
@@ -78,6 +79,9 @@ class SessionExpiry:
         peer, grace_ms = self._peers[node], self._detector.grace_ms
         if boot < peer.boot:
             return "it has restarted"
+        if self._detector.reports_health(node, Health.STALLED):
+            # It has closed its clients, but may be unable to say so: its stream waits for its own replica.
+            return "it is stalled"
         is_refusing = peer.ended and boot == peer.boot
         silent_ms = now_ms - peer.heard_ms
         if not is_refusing and silent_ms <= grace_ms:

@@ -109,13 +109,14 @@ def _read_expect(m: pb.Expect) -> Expect:
 
 def _write_report(out: Any, report: HealthReport) -> None:
     proto = out.add(echo_ms=report.echo_ms, contacts=report.contacts, health=report.health)
+    proto.write_ms, proto.pause_ms = report.write_ms, report.pause_ms
     for node, health in report.shortages:
         proto.shortages.add(node=node, health=health)
 
 
 def _read_report(m: pb.HealthReport) -> HealthReport:
     shortages = tuple([(each.node, _health(each.health)) for each in m.shortages])
-    return HealthReport(m.echo_ms, tuple(m.contacts), _health(m.health), shortages)
+    return HealthReport(m.echo_ms, tuple(m.contacts), _health(m.health), shortages, m.write_ms, m.pause_ms)
 
 
 def _health(bits: int) -> Health:

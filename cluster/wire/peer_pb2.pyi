@@ -135,16 +135,20 @@ class Envelope(_message.Message):
     def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., rare: _Optional[_Iterable[_Union[Rare, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[HealthReport, _Mapping]]] = ...) -> None: ...
 
 class HealthReport(_message.Message):
-    __slots__ = ("echo_ms", "contacts", "health", "shortages")
+    __slots__ = ("echo_ms", "contacts", "health", "shortages", "write_ms", "pause_ms")
     ECHO_MS_FIELD_NUMBER: _ClassVar[int]
     CONTACTS_FIELD_NUMBER: _ClassVar[int]
     HEALTH_FIELD_NUMBER: _ClassVar[int]
     SHORTAGES_FIELD_NUMBER: _ClassVar[int]
+    WRITE_MS_FIELD_NUMBER: _ClassVar[int]
+    PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
     echo_ms: int
     contacts: _containers.RepeatedScalarFieldContainer[int]
     health: int
     shortages: _containers.RepeatedCompositeFieldContainer[Shortage]
-    def __init__(self, echo_ms: _Optional[int] = ..., contacts: _Optional[_Iterable[int]] = ..., health: _Optional[int] = ..., shortages: _Optional[_Iterable[_Union[Shortage, _Mapping]]] = ...) -> None: ...
+    write_ms: int
+    pause_ms: int
+    def __init__(self, echo_ms: _Optional[int] = ..., contacts: _Optional[_Iterable[int]] = ..., health: _Optional[int] = ..., shortages: _Optional[_Iterable[_Union[Shortage, _Mapping]]] = ..., write_ms: _Optional[int] = ..., pause_ms: _Optional[int] = ...) -> None: ...
 
 class Shortage(_message.Message):
     __slots__ = ("node", "health")

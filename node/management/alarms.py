@@ -57,6 +57,9 @@ class Alarms:
     def _time_alarms(self) -> Iterator[AlarmStatus]:
         host = self._core.host
         clock = host.clock
+        if self._health.stalls.stands_still(host.node):
+            self._lead_since_ms = 0
+            return  # the clocks that it reads are old by then
         if clock.ahead_ms and clock.now_ms - clock.ahead_since_ms > CLOCK_MS_MAX:
             side = "ahead of" if clock.ahead_ms > 0 else "behind"
             text = (
@@ -78,7 +81,8 @@ class Alarms:
         now = self._core.host.now_ms
         yield from self._health.alarms()
         if self._health.is_established:
-            yield from self._leaderless_alarms(now)
+            if not self._health.stalls.explains_isolation:
+                yield from self._leaderless_alarms(now)
             yield from self._recovery_alarms(now)
         for divergence in self._core.host.consistency_check.divergences:
             yield AlarmStatus("replicas_differ", self.format_divergence(divergence), divergence.since_ms)

@@ -8,6 +8,7 @@ from cluster.membership.outage import Outage, covering_names
 from cluster.replication.envelope import Health
 from cluster.roster import State, node_name_of
 from node.management.ports import AlarmStatus
+from node.management.stall_alarms import StallAlarms
 
 LINKING_MS_MAX = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
@@ -33,6 +34,7 @@ class ClusterHealth:
         self._refusals = refusals
         self._host = host
         self._names = names
+        self.stalls = StallAlarms(host, names, can_drain=lambda nodes: self.outage().can_drain(nodes))
         self._short_since_ms: dict[Health, int] = {}
 
     @property
@@ -49,6 +51,8 @@ class ClusterHealth:
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
         host = self._host
+        if reason := self.stalls.unready_reason():
+            return reason
         if host.availability.readiness is Readiness.SERVING:
             return None
         if not host.availability.has_majority:
@@ -70,6 +74,11 @@ class ClusterHealth:
             for node in host.failure_detector.contacts
             if host.failure_detector.reports_health(node, Health.RECOVERING) and not self._is_joining(node)
         ]
+        causes += [
+            f"{self._names[node]} is stalled"
+            for node in host.failure_detector.contacts
+            if host.failure_detector.is_stuck(node)
+        ]
         text = f"{len(groups)} of {len(host.handles)} groups would have no majority without this node"
         return f"{text}: {', '.join(causes) or 'the others do not reach each other'}"
 
@@ -85,10 +94,12 @@ class ClusterHealth:
             pair: since_ms
             for pair, since_ms in host.failure_detector.broken.items()
             if active.issuperset(pair) or host.now_ms - since_ms > LINKING_MS_MAX
+            if not any(map(self.stalls.stands_still, pair))
         }
 
     def alarms(self) -> Iterator[AlarmStatus]:
-        if self.is_established:
+        yield from self.stalls.active()
+        if self.is_established and not self.stalls.explains_isolation:
             yield from self._readiness_alarms()
         if broken := self._broken_links():
             links = ", ".join([f"{self._names[a]} and {self._names[b]}" for a, b in broken])

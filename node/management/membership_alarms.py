@@ -57,6 +57,7 @@ class MembershipAlarms:
         silent_ms = {
             name: min([host.membership.lifecycle.silent_ms(each.id, host.now_ms) for each in processes])
             for name, processes in by_node((each.name, each) for each in members).items()
+            if not any(self._health.stalls.is_starved(each.id) for each in processes)
         }
         down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
         if not down or not host.availability.has_majority:

@@ -2,6 +2,7 @@
 
 import random
 import secrets
+import time
 from collections.abc import Mapping
 
 from cluster.cluster_time import TICK_MS
@@ -32,6 +33,7 @@ def make_core(
         marks=dict(marks),
         version=NEWEST,
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
+        processor_ms=lambda: time.process_time_ns() // 1_000_000,
     )
     rng = random.SystemRandom()
     core = NodeCore(

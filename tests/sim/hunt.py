@@ -31,6 +31,7 @@ from tests.sim.mutants import (
     read_ahead,
     recovery,
     relay,
+    stalls,
 )
 from tests.sim.recovery import failure as recovery_failure
 from tests.sim.run import EVENTS, Run
@@ -51,6 +52,7 @@ MUTANTS = {
     "old-disk": disks.OLDER_DISK_MUTANTS,
     "outage": members.OUTAGE_MUTANTS,
     "removed": members.REMOVED_NODE_MUTANTS,
+    "stall": stalls.MUTANTS,
     "calm": members.CALM_MUTANTS,
     "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,

@@ -2,7 +2,8 @@
 
 from functools import partial
 
-from tests.sim.clients.actors import Consumer, Publisher
+from tests.sim.clients.actors import Consumer, Probe, Publisher
+from tests.sim.cluster import SimClient
 from tests.sim.limits import Limits
 from tests.sim.run import Run
 
@@ -118,6 +119,36 @@ class RemovedNode(ScriptedRun):
         self.world.reconnect(1)
 
 
+class StalledDisk(ScriptedRun):
+    """The disk of a leader finishes no write for a while. All nodes have clients, and one has no replica."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=4, has_fixed_members=True)
+        self.limits.actor_ms = 200
+
+    def _create_clients(self) -> None:
+        for node in self.cluster.cores:
+            self.actors += [
+                Publisher(self, f"publisher{node}", [("", QUEUE, (QUEUE,))], (node,)),
+                Consumer(self, f"steady{node}", QUEUE, mode="drain", nodes=(node,)),
+            ]
+
+    def _play(self, events: int) -> None:
+        self._wait(500)
+        leader = self.cluster.cores[1].host.handles[self.groups[QUEUE]].leader
+        with self._step_of_its_own():
+            client = SimClient(self.cluster, leader)
+        self._wait(100)
+        self.world.stall_disk(leader)
+        self._wait(100)
+        probes = [Probe(self, node, ("", QUEUE, (QUEUE,))) for node in self.cluster.cores if node != leader]
+        self.actors += probes
+        self._until(lambda: all(probe.confirms for probe in probes), "the other nodes confirm", 5_000)
+        self._until(lambda: not client.is_open, "its client is sent away", 10_000)
+        self._wait(GRACE_MS)
+        self.world.stall_disk(leader, is_stalled=False)
+
+
 class CalmFounders(ScriptedRun):
     """Three nodes have three shards, and nothing happens to them."""
 
@@ -148,6 +179,7 @@ SCRIPTS = {
     "old-disk": OlderDisk,
     "outage": Outage,
     "removed": RemovedNode,
+    "stall": StalledDisk,
     "calm": CalmFounders,
     "drain": CalmDrain,
 }

@@ -68,6 +68,7 @@ class SimNode:
     clock_ms: int = 0  # what the process goes by: the wall clock at its start, which it follows slowly since
     sync_ms: tuple[int, int] = (0, 5)
     sync_fails: bool = False  # the next one will
+    is_disk_stalled: bool = False  # no sync ends
     version: int = FIRST  # the newest one that the program on it knows
     last_words: str = ""  # of the last process that was older than the data
     reached: Callable[[], int] = lambda: 0  # the highest version that a group of its process has come to
@@ -351,7 +352,7 @@ class World:
             if sim.process is None or sim.boot != boot:
                 return
             sim.syncing = False
-            if sim.paused:
+            if sim.paused or sim.is_disk_stalled:
                 return
             self.touched[sim.id] = sim
             if sim.sync_fails:
@@ -361,6 +362,14 @@ class World:
             self.synced(sim, sim.disk.sync(count))
 
         self.after(self.random.randint(*sim.sync_ms), sync)
+
+    def stall_disk(self, node: int, *, is_stalled: bool = True) -> None:
+        """The disk finishes no write, or goes on. The process runs all the while."""
+        sim = self.machines[node]
+        self.note(f"n{node}", "disk stalls" if is_stalled else "disk goes on")
+        sim.is_disk_stalled = is_stalled
+        if not is_stalled and sim.process is not None and sim.disk.in_flight and not sim.syncing:
+            self._plan_sync(sim)
 
     def synced(self, sim: SimNode, number: int) -> None:
         """The turns up to `number` are durable, as far as the process knows."""

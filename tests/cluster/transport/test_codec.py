@@ -72,6 +72,7 @@ RARE: list[Rare] = [
     RepairReply(4, 5, ENTRIES[:1]),
     RepairReply(4, 6, (), is_applied=False),
     HealthReport(1 << 41, (2, 3), Health.LEASED | Health.LOW_ON_DISK, ((3, Health.LOW_ON_MEMORY),)),
+    HealthReport(1 << 41, (2,), Health.SLOW_DISK | Health.DEGRADED | Health.STALLED, (), 9_000, 700),
 ]
 
 

@@ -1,0 +1,157 @@
+"""Whether this node makes progress: how long its writes take, and for how long its event loop stands still.
+
+A node that answers its peers may still hold up all that depends on it. It measures both delays itself, and compares
+them with those that a majority reports. If it is much slower for a while, it is `DEGRADED` and leads nothing. If its
+delays are also too long for clients, it is `STALLED` and has none. Where a majority is as slow, no other node would do
+better, so there is only an alarm.
+
+Invariant: a state ends only when the delay has been short for a while. Neither one quick write nor the trouble of
+another node ends it, so it does not flap.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cluster.cluster_time import TICK_MS
+from cluster.replication.envelope import Health
+
+LATE_MS = 500
+"""A write or a pause that takes so long is late."""
+PAUSE_MS_MAX = 1_000
+"""If turns and ticks are further apart, this process was paused. Then the silence of others proves nothing."""
+OUTLIER_FACTOR = 4
+"""A node yields only to a majority that is so many times quicker."""
+DEGRADED_MS = 2_000
+"""An outlier gives up its leaderships when it has been late for so long."""
+RECOVERY_MS = 5_000
+"""A state ends after so long without lateness. Reports name the longest delay for as long."""
+PROBE_MS = 500
+"""While a disk is in doubt, an idle node writes so often."""
+BUSY_SHARE = 4
+"""A process that had the processor for one part in so many of a pause was busy, not starved."""
+
+
+@dataclass(slots=True)
+class _Bucket:
+    """A leaky bucket of late time: on when it is full, and off when it is empty."""
+
+    size_ms: int
+    level_ms: int = 0
+    is_on: bool = False
+
+    def fill(self, step_ms: int) -> None:
+        """One pause does not fill it, however long: that may be the migration of a virtual machine."""
+        self.level_ms = min(self.size_ms, self.level_ms + min(step_ms, self.size_ms * 3 // 5))
+        self.is_on = self.is_on or self.level_ms == self.size_ms
+
+    def leak(self, step_ms: int) -> None:
+        self.level_ms = max(0, self.level_ms - step_ms * self.size_ms // RECOVERY_MS)
+        self.is_on = self.is_on and self.level_ms > 0
+
+
+class _Delay:
+    """One kind of delay, and the states that follow from it. `cause` names it in reports."""
+
+    def __init__(self, cause: Health, grace_ms: int) -> None:
+        self._cause = cause
+        self._degraded = _Bucket(DEGRADED_MS)
+        self._stalled = _Bucket(max(grace_ms - PAUSE_MS_MAX, 2 * DEGRADED_MS))
+        self._alarming = _Bucket(2 * max(grace_ms, RECOVERY_MS))
+        self._run_ms = 0
+        self._peaks: deque[tuple[int, int]] = deque()  # (`_run_ms`, delay); the delays descend
+
+    @property
+    def peak_ms(self) -> int:
+        """The longest recent delay; 0 if none was long enough to matter in a comparison."""
+        return self._peaks[0][1] if self._peaks else 0
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return bool(self._degraded.level_ms or self._alarming.level_ms)
+
+    @property
+    def health(self) -> Health:
+        if self._stalled.is_on:
+            return self._cause | Health.DEGRADED | Health.STALLED
+        if self._degraded.is_on:
+            return self._cause | Health.DEGRADED
+        return self._cause if self._alarming.is_on else Health(0)
+
+    def observe(self, delay_ms: int, *, step_ms: int, usual_ms: Callable[[], int | None]) -> None:
+        self._run_ms += step_ms
+        peaks = self._peaks
+        while peaks and self._run_ms - peaks[0][0] > RECOVERY_MS:
+            peaks.popleft()
+        if delay_ms * OUTLIER_FACTOR >= LATE_MS:
+            while peaks and peaks[-1][1] <= delay_ms:
+                peaks.pop()
+            peaks.append((self._run_ms, delay_ms))
+        usual = usual_ms() if delay_ms >= LATE_MS else None
+        is_outlier = usual is not None and delay_ms >= OUTLIER_FACTOR * usual
+        for bucket, late_ms, may_fill in (
+            (self._degraded, LATE_MS, is_outlier),
+            (self._stalled, PAUSE_MS_MAX, is_outlier),
+            (self._alarming, LATE_MS, True),
+        ):
+            if delay_ms < late_ms:
+                bucket.leak(step_ms)
+            elif may_fill:
+                bucket.fill(step_ms)
+
+
+class StallDetector:
+    """It samples at each tick, so it costs a turn nothing.
+
+    Args:
+        usual_ms: the delay within which a majority works without this node; None: there is no such majority.
+        processor_ms: the processor time that this process has used.
+
+    Attributes:
+        waiting_ms: for how long a write has been in flight, without the pauses of this process.
+    """
+
+    def __init__(
+        self, grace_ms: int, *, usual_ms: Callable[[], int | None], processor_ms: Callable[[], int]
+    ) -> None:
+        self._usual_ms = usual_ms
+        self._processor_ms = processor_ms
+        self.disk = _Delay(Health.SLOW_DISK, grace_ms)
+        self.loop = _Delay(Health.STARVED, grace_ms)
+        self.health = Health(0)
+        self.waiting_ms = 0
+        self._sample = 0  # the turn whose write is being timed; 0: none
+        self._durable = 0
+        self._took_ms = 0  # of the last write
+        self._idle_ms = 0
+        self._ticked: tuple[int, int] | None = None  # time and processor time
+
+    def tick(self, now_ms: int, *, written: int, durable: int) -> None:
+        """`written`, `durable`: the last turn that had a write, and the last that is durable."""
+        used_ms = self._processor_ms()
+        before, self._ticked = self._ticked or (now_ms, used_ms), (now_ms, used_ms)
+        step_ms = now_ms - before[0]
+        is_busy = (used_ms - before[1]) * BUSY_SHARE >= step_ms
+        self.loop.observe(0 if is_busy else step_ms - TICK_MS, step_ms=step_ms, usual_ms=self._usual_ms)
+        # During a pause, the end of a write goes unnoticed. That is not the fault of the disk.
+        step_ms = min(step_ms, 2 * TICK_MS)
+        self._time_write(step_ms, written=written, durable=durable)
+        self.disk.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms, usual_ms=self._usual_ms)
+        self.health = self.disk.health | self.loop.health
+
+    def _time_write(self, step_ms: int, *, written: int, durable: int) -> None:
+        if self._sample > durable:
+            self.waiting_ms += step_ms
+        else:
+            if durable > self._durable:
+                self._took_ms = self.waiting_ms
+            self._sample, self.waiting_ms = written if written > durable else 0, 0
+        self._idle_ms = self._idle_ms + step_ms if written <= durable == self._durable else 0
+        self._durable = durable
+
+    def wants_probe(self, *, is_compared: bool) -> bool:
+        """Whether to write although there is nothing to store: only a write shows how a disk is.
+
+        `is_compared`: the disk of a peer is late, and that peer needs to know whether this one is better.
+        """
+        return self._idle_ms >= PROBE_MS and (is_compared or self.disk.is_in_doubt)

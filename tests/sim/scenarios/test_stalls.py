@@ -1,0 +1,223 @@
+"""Nodes that answer their peers but make little or no progress, with the product's own times."""
+
+from functools import partial
+
+import pytest
+
+from cluster.membership.roster_changes import set_replicas
+from cluster.replication.envelope import Health
+from tests.amqp_client import Received
+from tests.management.advice import command_in
+from tests.management.watched import Watched
+from tests.sim.cluster import SimClient
+from tests.sim.limits import Limits
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, close_reason, declare, leaders, publish
+
+QUICK = (0, 5)
+LONG = pytest.mark.long
+
+
+def watch(nodes: int) -> Watched:
+    watched = Watched(nodes, Limits(election_ticks=20))
+    watched.run_until(watched.cluster.is_placed)
+    watched.seen_alarms.clear()
+    return watched
+
+
+def with_queue(watched: Watched) -> tuple[dict[int, SimClient], int]:
+    """A client at each node, and the leader of the queue `q`."""
+    cluster = watched.cluster
+    clients = {node: client_of(cluster, node) for node in cluster.cores}
+    declare(cluster, clients[1], "q", durable=True)
+    record = cluster.cores[1].metadata.topology.queue("/", "q")
+    assert record is not None
+    return clients, cluster.cores[1].host.handles[record.group].leader
+
+
+def terms(watched: Watched) -> list[int]:
+    return [handle.term for handle in watched.cluster.cores[1].host.handles.values()]
+
+
+def starve(watched: Watched, nodes: list[int], *, stop_ms: int, run_ms: int = 60) -> list[bool]:
+    """Pause these nodes again and again, until the returned list is emptied."""
+    world, is_on = watched.cluster.world, [True]
+
+    def stop() -> None:
+        for node in nodes if is_on else ():
+            world.pause(node)
+        if is_on:
+            world.after(stop_ms, go_on)
+
+    def go_on() -> None:
+        for node in nodes:
+            world.resume(node)
+        world.after(run_ms, stop)
+
+    stop()
+    return is_on
+
+
+def test_leader_with_stalled_disk_stands_aside_and_comes_back() -> None:
+    watched = watch(4)
+    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    others = [node for node in clients if node != sick]
+    cluster.world.stall_disk(sick)
+    assert publish(cluster, clients[others[0]], "q", ms=3_500) == [True]
+    assert sick not in leaders(cluster)
+    assert clients[sick].is_open, "a short stall costs no connection"
+
+    with watched.advice_of("slow_disk", sick) as own, watched.advice_of("peer_slow_disk", others[0]) as text:
+        assert f"the disk of n{sick} is slow or stalled" in text
+        assert "repair the disk" in own
+        watched.run(10_000)
+        assert [code for code, _ in close_reason(clients[sick])] == [320]
+        assert watched.status(sick).unready_reason() == "has a stalled disk"
+        assert sick not in leaders(cluster)
+        for node in others:
+            assert publish(cluster, clients[node], "q") == [True]
+            assert list(watched.alarms(node)) == ["peer_slow_disk"]
+            assert watched.status(node).status().failures_tolerated == 0
+        cluster.world.stall_disk(sick, is_stalled=False)
+
+    watched.run_until(lambda: sick in leaders(cluster) and watched.status(sick).unready_reason() is None)
+    assert publish(cluster, client_of(cluster, sick), "q") == [True]
+    assert watched.first.status().failures_tolerated == 1
+    assert watched.seen_alarms == {"slow_disk", "peer_slow_disk"}
+
+
+def test_leader_that_cannot_transfer_steps_down() -> None:
+    """It has a change of members in its log, which it never applies."""
+    watched = watch(4)
+    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster.world.stall_disk(sick)
+    for group in cluster.cores[sick].host.groups.values():
+        if group.raft.leadership is not None:
+            group.raft.leadership.pending_change = group.raft.last_index + 1
+    assert publish(cluster, clients[sick % 4 + 1], "q", ms=6_000) == [True]
+
+
+def test_follower_with_stalled_disk_gives_up_its_messages_and_piles_up_nothing() -> None:
+    watched = watch(3)
+    cluster, (clients, leader) = watched.cluster, with_queue(watched)
+    sick = leader % 3 + 1
+    clients[sick].amqp.consume(1, "q")
+    step(cluster, clients[sick])
+    cluster.world.stall_disk(sick)
+    for _ in range(10):  # more turns than its stream may have in flight
+        publish(cluster, clients[sick], "q", ms=20)
+    assert publish(cluster, clients[leader], "q") == [True]
+    clients[leader].amqp.consume(1, "q")
+    step(cluster, clients[leader], 7_000)
+    assert any(isinstance(event, Received) for event in clients[leader].events)
+    assert "warren drain" not in watched.alarms(leader)["peer_slow_disk"], "no node could take its replicas"
+    waiting = len(cluster.cores[sick].host._waiting)
+    watched.run(5_000)
+    assert len(cluster.cores[sick].host._waiting) == waiting
+
+
+def test_node_with_stalled_disk_is_drained_as_its_alarm_says() -> None:
+    watched = watch(4)
+    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    healthy = sick % 4 + 1
+    cluster.world.stall_disk(sick)
+    publish(cluster, clients[healthy], "q")
+    with watched.advice_of("peer_slow_disk", healthy) as text:
+        membership = cluster.cores[healthy].host.membership
+        cluster.request(healthy, partial(membership.drain, names=command_in(text, "drain")))
+    assert cluster.roster.has_removed(sick)
+    assert publish(cluster, clients[healthy], "q") == [True]
+
+
+def test_node_with_stalled_disk_gets_no_new_replica() -> None:
+    watched = watch(4)
+    cluster = watched.cluster
+    before = [placement.voters for placement in cluster.roster.placements]
+    sick = next(node for node in cluster.cores if node not in before[1])
+    healthy = sick % 4 + 1
+    cluster.world.stall_disk(sick)
+    declare(cluster, client_of(cluster, healthy), "q", durable=True)
+    watched.run(4_000)
+    cluster.request(healthy, partial(set_replicas, replicas=4))
+    watched.run(3_000)
+    assert cluster.roster.replicas == 4
+    assert sick not in cluster.roster.placements[1].voters
+
+
+def test_slow_disk_costs_its_leaderships_but_no_client() -> None:
+    watched = watch(3)
+    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster.world.nodes[sick].sync_ms = (700, 700)
+    assert publish(cluster, clients[sick], "q", ms=5_000) == [True]
+    assert sick not in leaders(cluster)
+    settled = terms(watched)
+    watched.run(15_000)
+    assert terms(watched) == settled, "an idle disk is not taken for a quick one"
+    assert publish(cluster, clients[sick], "q", ms=2_000) == [True]
+    cluster.world.nodes[sick].sync_ms = QUICK
+    watched.run_until(lambda: sick in leaders(cluster))
+
+
+@pytest.mark.parametrize(("nodes", "slow"), [(1, 1), (3, 2), (3, 3), pytest.param(5, 5, marks=LONG)])
+@pytest.mark.parametrize("sync_ms", [(400, 1_500), None])
+def test_nothing_flaps_if_no_majority_is_quicker(
+    nodes: int, slow: int, sync_ms: tuple[int, int] | None
+) -> None:
+    """The disks are slow or stalled, and do not come back at quite the same time."""
+    watched = watch(nodes)
+    cluster, (clients, _) = watched.cluster, with_queue(watched)
+    world, before = cluster.world, terms(watched)
+    for node in range(1, slow + 1):
+        world.nodes[node].sync_ms = sync_ms or QUICK
+        world.stall_disk(node, is_stalled=sync_ms is None)
+    publish(cluster, clients[1], "q")
+    with watched.advice_of("slow_disk", 1) as text:
+        assert "it stays in service" in text
+        watched.run(2_000)
+        assert watched.status(1).unready_reason() == (None if sync_ms else "has a stalled disk")
+        for node in range(1, slow + 1):
+            world.nodes[node].sync_ms = QUICK
+            world.stall_disk(node, is_stalled=False)
+            watched.run(700)
+    assert terms(watched) == before
+    assert [publish(cluster, client, "q") for client in clients.values()] == [[True]] * nodes
+
+
+@pytest.mark.parametrize("stop_ms", [3_000, pytest.param(1_500, marks=LONG), pytest.param(6_000, marks=LONG)])
+def test_starved_leader_is_named_and_holds_up_nobody(stop_ms: int) -> None:
+    watched = watch(4)
+    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    healthy = sick % 4 + 1
+    is_on = starve(watched, [sick], stop_ms=stop_ms)
+    with watched.advice_of("starved", sick) as own, watched.advice_of("peer_starved", healthy) as text:
+        assert f"n{sick} is starved of processor time" in text
+        assert "raise its limit of CPU" in own
+        watched.run(4_000)
+        assert not clients[sick].is_open
+        assert watched.status(sick).unready_reason() == "is starved of processor time"
+        for _ in range(8):
+            assert publish(cluster, clients[healthy], "q") == [True]
+            watched.run(2_000)
+        is_on.clear()
+    watched.run_until(lambda: sick in leaders(cluster) and watched.status(sick).unready_reason() is None)
+    assert watched.seen_alarms == {"starved", "peer_starved"}
+
+
+def test_nodes_that_all_starve_keep_their_clients() -> None:
+    watched = watch(3)
+    clients, _ = with_queue(watched)
+    is_on = starve(watched, [1, 2, 3], stop_ms=2_000, run_ms=300)
+    with watched.advice_of("starved", 1) as text:
+        assert "it stays in service" in text
+        is_on.clear()
+    assert all(client.is_open for client in clients.values())
+    assert watched.seen_alarms == {"starved", "peer_starved"}
+
+
+def test_node_that_is_busy_is_not_starved() -> None:
+    watched = watch(3)
+    world, stalls = watched.cluster.world, watched.cluster.cores[1].host.stalls
+    stalls._processor_ms = lambda: world.now_ms // 2
+    starve(watched, [1], stop_ms=700)
+    watched.run(6_000)
+    assert stalls.health == Health(0)
