@@ -2,6 +2,9 @@
 
     python -m integration.kubernetes.clients QUEUE_PREFIX SERVICE_URL POD_URL...
 
+URLs of the scheme `mqtt` add MQTT clients, in the same order. Several URLs with spaces between them can stand in for a
+Service.
+
 It prints `started` when messages flow everywhere. When its standard input ends, it waits until they flow everywhere
 again, consumes the rest, and prints its `Figures` as JSON.
 
@@ -15,13 +18,16 @@ import dataclasses
 import itertools
 import json
 import logging
+import subprocess
 import sys
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from functools import partial
 
 import aio_pika
 from aio_pika.abc import AbstractChannel, AbstractIncomingMessage
+
+from integration.kubernetes.mqtt_clients import MqttClients
 
 QUEUES = 12
 PUBLISH_EVERY_S = 0.5
@@ -45,10 +51,12 @@ class Figures:
         longest_wait_s: the longest that a client got neither an answer, nor a message, nor a close.
         longest_wait: who that was.
         stalled: publishers and queues for which nothing was confirmed any more at the end.
+        mqtt_confirmed: the part of `confirmed` that MQTT clients have published.
         errors: how often each kind of exception ended a connection or a channel.
     """
 
     confirmed: int = 0
+    mqtt_confirmed: int = 0
     lost: int = 0
     duplicates: int = 0
     unmarked_duplicates: int = 0
@@ -63,13 +71,15 @@ class Figures:
 class Clients:
     """All clients, on one event loop."""
 
-    def __init__(self, prefix: str, service: str, pods: list[str]) -> None:
+    def __init__(self, prefix: str, urls: list[str]) -> None:
         self.figures = Figures()
-        self._service = service
+        service, *pods = [url for url in urls if not url.startswith("mqtt")]
+        self._services = itertools.cycle(service.split())
+        self._mqtt = MqttClients(prefix, [url for url in urls if url.startswith("mqtt")], self._waiting)
         self._pods = pods
         # One client for each pod begins there, so that whatever hits a pod hits clients. All others, and all
         # reconnects, go through the Service.
-        self._first_urls = [*pods, *[service] * len(pods)]
+        self._first_urls = [*pods, *itertools.islice(self._services, len(pods))]
         self._queues = [f"{prefix}-{number}" for number in range(QUEUES)]
         self._backlog = (
             f"{prefix}-backlog"  # consumed only at the end: it must outlive the scene on the disks
@@ -80,6 +90,10 @@ class Clients:
         self._unconfirmed_since: dict[tuple[str, str], float] = {}
         self._flowing: set[tuple[str, str]] = set()
         self._is_publishing = True
+
+    @property
+    def _service(self) -> str:
+        return next(self._services)
 
     async def run(self) -> None:
         await self._declare()
@@ -96,18 +110,21 @@ class Clients:
         everywhere = count * len(queues) + 1
         await _until(lambda: len(self._flowing) == everywhere)
         assert len(self._flowing) == everywhere, f"messages flow only for {sorted(self._flowing)}"
+        assert await asyncio.to_thread(self._mqtt.start, FINISH_S_MAX), "MQTT messages do not flow"
         print("started", flush=True)
         await asyncio.to_thread(sys.stdin.read)
         self._flowing.clear()
         await _until(lambda: len(self._flowing) == everywhere)
         self.figures.stalled = everywhere - len(self._flowing)
+        self.figures.stalled += await asyncio.to_thread(self._mqtt.stop_publishing, FINISH_S_MAX)
         await self._cancel(publishers)
         self._is_publishing = False
         consumers.append(self._start("last consumer", self._service, self._consume, [self._backlog]))
         await _until(lambda: self._confirmed <= self._delivered)
         await self._cancel(consumers)
-        self.figures.confirmed = len(self._confirmed)
-        self.figures.lost = len(self._confirmed - self._delivered)
+        self.figures.mqtt_confirmed, lost = await asyncio.to_thread(self._mqtt.finish, FINISH_S_MAX)
+        self.figures.confirmed = len(self._confirmed) + self.figures.mqtt_confirmed
+        self.figures.lost = len(self._confirmed - self._delivered) + lost
 
     async def _declare(self) -> None:
         """A queue goes to a shard that its declaring node leads. So each pod declares some, and any fault hits some."""
@@ -233,6 +250,27 @@ class Clients:
                 self.figures.longest_wait_s, self.figures.longest_wait = waited_s, who
 
 
+@contextlib.contextmanager
+def traffic(
+    popen: Callable[..., subprocess.Popen[str]], python: Sequence[str], scene: str, urls: list[str]
+) -> Iterator[Figures]:
+    """Run this program while the block runs. The figures are filled in when it ends.
+
+    `python`: the command that runs a module.
+    """
+    clients = popen(*python, __name__, scene, *urls, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    assert clients.stdout is not None
+    figures = Figures()
+    try:
+        assert clients.stdout.readline() == "started\n"
+        yield figures
+    finally:
+        output, _ = clients.communicate(timeout=4 * FINISH_S_MAX)
+        print(f"\n{scene}: {output.strip()}")
+    for name, value in json.loads(output).items():
+        setattr(figures, name, value)
+
+
 async def _until(condition: Callable[[], bool]) -> None:
     deadline = time.monotonic() + FINISH_S_MAX
     while not condition() and time.monotonic() < deadline:
@@ -241,6 +279,6 @@ async def _until(condition: Callable[[], bool]) -> None:
 
 if __name__ == "__main__":
     logging.disable()  # aio-pika logs each lost connection with a traceback
-    clients = Clients(sys.argv[1], sys.argv[2], sys.argv[3:])
+    clients = Clients(sys.argv[1], sys.argv[2:])
     asyncio.run(clients.run())
     print(json.dumps(dataclasses.asdict(clients.figures)), flush=True)

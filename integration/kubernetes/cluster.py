@@ -8,6 +8,7 @@ import contextlib
 import json
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 from integration.kubernetes import control_plane, images, machines, network, programs
@@ -59,8 +60,11 @@ class Kubernetes:
 
 
 @contextlib.contextmanager
-def running(addresses: Addresses) -> Iterator[Kubernetes]:
-    """Start a Kubernetes whose machines have IMAGE. Raises Missing if this host cannot."""
+def running(addresses: Addresses, *, disks: int = 0) -> Iterator[Kubernetes]:
+    """Start a Kubernetes whose machines have IMAGE. Raises Missing if this host cannot.
+
+    With `disks`, it has just so many volumes, and each is a file system of its own.
+    """
     programs.check_system()
     with Sandbox(programs.find_or_install()) as sandbox:
         kubernetes = Kubernetes(sandbox, addresses)
@@ -68,6 +72,7 @@ def running(addresses: Addresses) -> Iterator[Kubernetes]:
         control_plane.start_api_server(sandbox, addresses)
         images.write_pause(sandbox.directory / "pause.tar")
         images.save(IMAGE, sandbox.directory / "warren.tar")
+        volumes = _volumes(sandbox, disks)  # first: a machine sees no mount that is made after its start
         for name in MACHINES:
             machines.start(sandbox, addresses, name)
         kubernetes.wait_until(
@@ -76,7 +81,7 @@ def running(addresses: Addresses) -> Iterator[Kubernetes]:
         )
         control_plane.start_controllers(sandbox, addresses)
         (sandbox.directory / "api-ready").touch()
-        kubernetes.kubectl("create", "--validate=false", "--filename=-", stdin=json.dumps(_storage(sandbox)))
+        kubernetes.kubectl("create", "--validate=false", "--filename=-", stdin=json.dumps(_storage(volumes)))
         kubernetes.wait_until("all machines take pods", lambda: _schedulable(kubernetes) == len(MACHINES))
         yield kubernetes
 
@@ -90,7 +95,17 @@ def _schedulable(kubernetes: Kubernetes) -> int:
     return sum(is_ready(node) and not node["spec"].get("taints") for node in kubernetes.get("nodes")["items"])
 
 
-def _storage(sandbox: Sandbox) -> Json:
+def _volumes(sandbox: Sandbox, disks: int) -> list[Path]:
+    directories = [sandbox.directory / "volumes" / str(number) for number in range(disks or VOLUMES)]
+    for directory in directories:
+        directory.mkdir(parents=True)
+        if disks:
+            sandbox.run("mkfs.ext4", "-q", directory.with_suffix(".img"), "2G")
+            sandbox.run("mount", "-o", "loop", directory.with_suffix(".img"), directory)
+    return directories
+
+
+def _storage(volumes: list[Path]) -> Json:
     """Volumes that every machine can mount, so that they follow their pods as network disks do."""
     default = {"storageclass.kubernetes.io/is-default-class": "true"}
     items: list[Json] = [
@@ -103,9 +118,7 @@ def _storage(sandbox: Sandbox) -> Json:
         }
     ]
     anywhere = {"matchExpressions": [{"key": "kubernetes.io/os", "operator": "In", "values": ["linux"]}]}
-    for number in range(VOLUMES):
-        directory = sandbox.directory / "volumes" / str(number)
-        directory.mkdir(parents=True)
+    for number, directory in enumerate(volumes):
         spec = {
             "storageClassName": "local",
             "capacity": {"storage": "8Gi"},

@@ -6,12 +6,11 @@ import functools
 import json
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 from integration.kubernetes import network
-from integration.kubernetes.clients import Figures
-from integration.kubernetes.cluster import IMAGE, WAIT_S_MAX, Json, Kubernetes, is_ready
+from integration.kubernetes.clients import Figures, traffic
+from integration.kubernetes.cluster import IMAGE, Json, Kubernetes, is_ready
 from tests.helm.tool import CHART
 
 ROOT = Path(__file__).parents[2]
@@ -98,30 +97,13 @@ class Release:
 
         self.kubernetes.wait_until("the cluster is healthy", is_healthy)
 
-    @contextlib.contextmanager
-    def traffic(self, scene: str, options: str = "") -> Iterator[Figures]:
-        """Run clients on the first machine while the block runs. The figures are filled in when it ends.
-
-        `options`: the query of their URLs.
-        """
+    def traffic(
+        self, scene: str, options: str = "", *, has_mqtt: bool = False
+    ) -> contextlib.AbstractContextManager[Figures]:
+        """Run clients on the first machine while the block runs. `options`: the query of their AMQP URLs."""
         urls = [f"amqp://{self._login}@{host}/?{options}" for host in self._hosts()]
-        clients = self.kubernetes.sandbox.popen(
-            *_client("integration.kubernetes.clients"),
-            scene,
-            *urls,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-        )
-        assert clients.stdout is not None
-        figures = Figures()
-        try:
-            assert clients.stdout.readline() == "started\n"
-            yield figures
-        finally:
-            output, _ = clients.communicate(timeout=WAIT_S_MAX)
-            print(f"\n{scene}: {output.strip()}")
-        for name, value in json.loads(output).items():
-            setattr(figures, name, value)
+        urls += [f"mqtt://{self._login}@{host}" for host in self._hosts() if has_mqtt]
+        return traffic(self.kubernetes.sandbox.popen, _client(), scene, urls)
 
     def pass_mqtt_messages(self) -> None:
         """Between clients of the Service and of each pod, over TCP and WebSocket."""
@@ -129,7 +111,7 @@ class Release:
         urls = [
             f"{scheme}://{self._login}@{host}:{ports[scheme]}" for host in self._hosts() for scheme in ports
         ]
-        self.kubernetes.sandbox.run(*_client("integration.mqtt.across"), *urls)
+        self.kubernetes.sandbox.run(*_client(), "integration.mqtt.across", *urls)
 
     def describe(self) -> str:
         """What helps to understand a failure."""
@@ -149,9 +131,9 @@ class Release:
         return ":".join(base64.b64decode(data[key]).decode() for key in ("user", "password"))
 
 
-def _client(module: str) -> tuple[str, ...]:
+def _client() -> tuple[str, ...]:
     """The command that runs a module on the first machine."""
-    return *network.on("m1"), "env", f"--chdir={ROOT}", sys.executable, "-m", module
+    return *network.on("m1"), "env", f"--chdir={ROOT}", sys.executable, "-m"
 
 
 def _host(pod: Json) -> str:
