@@ -11,6 +11,7 @@ PAGE_STAMP := build/page.installed
 PAGE_CHECKED := build/page.checked
 SEED ?= 1
 N ?= 200
+WORKLOAD ?= queues
 SECONDS_MAX ?= 600
 JOBS ?= auto
 PYTEST := $(BIN)/python -m pytest -q
@@ -73,11 +74,10 @@ test: install ## run the tests, on every core (JOBS=0: one at a time)
 	$(PYTEST) $(PARALLEL) -m "not long" $(ARGS)
 
 # The long integration tests run one at a time: some of them need a quiet machine.
-test-long: install ## all that CI leaves out: long tests, every planted bug, 1,000 seeds, all scenes on Kubernetes
+test-long: install ## all that CI leaves out: long tests, every planted bug, 1,000 seeds of each workload, all scenes on Kubernetes
 	$(PYTEST) --numprocesses $(JOBS) -m long
-	TEST_HISTORY=required $(PYTEST) integration/upgrades/test_upgrade_from_releases.py
-	$(PYTEST) -m long $(INTEGRATION)
-	$(MAKE) --no-print-directory sim N=1000
+	TEST_HISTORY=required $(PYTEST) -m long $(INTEGRATION)
+	$(MAKE) --no-print-directory sim N=1000 WORKLOAD=all
 	$(MAKE) --no-print-directory kubernetes
 
 bounds: install ## run the tests with the oldest and with the newest packages that pyproject.toml allows
@@ -100,8 +100,8 @@ layers:
 house:
 	$(PYTEST) tests/house
 
-sim: install ## run N simulated clusters (N=200) from SEED (SEED=1)
-	$(BIN)/python -m tests.sim --seed $(SEED) --count $(N) --mode both --jobs $$(nproc)
+sim: install ## run N simulated clusters (N=200) from SEED (SEED=1) with WORKLOAD (queues, mqtt ... or all)
+	$(BIN)/python -m tests.sim --workload $(WORKLOAD) --seeds $(SEED)-$$(($(SEED) + $(N) - 1)) --jobs $$(nproc)
 
 mutants: install ## plant bugs in Raft and the queue machine; the simulator must find each
 	$(BIN)/python -m tests.sim.hunt

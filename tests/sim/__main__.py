@@ -1,100 +1,109 @@
-"""`python -m tests.sim`: run simulated clusters by seed; see --help."""
+"""`python -m tests.sim`: run simulated clusters by workload and seed; see --help."""
 
 import argparse
 import multiprocessing
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from functools import partial
 
-from tests.sim.run import EVENTS, Report, Run
+from tests.sim.known_failures import KNOWN_FAILURES, surprise
+from tests.sim.run import Report
 from tests.sim.trace import LINES_KEPT, digest, format_line
+from tests.sim.workloads import MODES, WORKLOADS, Case
 
-Job = tuple[int, int, str, bool, bool, int]
-"""Seed, events, mode, whether to keep the whole trace, whether the members are fixed, founders."""
-
-
-def run_job(job: Job) -> Report:
-    """One run, in this process."""
-    seed, events, mode, keep_trace, has_fixed_members, nodes = job
-    return Run(
-        seed, events, mode, keep_trace=keep_trace, has_fixed_members=has_fixed_members, nodes=nodes
-    ).execute()
+PROGRESS_SEEDS = 100
+SUMMED = ("steps", "published", "confirmed", "delivered", "elections", "installs")
 
 
-def reports(jobs: list[Job], processes: int) -> Iterator[Report]:
-    """All runs, in the order of the jobs."""
-    if processes == 1:
-        yield from map(run_job, jobs)
-        return
-    with multiprocessing.Pool(processes) as pool:
-        yield from pool.imap(run_job, jobs, chunksize=4)
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run what the command line says; 1 if a seed did not end as expected."""
+    parser = _parser()
+    asked = parser.parse_args(arguments)
+    batches = [
+        [Case(name, mode, seed) for seed in asked.seeds]
+        for name in (WORKLOADS if "all" in asked.workload else asked.workload)
+        for mode in WORKLOADS[name].modes
+        if asked.mode in (mode, "both")
+    ]
+    if not batches:
+        parser.error(f"the workload {asked.workload[0]} has no mode {asked.mode}")
+    failed = [case for cases in batches for case in _run_batch(cases, asked.jobs, is_traced=asked.trace)]
+    for case in failed:
+        print(f"FAILED: python -m tests.sim {case} --trace")
+    return 1 if failed else 0
 
 
-def print_report(report: Report, options: str, *, whole: bool) -> None:
-    """Print the end of a trace, and how to see it again."""
-    for line in report.trace if whole else report.trace[-LINES_KEPT:]:
-        print(format_line(line))
-    print(report.where, end="")
-    if report.failure:
-        print(f"seed {report.seed}: {report.failure}")
-        print(
-            f"replay: python -m tests.sim --seed {report.seed} --events {report.events} {options} --trace",
-            flush=True,
-        )
-
-
-def seeds_of(text: str) -> Iterable[int]:
-    """Read "A-B" or a single seed."""
-    first, _, last = text.partition("-")
-    return range(int(first), int(last or first) + 1)
-
-
-def main() -> int:
-    """Run what the command line says; 1 if a seed failed."""
-    parser = argparse.ArgumentParser(prog="python -m tests.sim", description="Simulated clusters, by seed.")
-    parser.add_argument("--seed", type=int, help="one seed")
-    parser.add_argument("--count", type=int, default=1, help="so many seeds, from --seed on")
-    parser.add_argument("--seeds", help="seeds A-B")
-    parser.add_argument("--events", type=int, default=EVENTS, help="events before the faults stop")
-    parser.add_argument("--mode", choices=("safety", "liveness", "both"), default="safety")
-    parser.add_argument("--fixed", action="store_true", help="no node joins or leaves; faults come faster")
-    parser.add_argument("--nodes", type=int, default=0, help="founders; from 4 on, each shard has gateways")
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.sim",
+        description="Simulated clusters, by workload and seed.",
+        epilog="workloads:\n" + "".join(f"  {name:<10}{each.about}\n" for name, each in WORKLOADS.items()),
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "--workload", nargs="+", choices=(*WORKLOADS, "all"), default=["queues"], metavar="NAME"
+    )
+    parser.add_argument("--seeds", type=seeds, default="1", help="FIRST-LAST, or one seed")
+    parser.add_argument("--mode", choices=(*MODES, "both"), default="both")
     parser.add_argument("--trace", action="store_true", help="print every event")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
-    args = parser.parse_args()
-    first = args.seed if args.seed is not None else 1
-    seeds = seeds_of(args.seeds) if args.seeds else range(first, first + args.count)
-    failures = 0
-    for mode in ("safety", "liveness") if args.mode == "both" else (args.mode,):
-        jobs = [(seed, args.events, mode, args.trace, args.fixed, args.nodes) for seed in seeds]
-        begun = time.monotonic()
-        failed, totals = [], Report(0, 0)
-        for report in reports(jobs, args.jobs):
-            if args.trace or report.failure:
-                options = " --fixed" * args.fixed + f" --nodes {args.nodes}" * bool(args.nodes)
-                print_report(report, f"--mode {mode}{options}", whole=args.trace)
-            if args.trace:
-                print(f"trace {digest(report.trace)}")
-            if report.failure:
-                failed.append(report.seed)
-            for name in ("steps", "published", "confirmed", "delivered", "elections", "installs"):
-                setattr(totals, name, getattr(totals, name) + getattr(report, name))
-            for kind, count in report.faults.items():
-                totals.faults[kind] = totals.faults.get(kind, 0) + count
-            totals.changes += report.changes
-        seconds = time.monotonic() - begun
-        print(
-            f"{mode}: {len(jobs)} seeds of {args.events} events in {seconds:.1f} s: {totals.steps} events in all, "
-            f"{totals.published} published, {totals.confirmed} confirmed, {totals.delivered} delivered, "
-            f"{totals.elections} elections, {totals.installs} snapshots installed, "
-            f"{sum(totals.faults.values())} faults"
-        )
-        print("faults: " + ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items())))
-        print("members: " + ", ".join(f"{kind} {count}" for kind, count in sorted(totals.changes.items())))
-        if failed:
-            print(f"FAILED: {len(failed)} seeds: {' '.join(map(str, failed))}")
-        failures += len(failed)
-    return 1 if failures else 0
+    return parser
+
+
+def seeds(text: str) -> range:
+    """Read "FIRST-LAST", or one seed. Raises ValueError."""
+    first, _, last = text.partition("-")
+    found = range(int(first), int(last or first) + 1)
+    if not found:
+        raise ValueError(text)
+    return found
+
+
+def _run_batch(cases: list[Case], processes: int, *, is_traced: bool) -> list[Case]:
+    """Run the seeds of one workload and mode, and print what has happened in them. Returns the wrong ones."""
+    title, begun_s = f"{cases[0].workload}, {cases[0].mode}", time.monotonic()
+    failed, totals = [], {kind: Counter[str]() for kind in ("totals", "faults", "seen")}
+    reports = _reports(cases, processes, is_traced=is_traced)
+    for done, (case, report) in enumerate(zip(cases, reports, strict=True), 1):
+        wrong = surprise(case, report.failure)
+        if is_traced or (wrong and report.failure):
+            _print_trace(report, is_whole=is_traced)
+        if wrong:
+            failed.append(case)
+            print(f"{title}, seed {case.seed}: {wrong}", flush=True)
+        elif report.failure:
+            print(f"{title}, seed {case.seed} fails as known: {KNOWN_FAILURES[case].cause}", flush=True)
+        totals["totals"].update({name: getattr(report, name) for name in SUMMED})
+        totals["faults"].update(report.faults)
+        totals["seen"].update(report.changes)
+        if done % PROGRESS_SEEDS == 0 and done < len(cases):
+            print(f"{title}: {done} of {len(cases)} seeds", file=sys.stderr)
+    print(
+        f"{title}: {len(cases)} seeds in {time.monotonic() - begun_s:.0f} s, {len(failed)} failed", flush=True
+    )
+    for kind, counts in totals.items():
+        if +counts:
+            print(f"  {kind}: " + ", ".join(f"{name} {count}" for name, count in sorted((+counts).items())))
+    return failed
+
+
+def _reports(cases: list[Case], processes: int, *, is_traced: bool) -> Iterator[Report]:
+    run = partial(Case.run, keep_trace=is_traced)
+    if processes == 1:
+        yield from map(run, cases)
+        return
+    with multiprocessing.Pool(processes) as pool:
+        yield from pool.imap(run, cases, chunksize=4)
+
+
+def _print_trace(report: Report, *, is_whole: bool) -> None:
+    for line in report.trace if is_whole else report.trace[-LINES_KEPT:]:
+        print(format_line(line))
+    print(report.where, end="")
+    if is_whole:
+        print(f"trace {digest(report.trace)}")
 
 
 if __name__ == "__main__":

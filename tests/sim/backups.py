@@ -1,11 +1,10 @@
-"""Backups during the faults of a run, each restored into a new cluster: `python -m tests.sim.backups [SEEDS]`.
+"""Backups during the faults of a run, each restored into a new cluster.
 
 Invariants: a cut is what was committed at one instant of its backup; the stream holds the state at the cut; a restore
 equals the cut, so each dead letter that was on its way between shards arrives once; nothing stays held.
 """
 
 import random
-import sys
 from collections import Counter
 from dataclasses import dataclass, field
 
@@ -26,7 +25,7 @@ from tests.sim.clients.actors import Actor
 from tests.sim.cluster import SimCluster
 from tests.sim.disk import GroupImage
 from tests.sim.features.base import FeaturePublisher, Plain
-from tests.sim.run import Run
+from tests.sim.run import Report, Run
 from tests.sim.scenarios.test_partitions import client_of, publish, wait
 from tests.sim.world import SimNode
 
@@ -165,8 +164,8 @@ class BackupClient:
 
 
 class BackupRun(Run):
-    def __init__(self, seed: int, events: int = EVENTS) -> None:
-        super().__init__(seed, events)
+    def __init__(self, seed: int, events: int = EVENTS, *, keep_trace: bool = False) -> None:
+        super().__init__(seed, events, keep_trace=keep_trace)
         rng = random.Random(f"relays of {seed}")
         self.shards = 3
         self.relays = [Relay(self, rng, f"relay{number}") for number in range(RELAYS)]
@@ -294,25 +293,20 @@ class BackupRun(Run):
         }
 
 
+def run(seed: int, *, keep_trace: bool = False) -> Report:
+    """The run, and then the restores of its backups."""
+    staged = BackupRun(seed, keep_trace=keep_trace)
+    report = staged.execute()
+    report.changes["backups"] = len(staged.taken)
+    if not report.failure:
+        try:
+            staged.check_restores()
+        except Violation as violation:
+            report.failure = str(violation)
+    return report
+
+
 def failure(seed: int) -> str:
     """What a seed violates; empty if nothing."""
-    run = BackupRun(seed)
-    report = run.execute()
-    if report.failure:
-        return f"{report.failure}\n{report.where}".strip()
-    try:
-        run.check_restores()
-    except Violation as violation:
-        return str(violation)
-    return ""
-
-
-if __name__ == "__main__":
-    seeds = range(1, int(sys.argv[1]) + 1 if len(sys.argv) > 1 else 101)
-    failed = 0
-    for number in seeds:
-        if text := failure(number):
-            failed += 1
-            print(f"seed {number}: {text}", flush=True)
-    print(f"{failed} of {len(seeds)} seeds failed")
-    sys.exit(bool(failed))
+    report = run(seed)
+    return f"{report.failure}\n{report.where}".strip()

@@ -1,11 +1,9 @@
 """The random runs with queues that move all the time, and crashes at each step of a move.
 
-`python -m tests.sim.moves FIRST LAST [MODE ...]` runs these seeds. Odd seeds have fixed members.
+Odd seeds have fixed members.
 """
 
 import random
-import sys
-from collections import Counter
 from typing import Any
 
 from cluster.types import METADATA_GROUP
@@ -86,7 +84,7 @@ class MovingRun(Run):
     def _count_moves(self, sim: SimNode, turn: Any) -> None:
         for output in turn.outputs:
             if isinstance(output, QueueMoved):
-                self.world.note(f"n{sim.id}", output)
+                self.world.note(f"n{sim.id}", "moved", output)
                 self.changes["queues moved" if output.is_done else "moves aborted"] += 1
 
     def _on_step_of_move(self, sim: SimNode, name: str, step: object) -> None:
@@ -181,25 +179,3 @@ def run(seed: int, mode: str = "safety") -> Report:
 
 def failure(seed: int) -> str:
     return run(seed).failure
-
-
-def main(first: str, last: str, *modes: str) -> int:
-    failed = 0
-    for mode in modes or ("safety", "liveness"):
-        totals: Counter[str] = Counter()
-        for seed in range(int(first), int(last) + 1):
-            report = run(seed, mode)
-            totals += report.changes
-            totals["seeds with a move"] += report.changes["queues moved"] > 0
-            if report.failure:
-                failed += 1
-                print(f"{mode} {seed}: {report.failure}\n{report.where}", end="", flush=True)
-        shown = [
-            f"{name} {count}" for name, count in sorted(totals.items()) if "move" in name or " at " in name
-        ]
-        print(f"{mode}, seeds {first} to {last}: {', '.join(shown)}", flush=True)
-    return 1 if failed else 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))

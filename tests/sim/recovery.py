@@ -1,4 +1,4 @@
-"""Random stories in which a majority is lost and an operator recovers: `python -m tests.sim.recovery FIRST LAST`.
+"""Random stories in which a majority is lost and an operator recovers.
 
 The checks of run.py do not apply, because committed entries get lost. What must hold instead: all that a survivor had
 is kept, and all that was confirmed to a queue that the plan does not name; no uid is given out twice; new dead letters
@@ -8,7 +8,8 @@ survivor; and the cluster grows back to equal replicas.
 
 import json
 import random
-import sys
+import traceback
+from collections import deque
 from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any
@@ -24,6 +25,7 @@ from node.management import recovery
 from tests.amqp_client import Confirmed, Received
 from tests.sim.checks.history import Violation
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.run import Report
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_membership import settle
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, wait
@@ -311,21 +313,24 @@ class Story:
                 raise Violation("replicas differ", f"group {gid}")
 
 
+def tell(seed: int, *, keep_trace: bool = False) -> Report:
+    story, report = Story(seed), Report(seed, events=0)
+    world = story.cluster.world
+    if keep_trace:
+        world.trace = deque(world.trace)
+    try:
+        story.tell()
+    except Exception as error:  # whatever it is, the seed shows it
+        report.failure = f"{type(error).__name__}: {error}"
+        report.where = "" if isinstance(error, Violation) else traceback.format_exc()
+    report.steps, report.confirmed, report.trace = (
+        world.steps,
+        sum(story.confirmed.values()),
+        list(world.trace),
+    )
+    return report
+
+
 def failure(seed: int) -> str:
     """Empty if the story of this seed ends well."""
-    try:
-        Story(seed).tell()
-    except Exception as error:  # whatever it is, the seed shows it
-        return f"{type(error).__name__}: {error}"
-    return ""
-
-
-if __name__ == "__main__":
-    seeds = range(int(sys.argv[1]), int(sys.argv[2]) + 1)
-    failed = 0
-    for seed in seeds:
-        if text := failure(seed):
-            failed += 1
-            print(f"seed {seed}: {text[:300]}", flush=True)
-    print(f"{failed} of {len(seeds)} seeds failed")
-    sys.exit(bool(failed))
+    return tell(seed).failure

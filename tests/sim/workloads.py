@@ -1,0 +1,69 @@
+"""The kinds of random runs, each by the name that `python -m tests.sim --workload` takes."""
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from tests.sim import backups, recovery
+from tests.sim.moves import MovingRun
+from tests.sim.mqtt.run import MqttRun
+from tests.sim.run import Report, Run
+
+MODES = ("safety", "liveness")
+
+
+class Workload(NamedTuple):
+    """`run` takes a seed, one of `modes`, and whether to keep the whole trace."""
+
+    about: str
+    run: Callable[[int, str, bool], Report]
+    modes: tuple[str, ...] = MODES
+
+
+WORKLOADS = {
+    "queues": Workload(
+        "every feature of queues, while the members change",
+        lambda seed, mode, keep: Run(seed, mode=mode, keep_trace=keep).execute(),
+    ),
+    "fixed": Workload(
+        "the same with fixed members, and denser faults",
+        lambda seed, mode, keep: Run(seed, mode=mode, keep_trace=keep, has_fixed_members=True).execute(),
+    ),
+    "gateways": Workload(
+        "five fixed members, so that each shard has two gateways",
+        lambda seed, mode, keep: Run(
+            seed, mode=mode, keep_trace=keep, has_fixed_members=True, nodes=5
+        ).execute(),
+    ),
+    "mqtt": Workload(
+        "MQTT's clients; odd seeds have fixed members",
+        lambda seed, mode, keep: MqttRun(seed, mode, keep_trace=keep).execute(),
+    ),
+    "moves": Workload(
+        "queues move all the time; odd seeds have fixed members",
+        lambda seed, mode, keep: MovingRun(seed, mode, keep_trace=keep).execute(),
+    ),
+    "backups": Workload(
+        "backups during the faults, and their restores",
+        lambda seed, _, keep: backups.run(seed, keep_trace=keep),
+        ("safety",),
+    ),
+    "recovery": Workload(
+        "a majority is lost, and an operator recovers",
+        lambda seed, _, keep: recovery.tell(seed, keep_trace=keep),
+        ("safety",),
+    ),
+}
+
+
+class Case(NamedTuple):
+    """All that decides the story of a run."""
+
+    workload: str
+    mode: str
+    seed: int
+
+    def run(self, *, keep_trace: bool = False) -> Report:
+        return WORKLOADS[self.workload].run(self.seed, self.mode, keep_trace)
+
+    def __str__(self) -> str:
+        return f"--workload {self.workload} --mode {self.mode} --seeds {self.seed}"
