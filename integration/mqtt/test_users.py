@@ -95,10 +95,13 @@ def test_topic_permissions_confine_each_device_to_its_client_id(node: Node) -> N
         assert one.subscribe("cars/car1/#") == "Granted QoS 1"
         assert one.publish("cars/car1/speed", b"1") == "Success"
         assert other.publish("cars/car1/speed", b"2") == "Not authorized"
-        assert other.subscribe("cars/car1/#") == other.subscribe("cars/+/speed") == "Not authorized"
+        assert other.subscribe("cars/car1/#") == "Not authorized"
+        assert other.subscribe("cars/+/speed") == "Granted QoS 1"
         assert other.subscribe("$share/all/cars/car1/#") == "Not authorized"
         one.publish("cars/car1/speed", b"3")
         assert one.payloads(2) == [b"1", b"3"]
+        other.publish("cars/car2/speed", b"own")
+        assert other.payloads(1) == [b"own"]
     with Device(node, ".*", login=login) as pattern:
         assert pattern.publish("cars/car1/speed", b"4") == "Not authorized"
     with Device(node, "car3", login=login, version=V3) as old, pytest.raises(Closed):

@@ -189,6 +189,7 @@ class Listener:
                 continue
             client = self._sockets.get(output.conn)
             if client is None:
+                self._log_without_client(output)
                 continue
             match output:
                 case Close():
@@ -205,6 +206,10 @@ class Listener:
                     self._log_refusal(client, output)
                 case _:
                     assert_never(output)
+
+    def _log_without_client(self, output: Output) -> None:
+        if isinstance(output, RequestRefused) and not output.conn:
+            self._refusals.log("a will", output.reason)
 
     def _log_refusal(self, client: ClientSocket, output: LoginRefused | RequestRefused) -> None:
         if isinstance(output, LoginRefused):

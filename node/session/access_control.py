@@ -1,13 +1,19 @@
 """Permission checks for a client: by its token if it has one, else by the metadata."""
 
-from typing import TYPE_CHECKING, Protocol
+import re
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
+from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
+from node.broker.metadata.accounts.topic_patterns import PatternRule
+from node.broker.metadata.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
+from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
 from node.errors import AccessRefused
-from node.session.token_scopes import Grant, Identity
+from node.session.publishing.topic_routes import TOPIC_EXCHANGE
+from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from node.errors import NotAllowed
     from node.session.client import ClientSession
@@ -25,7 +31,25 @@ def check_access(session: "ClientSession", action: str, kind: str, name: str) ->
 def access_error(
     node: "NodePort", identity: Identity, vhost: str, action: str, *, kind: str, name: str
 ) -> "AccessRefused | None":
-    """The 403 that `check_access` would raise, or None."""
+    """The 403 that `check_access` would raise, or None.
+
+    The queue of an MQTT subscription has all that its filters match: topic permissions apply as it delivers. So a
+    user whom they confine may read it only as a subscriber.
+    """
+    error = permission_error(node, identity, vhost, action, kind=kind, name=name)
+    is_subscription = kind == "queue" and name.startswith((SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX))
+    if error is None and is_subscription and action == "read":
+        rights = topic_rights(node, identity, vhost, "read", None)
+        if rights is not None and rights.rules:
+            text = resource_access_error(kind, name, vhost, identity.user).text
+            return AccessRefused(f"{text}: with a topic permission, subscribe over MQTT")
+    return error
+
+
+def permission_error(
+    node: "NodePort", identity: Identity, vhost: str, action: str, *, kind: str, name: str
+) -> "AccessRefused | None":
+    """The 403 of the permissions to `configure`, `write` and `read` alone."""
     if identity.grant is None:
         return node.metadata.accounts.check_access(identity.user, vhost, action, kind, name)
     return identity.grant.check_access(identity.user, vhost, action, kind, name, now_ms=node.now_ms())
@@ -34,27 +58,14 @@ def access_error(
 def check_topic(session: "ClientSession", action: str, exchange: str, routing_key: str) -> None:
     """Raise 403 unless the user may `write` or `read` with that routing key at the exchange."""
     error = topic_error(session, action, exchange, (routing_key,))
+    if routing_key.startswith(SYSTEM_LEVEL) and (action, exchange) == ("write", TOPIC_EXCHANGE):
+        error = error or reserved_error(topic_of(routing_key))
     if error is not None:
         raise error
 
 
-class TopicUser(Protocol):
-    """What topic permissions depend on. A `ClientSession` has it, and so has a caller of the HTTP API."""
-
-    @property
-    def node(self) -> "NodePort": ...
-    @property
-    def user(self) -> str: ...
-    @property
-    def grant(self) -> Grant | None: ...
-    @property
-    def vhost(self) -> str: ...
-    @property
-    def client_id(self) -> str | None: ...
-
-
 def topic_error(
-    session: TopicUser, action: str, exchange: str, routing_keys: "Iterable[str]"
+    session: "ClientSession", action: str, exchange: str, routing_keys: "Iterable[str]"
 ) -> "AccessRefused | None":
     """403 where the user may not `write` or `read` with one of these routing keys at the exchange."""
     node, grant = session.node, session.grant
@@ -74,6 +85,103 @@ def topic_error(
         now_ms=node.now_ms(),
         client_id=session.client_id,
     )
+
+
+class TopicRule(Protocol):
+    """A stored pattern or a scope of a token, as it applies to MQTT's topics."""
+
+    @property
+    def allows_all(self) -> bool: ...
+
+    def allows(self, topic: str) -> bool: ...
+
+    def may_allow_longer(self, head: str) -> bool:
+        """Whether it may allow a topic that has more characters after `head`. It errs only towards True."""
+
+
+class TopicRights(NamedTuple):
+    """The topics of `amq.topic` to which a client is confined. Each message is decided by its own topic."""
+
+    user: str
+    vhost: str
+    rules: "Sequence[TopicRule]"
+
+    def allows(self, topic: str) -> bool:
+        return any(rule.allows(topic) for rule in self.rules)
+
+    def allows_text(self, topic_filter: str) -> bool:
+        """Whether the filter itself is an allowed topic, with `*` for `+`. Then most of what it matches is one."""
+        return self.allows(topic_filter.replace("+", "*"))
+
+    def may_allow_some(self, topic_filter: str) -> bool:
+        """False: the filter would never deliver anything."""
+        if not has_wildcards(topic_filter):
+            return self.allows(topic_filter)
+        head = re.split("[+#]", topic_filter, maxsplit=1)[0]
+        has_parent = topic_filter == f"{head}#" and bool(head[:-1]) and self.allows(head[:-1])
+        return has_parent or any(rule.may_allow_longer(head) for rule in self.rules)
+
+    def refusal(self, topic_filter: str) -> AccessRefused:
+        return topic_access_error(binding_key_of(topic_filter), TOPIC_EXCHANGE, self.vhost, self.user)
+
+
+def topic_rights(
+    node: "NodePort", identity: Identity, vhost: str, action: str, client_id: str | None
+) -> TopicRights | None:
+    """To `read` or `write`, until `routes_version` changes. None: no topic permission confines the client."""
+    user, grant = identity
+    rules: Sequence[TopicRule]
+    if grant is not None:
+        rules = grant.topic_rules(vhost, action, TOPIC_EXCHANGE, client_id)
+    elif (pattern := node.metadata.accounts.topic_pattern(user, vhost, action, TOPIC_EXCHANGE)) is not None:
+        rules = [PatternRule(pattern, action, user, vhost, client_id)]
+    else:
+        return None
+    return None if any(rule.allows_all for rule in rules) else TopicRights(user, vhost, rules)
+
+
+def publish_error(
+    node: "NodePort", identity: Identity, vhost: str, topic: str, client_id: str | None
+) -> "AccessRefused | None":
+    """403 where a client may not publish to an MQTT topic."""
+    if error := permission_error(node, identity, vhost, "write", kind="exchange", name=TOPIC_EXCHANGE):
+        return error
+    rights = topic_rights(node, identity, vhost, "write", client_id)
+    return reserved_error(topic) if rights is None or rights.allows(topic) else rights.refusal(topic)
+
+
+def reserved_error(topic: str) -> "AccessRefused | None":
+    if not is_reserved(topic):
+        return None
+    return AccessRefused(f"topic {topic[:100]!r} is the broker's own: publish outside {SYSTEM_LEVEL}/")
+
+
+class ReadableTopics:
+    """Decides whether a message may be delivered to a subscriber, by the permissions of that moment."""
+
+    __slots__ = ("_rights", "_session", "_version")
+
+    def __init__(self, session: "ClientSession") -> None:
+        self._session = session
+        self._rights: TopicRights | None = None
+        self._version = -1
+
+    def allows(self, topic: str) -> bool:
+        """A reserved topic can be in what release 0.4.0 has stored, or have come by a binding."""
+        if self._version != self._session.node.metadata.routes_version:
+            self._refresh()
+        if topic[0] == "$" and is_reserved(topic):
+            return False
+        return self._rights is None or self._rights.allows(topic)
+
+    def _refresh(self) -> None:
+        session = self._session
+        node, identity, vhost = session.node, Identity(session.user, session.grant), session.vhost
+        self._version = node.metadata.routes_version
+        if permission_error(node, identity, vhost, "read", kind="exchange", name=TOPIC_EXCHANGE):
+            self._rights = TopicRights(session.user, vhost, ())
+        else:
+            self._rights = topic_rights(node, identity, vhost, "read", session.client_id)
 
 
 def vhost_error(session: "ClientSession", vhost: str) -> "NotAllowed | None":

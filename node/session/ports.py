@@ -221,7 +221,10 @@ class LoginRefused(NamedTuple):
 
 
 class RequestRefused(NamedTuple):
-    """A client that has logged in was refused something, and its protocol may not tell it why. Write it to the log."""
+    """A client that has logged in was refused something, and its protocol may not tell it why. Write it to the log.
+
+    `conn` is 0 for the will of a client that has gone.
+    """
 
     conn: int
     reason: str

@@ -17,13 +17,17 @@ from node.broker.metadata.accounts.permissions import (
     topic_access_error,
     vhost_access_error,
 )
+from node.broker.metadata.accounts.topic_levels import level_key_of
 from node.broker.metadata.accounts.topic_patterns import CLIENT_ID, is_literal
+from node.broker.topics.names import routing_key_of
 from node.errors import AccessRefused, NotAllowed
+from node.session.token_topics import matches_levels, may_match_longer
 
 ACTIONS: Final = ("configure", "write", "read")
 _TOKEN = re.compile(r"e[w-z0-9_-][\w-]*\.[\w-]+\.[\w-]*", re.ASCII)
 """Three parts in base64, and the first one begins as a JSON object does."""
 _VARIABLE = re.compile(r"\{([^{}.*]+)\}|[{}]")
+_VALUE: Final = re.compile(r"\{=([^{}]*)\}")
 _VHOST: Final = "{vhost}"
 VARIABLE_CHARS_MAX: Final = 255
 """No name is longer, so a longer claim could match nothing."""
@@ -40,7 +44,7 @@ def is_token(password: str) -> bool:
 class TokenScope(NamedTuple):
     """One scope. Without a `routing_key` it allows no routing key of a topic exchange.
 
-    `key_template` is the key as it was written, if it has the variable `{client_id}`.
+    `key_template` is the key as it was written, with `{=TEXT}` for each variable but `{client_id}`.
     """
 
     action: str
@@ -51,12 +55,34 @@ class TokenScope(NamedTuple):
 
     def key_for(self, client_id: str | None) -> Wildcard | None:
         """The routing keys that the scope allows to this client."""
-        if client_id is None or not self.key_template:
+        if client_id is None or CLIENT_ID not in self.key_template:
             return self.routing_key
         if not client_id or not is_literal(client_id, self.action):
             return None
-        parts = self.key_template.split("*")
+        parts = _VALUE.sub(r"\1", self.key_template).split("*")
         return tuple([client_id.join(map(unquote_plus, part.split(CLIENT_ID))) for part in parts])
+
+
+class ScopeRule(NamedTuple):
+    """The `TopicRule` of a scope, for one client. `key` is what `TokenScope.key_for` gives it."""
+
+    key: Wildcard
+    template: str
+    client_id: str | None
+
+    @property
+    def allows_all(self) -> bool:
+        return self.key == ("", "")
+
+    def allows(self, topic: str) -> bool:
+        """The scope must match the topic both as a routing key and by its levels."""
+        if not matches(self.key, routing_key_of(topic)):
+            return False
+        is_plain = "." not in f"{topic}{self.client_id}{_VALUE.findall(self.template)}"
+        return is_plain or matches_levels(self.template, self.client_id, level_key_of(topic))
+
+    def may_allow_longer(self, head: str) -> bool:
+        return may_match_longer(self.template, self.client_id, level_key_of(head))
 
 
 @dataclass(slots=True, frozen=True)
@@ -121,6 +147,11 @@ class Grant:
                 return AccessRefused(topic_access_error(key, exchange, vhost, user).text + expiry)
         return None
 
+    def topic_rules(self, vhost: str, action: str, exchange: str, client_id: str | None) -> list[ScopeRule]:
+        """Also if the token has expired."""
+        keys = [(each.key_for(client_id), each.key_template) for each in self._find(action, vhost, exchange)]
+        return [ScopeRule(key, template, client_id) for key, template in keys if key is not None]
+
     def pattern(self, action: str, vhost: str) -> str:
         """The names for which the action is allowed, written like the pattern of a stored permission."""
         scopes = [each for each in self._allowed_in(vhost) if each.action == action]
@@ -137,7 +168,7 @@ class Grant:
     def _allowed_in(self, vhost: str) -> tuple[TokenScope, ...]:
         if not self.templates:
             return self.allowed
-        text = quote(vhost, safe="", errors="surrogatepass")
+        text = "{=" + quote(vhost, safe="", errors="surrogatepass") + "}"
         return (*self.allowed, *[_read_permission(each.replace(_VHOST, text)) for each in self.templates])
 
     def _expiry(self, now_ms: int) -> str:
@@ -193,17 +224,16 @@ def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
         return variable[0]
     text = claims.get(variable[1])
     if isinstance(text, str) and 0 < len(text) <= VARIABLE_CHARS_MAX:
-        return quote(text, safe="")
+        return "{=" + quote(text, safe="") + "}"
     return variable[0].replace("{", "%7B").replace("}", "%7D")
 
 
 def _read_permission(scope: str) -> TokenScope:
     action, _, rest = scope.partition(":")
-    vhost, name, *routing_key = [read_wildcard(part) for part in rest.split("/")]
+    vhost, name, *routing_key = [read_wildcard(part) for part in _VALUE.sub(r"\1", rest).split("/")]
     if not routing_key:
         return TokenScope(action, vhost, name, None)
-    key = rest.rpartition("/")[2]
-    return TokenScope(action, vhost, name, routing_key[0], key if CLIENT_ID in key else "")
+    return TokenScope(action, vhost, name, routing_key[0], rest.rpartition("/")[2])
 
 
 def read_wildcard(pattern: str) -> Wildcard:

@@ -11,6 +11,9 @@ from node.broker.topics.names import SHARE_PREFIX
 IDENTIFIER_MAX: Final = (1 << 28) - 1
 """The highest subscription identifier that a packet can hold."""
 
+SESSION_QUEUE_PREFIX: Final = "mqtt-subscription-"
+SHARE_QUEUE_PREFIX: Final = "mqtt-share-"
+
 _NEEDS_HASH: Final = re.compile(r"[\r\n]|~[0-9a-f]{64}\Z")
 """No queue name has CR or LF. A text that looks hashed is hashed too, so that it cannot pose as another."""
 
@@ -64,12 +67,12 @@ class SubscriptionsChanged(NamedTuple):
 
 def session_queue_name(client_id: str) -> str:
     """RabbitMQ's name, if a queue can have it. Different client ids get different names."""
-    return _queue_name("mqtt-subscription-", client_id, "qos1")
+    return _queue_name(SESSION_QUEUE_PREFIX, client_id, "qos1")
 
 
 def share_queue_name(share_filter: str) -> str:
     """`$share/g/f` has the queue `mqtt-share-g/f`. Different filters get different names."""
-    return _queue_name("mqtt-share-", share_filter.removeprefix(SHARE_PREFIX), "")
+    return _queue_name(SHARE_QUEUE_PREFIX, share_filter.removeprefix(SHARE_PREFIX), "")
 
 
 def _queue_name(prefix: str, text: str, suffix: str) -> str:

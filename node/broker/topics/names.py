@@ -5,8 +5,13 @@ from typing import Final
 
 SHARE_HEADER: Final = "x-mqtt-share"
 """Of a message that a shared subscription has handed over to a member: the uid of its queue."""
+TOPIC_HEADER: Final = "x-mqtt-topic"
+"""The topic of a message whose routing key does not tell it."""
 SHARE_PREFIX: Final = "$share/"
+SYSTEM_LEVEL: Final = "$SYS"
 
+_BRIDGE_STATE: Final = f"{SYSTEM_LEVEL}/broker/connection/+/state"
+"""A bridge of Mosquitto publishes here, and has its will here, at the broker to which it connects."""
 _EMPTY_KEY: Final = "%"
 # A client may treat control characters and non-characters as a malformed packet (MQTT 5,
 # 1.5.4). It would then be disconnected by the same message again and again.
@@ -53,6 +58,11 @@ def is_valid_filter(topic_filter: str) -> bool:
     if levels[-1] == "#":
         levels.pop()
     return all(level == "+" or not has_wildcards(level) for level in levels)
+
+
+def is_reserved(topic: str) -> bool:
+    """Whether subscribers take the topic for the broker's own word, so that no client may publish to it."""
+    return topic.partition("/")[0] == SYSTEM_LEVEL and not matches(_BRIDGE_STATE, topic)
 
 
 def has_wildcards(topic_filter: str) -> bool:

@@ -11,12 +11,13 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import Final
 
-from node.broker.topics.names import SHARE_HEADER, routing_key_of, topic_of
+from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, routing_key_of, topic_of
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
 from node.message.content_header import DIRECTIVE_HEADERS
 from node.message.field_types import FieldValue, Long, LongstrBytes, Table, encode_shortstr
 from node.message.properties import BasicProperties, decode_header, encode_header
+from node.message.records import read_record
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import (
     STRING_BYTES_MAX,
@@ -41,8 +42,9 @@ CACHED_MAX: Final = 4096
 CACHED_BYTES_MAX: Final = 512
 """The topic and properties of the longest of them."""
 
-_TOPIC, _QOS, _RETAIN, _REPLAY_ID = "x-mqtt-topic", "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
+_QOS, _RETAIN, _REPLAY_ID = "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
 _PUBLISHED_MS, _PROPERTIES = "x-mqtt-published-ms", "x-mqtt-properties"
+_WILL_USER = "x-mqtt-will-user"
 _UNMAPPED = "x-mqtt-unmapped-properties"
 """In place of all others, if a frame has no space for the properties in both forms."""
 _REPLY_TO_TOPIC, _CORRELATION_ID = "x-reply-to-topic", "x-correlation-id"
@@ -85,6 +87,23 @@ def pack_records(header: Header, payloads: Sequence[bytes]) -> bytes:
     return b"".join(parts)
 
 
+def pack_will(header: Header, payload: bytes, user: str | None) -> bytes:
+    """One record, in which a header names the stored user whose permissions count when the will is due."""
+    if user is None:
+        return pack_records(header, [payload])
+    before, after = _head(header)
+    amqp = decode_header(_CLASS_AND_WEIGHT + bytes(8) + after)[1]
+    amqp.headers = {**(amqp.headers or {}), _WILL_USER: user}
+    head = before + len(payload).to_bytes(8) + encode_header(0, amqp)[12:]
+    return _LENGTHS.pack(len(head), len(payload)) + head + payload
+
+
+def user_of_will(record: bytes) -> str | None:
+    """None for the will of a token, whose scopes do not change, and for one that release 0.4.0 has stored."""
+    user = _bytes((read_record(record, 0)[0].properties.headers or {}).get(_WILL_USER))
+    return None if user is None else user.decode(errors="surrogateescape")
+
+
 def unpack_records(data: bytes, offset: int, count: int) -> list[tuple[Header, list[bytes]]]:
     """The messages in `count` records of any publisher. Neighbours with an equal header are one item."""
     items: list[tuple[Header, list[bytes]]] = []
@@ -119,7 +138,7 @@ def _head(header: Header) -> tuple[bytes, bytes]:
     before = _EXCHANGE_FIELD + encode_shortstr(key) + _CLASS_AND_WEIGHT
     extras: Table = {}
     if topic_of(key) != header.topic:
-        extras[_TOPIC] = header.topic
+        extras[TOPIC_HEADER] = header.topic
     if header.qos == 2:
         extras[_QOS] = 2
     if header.retain:
@@ -184,7 +203,7 @@ def _header(key_bytes: bytes, properties: bytes) -> Header:
     except AmqpError:  # not in a record that a codec has packed
         amqp = BasicProperties()
     headers = amqp.headers or {}
-    topic = _topic(key, headers.get(_TOPIC))
+    topic = _topic(key, headers.get(TOPIC_HEADER))
     qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS), 2) == 2 else 1
     retain = headers.get(_RETAIN) is True
     replay_id = _number(headers.get(_REPLAY_ID), VARINT_MAX)

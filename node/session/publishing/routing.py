@@ -7,15 +7,17 @@ the directives of such a message (`directives.py`) are part of its plan.
 from typing import TYPE_CHECKING, NamedTuple
 
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.topics.names import topic_of
+from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.session import direct_reply
-from node.session.access_control import check_access, check_topic, topic_error
+from node.session.access_control import TopicRights, check_access, check_topic, topic_error, topic_rights
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.moving_queues import QueueMoving
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.messages import Messages
 from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, options_for
+from node.session.publishing.topic_routes import TOPIC_EXCHANGE
+from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence
@@ -71,6 +73,8 @@ def route(
     topics = session.context.topics
     if not is_current and topics.is_behind and topics.concerns(session.vhost, messages.destination.exchange):
         return [], None
+    if (rights := _confinement(session, messages)) is not None and TOPIC_HEADER.encode() in run[2]:
+        _check_named_topics(rights, Messages(run, session.node.random_bytes))
     try:
         parts, error = _parts(publisher, run, messages)
     except QueueMoving:
@@ -157,8 +161,30 @@ def _special_parts(publisher: "Publisher", messages: Messages) -> tuple[list[Par
 def _keep(session: "ClientSession", key: "Hashable", messages: Messages, plan: "RoutePlan") -> None:
     exchange, routing_key, _ = messages.destination
     topics, vhost = session.context.topics, session.vhost
+    if _confinement(session, messages) is not None:
+        return  # a later message with this key may name another topic
     if not topics.concerns(vhost, exchange) or topics.watch(vhost, topic_of(routing_key), session.plans, key):
         session.plans.keep(key, exchange, plan)
+
+
+def _confinement(session: "ClientSession", messages: Messages) -> TopicRights | None:
+    """The publisher's topic permission, if it has one and the messages may reach MQTT's subscribers."""
+    exchange, vhost = messages.destination.exchange, session.vhost
+    if exchange != TOPIC_EXCHANGE or not session.context.topics.concerns(vhost, exchange):
+        return None
+    return topic_rights(session.node, Identity(session.user, session.grant), vhost, "write", None)
+
+
+def _check_named_topics(rights: TopicRights, messages: Messages) -> None:
+    """A header chooses among the topics that have one key: `a.b.c` is also that of `a/b.c`. Raises 403."""
+    while messages.left:
+        topic = messages.headers().get(TOPIC_HEADER)
+        is_named = isinstance(topic, str) and routing_key_of(topic).startswith(
+            messages.destination.routing_key
+        )
+        if is_named and not rights.allows(str(topic)):
+            raise rights.refusal(str(topic))
+        messages.skip()
 
 
 def _are_short(keys: tuple[str, ...]) -> bool:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from cluster.types import transient_group_of
 from node.broker.queues import commands
 from node.broker.topics.filter_trie import FilterTrie
-from node.broker.topics.names import topic_of
+from node.broker.topics.names import is_reserved, topic_of
 from node.broker.topics.topic_tree import TopicTree
 
 if TYPE_CHECKING:
@@ -106,6 +106,8 @@ class TopicRoutes:
             sender: the uid of the publisher's own queue, for the option No Local.
             is_local: False: the caller delivers to this node's clean sessions itself.
         """
+        if is_reserved(topic):  # it has come through another exchange, or as a dead letter
+            return Targets(queues)
         node = self._node
         metadata = node.metadata
         if matched := metadata.mqtt.matching(vhost, topic):

@@ -12,7 +12,7 @@ from node.message.field_types import Decimal, LongstrBytes
 from node.message.properties import BasicProperties
 from node.message.records import Record, pack_record, read_record, with_header
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.records import pack_records, record_key_of, unpack_records
+from node.protocols.mqtt.records import pack_records, pack_will, record_key_of, unpack_records, user_of_will
 from tests.protocols.mqtt import samples
 from tests.protocols.mqtt.client import encode_properties
 from tests.protocols.mqtt.transcript import opened
@@ -176,3 +176,10 @@ def test_any_record_becomes_a_well_formed_packet() -> None:
         header = to_mqtt(random.choice(texts), amqp)
         peer.deliver(header, [b"body"], header.qos, subscription_ids=(max(header.replay_id, 1),))
         assert [packet.payload for packet in peer.packets()] == [b"body"], seed
+
+
+@pytest.mark.parametrize("user", [None, "ann", "é" * 255, "\udcff"])
+def test_a_will_names_its_user_to_nobody_but_its_sender(user: str | None) -> None:
+    header = Header("a.b/c", 2, True, b"\x26\x00\x01k\x00\x01v" * 2)
+    record = pack_will(header, b"gone", user)
+    assert (unpack_records(record, 0, 1), user_of_will(record)) == ([(header, [b"gone"])], user)

@@ -5,12 +5,15 @@ A pattern is read once, however many users and client ids it serves.
 
 import re
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from node.broker.metadata.accounts.permissions import allows, expand_variables
+from node.broker.metadata.accounts.topic_levels import as_level, level_key_of, level_pattern, may_match_longer
 from node.broker.regex.automaton import TABLES_KEPT_MAX
-from node.broker.regex.syntax_tree import PatternError
+from node.broker.regex.parser import parse
+from node.broker.regex.syntax_tree import PatternError, Tree
 from node.broker.regex.template import VARIABLES, Template
+from node.broker.topics.names import routing_key_of
 
 CLIENT_ID: Final = "{client_id}"
 
@@ -18,6 +21,39 @@ _NAMES: Final = ("{username}", "{vhost}")
 _NAME = f"[{VARIABLES[0]}{VARIABLES[1]}]"
 _NEEDS_TEXT: Final = re.compile(rf"{_NAME}[*+?{{]|\[{_NAME}|\(\?[a-zA-Z]*i.*{_NAME}", re.DOTALL)
 """A name means something else there as text than as a variable: before a quantifier, in a class, or without case."""
+
+
+class PatternRule(NamedTuple):
+    """The `TopicRule` of a stored pattern, for one client."""
+
+    pattern: str
+    action: str
+    user: str
+    vhost: str
+    client_id: str | None
+
+    @property
+    def allows_all(self) -> bool:
+        return self.pattern in (".*", "^.*", "^.*$")
+
+    def allows(self, topic: str) -> bool:
+        """The pattern must match the topic both as a routing key and by its levels."""
+        pattern, action, user, vhost, client_id = self
+        if not allows_key(
+            pattern, action, routing_key_of(topic), user=user, vhost=vhost, client_id=client_id
+        ):
+            return False
+        if "." not in f"{topic}{user}{vhost}{client_id}":
+            return True
+        user, vhost, client_id = as_level(user), as_level(vhost), client_id and as_level(client_id)
+        key = level_key_of(topic)
+        return allows_key(level_pattern(pattern), action, key, user=user, vhost=vhost, client_id=client_id)
+
+    def may_allow_longer(self, head: str) -> bool:
+        tree, client_id = _level_tree(self.pattern), self.client_id
+        own = as_level(client_id) if client_id and is_literal(client_id, self.action) else None
+        values = (as_level(self.user), as_level(self.vhost), own)
+        return tree is not None and may_match_longer(tree, level_key_of(head), values)
 
 
 def allows_key(
@@ -50,12 +86,25 @@ def _read_template(pattern: str, has_id: bool) -> Template | None:
     """None if the pattern has no variable, or a `Template` cannot match it."""
     if any(variable in pattern for variable in VARIABLES):
         return None
-    marked = pattern
-    for name, variable in zip((*_NAMES, CLIENT_ID) if has_id else _NAMES, VARIABLES, strict=False):
-        marked = marked.replace(name, variable)
+    marked = _marked(pattern, has_id=has_id)
     if marked == pattern or _NEEDS_TEXT.search(marked):
         return None
     try:
         return Template(marked)
     except PatternError:
         return None
+
+
+@lru_cache(TABLES_KEPT_MAX)
+def _level_tree(pattern: str) -> Tree | None:
+    """None if the pattern allows no topic."""
+    try:
+        return parse(_marked(level_pattern(pattern), has_id=True)) if pattern else None
+    except PatternError:
+        return None
+
+
+def _marked(pattern: str, *, has_id: bool) -> str:
+    for name, variable in zip((*_NAMES, CLIENT_ID) if has_id else _NAMES, VARIABLES, strict=False):
+        pattern = pattern.replace(name, variable)
+    return pattern

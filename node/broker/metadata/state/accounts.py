@@ -103,17 +103,23 @@ class Accounts:
         client_id: str | None = None,
     ) -> AccessRefused | None:
         """The 403 if topic permissions deny `action` (write or read) for a routing key. Only for topic exchanges."""
+        pattern = self.topic_pattern(user, vhost, action, exchange)
+        if pattern is None:
+            return None
+        for key in routing_keys:
+            if not allows_key(pattern, action, key, user=user, vhost=vhost, client_id=client_id):
+                return topic_access_error(key, exchange, vhost, user)
+        return None
+
+    def topic_pattern(self, user: str, vhost: str, action: str, exchange: str) -> str | None:
+        """None: no topic permission confines the user at this exchange."""
         row = self._topic_permissions.get((user, vhost), {}).get(exchange)
         if row is None:
             return None
         node = self._context.vhosts[vhost].exchanges.get(exchange)
         if node is None or node.record.type != "topic":
             return None
-        pattern = getattr(row.permission, action)
-        for key in routing_keys:
-            if not allows_key(pattern, action, key, user=user, vhost=vhost, client_id=client_id):
-                return topic_access_error(key, exchange, vhost, user)
-        return None
+        return row.permission.read if action == "read" else row.permission.write
 
     def require_user(self, name: str) -> UserRecord:
         record = self._users.get(name)

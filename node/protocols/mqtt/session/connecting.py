@@ -9,10 +9,13 @@ from typing import TYPE_CHECKING, Final
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
 from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.commands.pages import decode_sessions
+from node.broker.version import Behaviour
 from node.limits import HANDSHAKE_TIMEOUT_MS
-from node.protocols.mqtt.records import pack_records
+from node.protocols.mqtt.records import pack_will
 from node.protocols.mqtt.session import login
 from node.protocols.mqtt.session.events import handshake_of
+from node.protocols.mqtt.session.ownership import may_replace
 from node.protocols.mqtt.session.permissions import publish_error
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.stats import protocol_of
@@ -22,6 +25,9 @@ from node.session.flow_control import charges
 from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
+    from collections.abc import Generator
+    from typing import Any
+
     from node.protocols.mqtt.connection.events import Connect
     from node.protocols.mqtt.session.session import MqttSession
     from node.session.sequencer import Script
@@ -47,6 +53,8 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
     yield from session.admit(charge.times(1, size_bytes))
     _open_session(session, vhost, packet)
     opened = yield
+    if opened is Rejection.OTHER_USER:
+        opened = yield from _replace_session(session, vhost, packet)
     if opened is Rejection.OTHER_USER:
         text = f"the session of client id {session.client_id[:100]!r} is another user's: choose another id"
         raise Refusal(Reason.NOT_AUTHORIZED, text)
@@ -97,7 +105,24 @@ def _await_shards(session: "MqttSession", vhost: str) -> "Script":
     session.home = service.shard_of(vhost, session.client_id)
 
 
-def _open_session(session: "MqttSession", vhost: str, packet: "Connect") -> None:
+def _replace_session(session: "MqttSession", vhost: str, packet: "Connect") -> "Generator[None, Any, object]":
+    """Another user has the client id. Returns the reply to a second attempt, or the same refusal."""
+    node = session.node
+    uid = node.metadata.vhosts.uid_of(vhost)
+    node.submit(
+        session.home, mqtt_commands.find_session(session.request(session.home), uid, session.client_id)
+    )
+    found = decode_sessions((yield))
+    node.barrier(session.request(METADATA_GROUP))  # its user may be newer than this node's metadata
+    yield
+    old = next((each for each in found if each.user != session.user), None)
+    if old is not None and not may_replace(session, vhost, old, clean_start=packet.clean_start):
+        return Rejection.OTHER_USER
+    _open_session(session, vhost, packet, old.session if old is not None else 0)
+    return (yield)
+
+
+def _open_session(session: "MqttSession", vhost: str, packet: "Connect", replaces: int = 0) -> None:
     """The reply has a waiter of its own: if the client is gone by then, its session must still be closed."""
 
     def answered(value: object) -> None:
@@ -110,16 +135,18 @@ def _open_session(session: "MqttSession", vhost: str, packet: "Connect") -> None
             session.script.answered(value)
 
     will, session.has_will = packet.will, True
+    stored_user = session.user if session.grant is None else None
     command = mqtt_commands.open_session(
         session.requests.issue(Callback(answered, session), session.home, has_deadline=False),
         session.id,
         session.node.metadata.vhosts.uid_of(vhost),
         session.client_id,
         session.user,
-        clean_start=packet.clean_start,
+        clean_start=packet.clean_start or replaces > 0,
         expiry_s=session.expiry_s,
-        will=pack_records(will.header, [will.payload]) if will is not None else b"",
+        will=pack_will(will.header, will.payload, stored_user) if will is not None else b"",
         will_delay_s=will.delay_s if will is not None else 0,
+        replaces=replaces if session.node.has_version(session.home, Behaviour.RELEASE_0_5) else 0,
     )
     session.node.submit(session.home, command)
 

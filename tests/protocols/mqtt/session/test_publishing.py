@@ -107,7 +107,7 @@ def test_topic_permission_is_checked_for_each_client_id(fleet: Fleet) -> None:
     own = r"^d\.{client_id}\."
     fleet.change(changes.set_topic_permission(0, "guest", "/", "amq.topic", own, own))
     a, b = fleet.connect("a"), fleet.connect("b")
-    assert a.subscribe(("d/a/#", 0), ("d/+/x", 0), ("$share/g/d/b/x", 0)) == [0, 0x87, 0x87]
+    assert a.subscribe(("d/a/#", 0), ("d/b/+", 0), ("$share/g/d/b/x", 0)) == [0, 0x87, 0x87]
     assert kinds(a.publish("d/a/x", qos=1)) == [("PUBLISH", 0), ("PUBACK", 0)]
     assert kinds(b.publish("d/a/x", qos=1, retain=True)) == [("PUBACK", 0x87)]
     assert kinds(b.publish("d/a/x")) == [("DISCONNECT", 0x87)]

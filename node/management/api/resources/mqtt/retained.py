@@ -10,7 +10,7 @@ from pydantic import Field
 
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.commands.pages import decode_retained_page, decode_topics
-from node.broker.topics.names import SHARE_PREFIX, binding_key_of, has_wildcards, is_valid_filter
+from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
 from node.errors import AccessRefused
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, takes
@@ -23,7 +23,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, unpack_records
 from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.wire import properties
-from node.session.access_control import access_error, topic_error
+from node.session.access_control import access_error, topic_rights
 from node.session.client import Row
 from node.session.token_scopes import Identity
 from node.system.cooperative import yield_if_due
@@ -104,20 +104,19 @@ class _Topics:
         shard: has their retained messages; 0: the cluster has never had an MQTT client.
     """
 
-    client_id = None
-
     def __init__(self, request: ApiRequest, action: str) -> None:
         self.request, self.node, self.vhost = request, request.node.core, request.vhost
-        self.user, self.grant = identity = Identity(request.caller.name, request.caller.grant)
+        identity = Identity(request.caller.name, request.caller.grant)
         if error := access_error(self.node, identity, self.vhost, action, kind="exchange", name=EXCHANGE):
             raise error
         self.uid = request.metadata.vhosts.uid_of(self.vhost)
         self.shard = self.node.mqtt.shard_of(self.vhost) if request.metadata.mqtt.shard_count else 0
-        self._action = action
+        self._rights = topic_rights(self.node, identity, self.vhost, action, None)
 
     def error_for(self, topic_filter: str) -> AccessRefused | None:
-        """By the topic permissions, as for SUBSCRIBE or PUBLISH."""
-        return topic_error(self, self._action, EXCHANGE, (binding_key_of(topic_filter),))
+        """By the topic permissions."""
+        rights = self._rights
+        return None if rights is None or rights.allows_text(topic_filter) else rights.refusal(topic_filter)
 
 
 async def _find(topics: _Topics, truncate: int) -> Row:
@@ -172,7 +171,7 @@ def _show(header: Header, payload: bytes, truncate: int) -> Row:
 
 
 async def _levels(topics: _Topics, prefix: str, after: str) -> Rows:
-    """Of each level, only what the caller could subscribe to: its own topic, or all below it."""
+    """Of each level, only what the caller may read: its own topic, or all below it."""
     above = prefix[:-1] if prefix else None
     while topics.shard:
         command = partial(

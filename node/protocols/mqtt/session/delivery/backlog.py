@@ -49,7 +49,7 @@ class Backlog:
     ) -> None:
         """Send messages now, or when it is their turn. A full backlog drops QoS 0; other messages end the session."""
         session, outbound = self.session, self._outbound
-        if session.ended:
+        if session.ended or not outbound.readable.allows(header.topic):
             return
         has_ids = header.qos and options.qos
         if not self._items and self._may_write() and not (has_ids and len(payloads) > outbound.credit):
@@ -83,7 +83,8 @@ class Backlog:
                     return False
                 self._read_page(item)
                 break
-            if item.header.is_expired(session.service.node.cluster_ms()):
+            is_expired = item.header.is_expired(session.service.node.cluster_ms())
+            if is_expired or not self._outbound.readable.allows(item.header.topic):
                 self._pop()
             elif not self._may_write():
                 session.stall(self)

@@ -6,6 +6,9 @@ from typing import TYPE_CHECKING, Final
 from cluster.ports import LostEntry, RepairPending
 from node.errors import InternalError
 from node.protocols.mqtt.records import unpack_records
+from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.access_control import vhost_error
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 
 if TYPE_CHECKING:
@@ -84,7 +87,12 @@ class QueueConsumer(ClientConsumer, ABC):
     def write(self, _consumer: ClientConsumer, piece: "Slice") -> None:
         session = self.session
         self._check_ids(piece)
-        messages = self._read(piece)
+        messages, readable = self._read(piece), self._outbound.readable
+        forbidden = {header.topic for header, _ in messages if not readable.allows(header.topic)}
+        if forbidden and (error := vhost_error(session, session.vhost)):
+            # A new token or a restored permission gets these messages.
+            session.leave(Refusal(Reason.NOT_AUTHORIZED, error.text))
+            raise RepairPending
         first, now_ms = piece.first_id, session.service.node.cluster_ms()
         session.context.counters.queue(self.uid).deliver += piece.count
         if piece.redelivered:
@@ -95,6 +103,8 @@ class QueueConsumer(ClientConsumer, ABC):
             has_begun = piece.redelivered and self._repeats_ids
             if options is None or (header.is_expired(now_ms) and not has_begun):
                 self.ack(first, last)
+            elif header.topic in forbidden:
+                self._withhold(header.topic, first, last)
             elif header.qos and options.qos:
                 self._write_with_ids(header, payloads, options, first, is_dup=has_begun)
             else:
@@ -154,6 +164,10 @@ class QueueConsumer(ClientConsumer, ABC):
         self, header: "Header", payloads: list[bytes], index: int, first_id: int
     ) -> "Subscription | Options | None":
         """None: drop the messages. `index` is that of their log entry."""
+
+    @abstractmethod
+    def _withhold(self, topic: str, first: int, last: int) -> None:
+        """Dispose of deliveries that the client may not read."""
 
     def _check_ids(self, piece: "Slice") -> None:
         """Raises RepairPending, to be called again after a tick, if a packet id of the slice is in use."""

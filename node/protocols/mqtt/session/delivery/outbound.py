@@ -16,6 +16,7 @@ from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.access_control import ReadableTopics
 
 if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import Subscription
@@ -55,10 +56,11 @@ class Outbound:
         held: the consumer and the delivery id of each packet id that stands for a message in a queue.
     """
 
-    __slots__ = ("_last_id", "held", "session", "stages", "window")
+    __slots__ = ("_last_id", "held", "readable", "session", "stages", "window")
 
     def __init__(self, session: "MqttSession") -> None:
         self.session = session
+        self.readable = ReadableTopics(session)
         self.window = min(session.mqtt.receive_maximum, WINDOW_MAX)
         self.stages: dict[int, int] = {}
         self.held: dict[int, tuple[ClientConsumer, int]] = {}

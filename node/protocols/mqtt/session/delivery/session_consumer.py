@@ -140,6 +140,12 @@ class SessionConsumer(QueueConsumer):
             self._reads, self._live = (), {}
         return is_overtaken
 
+    def _withhold(self, topic: str, first: int, last: int) -> None:
+        """What a wildcard has matched beside the client's topics is not worth a line in the log."""
+        if not self.filters.matching(topic):
+            self.session.log(f"its session drops a message of topic {topic[:100]!r}, which it may not read")
+        self.ack(first, last)
+
     def _check_ids(self, piece: "Slice") -> None:
         stages = self._outbound.stages
         if stages and not stages.keys().isdisjoint(derived_ids(piece.first_id, piece.count)):

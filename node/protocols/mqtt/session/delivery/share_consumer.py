@@ -2,16 +2,19 @@
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.types import METADATA_GROUP
 from node.broker.queues import commands
 from node.broker.queues.commands.mqtt import hand_over
+from node.broker.topics.names import is_reserved
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, size_of
-from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from node.broker.effects import Slice
     from node.broker.metadata.records import QueueRecord
     from node.broker.metadata.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
@@ -19,6 +22,11 @@ if TYPE_CHECKING:
 
 SHARE_WINDOW_MAX: Final = 100
 """Messages that one member of a shared subscription holds. More would wait behind a slow one."""
+WITHHELD_MAX: Final = 10_000
+"""Forbidden messages past which a member still gets its own."""
+WITHHOLD_MS_MIN: Final = 200
+WITHHOLD_MS_MAX: Final = 5_000
+"""A member keeps forbidden messages a millisecond longer for each that it has returned the last time."""
 
 
 class ShareConsumer(QueueConsumer):
@@ -26,9 +34,21 @@ class ShareConsumer(QueueConsumer):
 
     A delivery at QoS 2 may not pass to another member. So the message first leaves the common queue for good: it moves
     to the queue of a kept session, or is settled and then waits in the backlog of a clean one.
+
+    What the member may not read goes back to the queue as unsent. It may come here again, so it first waits a while,
+    outside the member's window.
     """
 
-    __slots__ = ("_groups", "_settling", "subscription")
+    __slots__ = (
+        "_extra_window",
+        "_groups",
+        "_return_ms",
+        "_returned_count",
+        "_settling",
+        "_withheld",
+        "_withheld_count",
+        "subscription",
+    )
 
     def __init__(
         self,
@@ -43,6 +63,8 @@ class ShareConsumer(QueueConsumer):
         self.subscription = subscription
         self._groups = groups
         self._settling = 0  # messages on their way to the backlog
+        self._withheld: list[tuple[int, int]] = []
+        self._withheld_count = self._returned_count = self._extra_window = self._return_ms = 0
         self.join(queue.group)
 
     def join(self, group: int) -> None:
@@ -55,6 +77,50 @@ class ShareConsumer(QueueConsumer):
         self, _header: "Header", _payloads: list[bytes], _index: int, _first_id: int
     ) -> "Subscription":
         return self.subscription
+
+    def _withhold(self, topic: str, first: int, last: int) -> None:
+        if is_reserved(topic):  # no member may read it
+            self.ack(first, last)
+            return
+        if not self._withheld:
+            pause_ms = min(WITHHOLD_MS_MIN + self._returned_count, WITHHOLD_MS_MAX)
+            self._return_ms = self.session.node.now_ms() + pause_ms
+            self._return_when_due()
+        self._withheld.append((first, last))
+        self._withheld_count += last - first + 1
+
+    def deliver(self, slices: "list[Slice]", *, is_late: bool) -> None:
+        if not self._rewinds:  # otherwise the group is about to take these messages back, too
+            super().deliver(slices, is_late=is_late)
+
+    def flush(self, count_max: int = UNLIMITED) -> bool:
+        """The window grows by doubling, so that a few rounds lead past many forbidden messages."""
+        has_sent = super().flush(count_max)
+        if self._extra_window < min(self._withheld_count, WITHHELD_MAX):
+            self._extra_window = min(2 * self._withheld_count, WITHHELD_MAX)
+            self._submit(commands.resize(self.id, self.window + self._extra_window))
+        return has_sent
+
+    def _return_when_due(self, _value: object = None) -> None:
+        session = self.session
+        if self.writer is not None and session.node.now_ms() < self._return_ms:
+            waiter = Callback(self._return_when_due, session)
+            session.service.await_tick(session.requests.issue(waiter, METADATA_GROUP, has_deadline=False))
+        else:
+            self._return_withheld()
+
+    def _return_withheld(self) -> None:
+        if self._withheld:
+            # The wider window may have brought more than the client takes.
+            narrowing = commands.resize(self.id, self.window) + self._rewind(0)
+            self._submit(narrowing + commands.unsent(self.id, self._withheld))
+            self.settled(self._withheld_count, is_returned=False)
+            self._returned_count = self._withheld_count
+            self._withheld, self._withheld_count, self._extra_window = [], 0, 0
+
+    def end(self) -> None:
+        self._return_withheld()
+        super().end()
 
     @property
     def credit(self) -> int:

@@ -11,11 +11,14 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands import mqtt as mqtt_commands
-from node.protocols.mqtt.records import pack_records, unpack_records
+from node.protocols.mqtt.records import pack_records, unpack_records, user_of_will
 from node.protocols.mqtt.session.pages import pages
 from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.retained import store_command
+from node.session.access_control import publish_error, reserved_error
 from node.session.moving_queues import QueueMoving
+from node.session.ports import RequestRefused
+from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
     from node.broker.queues.mqtt.wills import DueWill
@@ -78,9 +81,19 @@ class _Batch:
 
     def _decoded(self, due: "list[DueWill]") -> Iterator[_Will]:
         node = self._service.node
-        for number, uid, record, _ in due:
+        for number, uid, record, client_id in due:
             if (vhost := node.metadata.vhosts.name_of(uid)) is not None:
                 ((header, (payload,)),) = unpack_records(record, 0, 1)
+                topic, user = header.topic, user_of_will(record)
+                error = (
+                    publish_error(node, Identity(user), vhost, topic, client_id)
+                    if user
+                    else reserved_error(topic)
+                )
+                if error is not None:
+                    text = f"MQTT client {client_id[:100]!r}: {error.text}"
+                    self._service.context.outputs.append(RequestRefused(0, text))
+                    continue
                 published_ms = node.cluster_ms() if header.expiry_s >= 0 else 0
                 yield _Will(number, vhost, header._replace(published_ms=published_ms), payload)
 

@@ -240,6 +240,8 @@ class KeptSubscriptions(Subscriptions):
             replay.request(session.request(replay.shard))
             packed, count = list[bytes](), 0
             for header, payloads, options in replay.take((yield)):
+                if not session.outbound.readable.allows(header.topic):
+                    continue
                 assert isinstance(options.identifier, int), "of one subscription"
                 copy = header._replace(qos=min(header.qos, options.qos), replay_id=options.identifier)
                 packed.append(pack_records(copy, payloads))

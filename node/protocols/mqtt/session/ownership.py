@@ -1,0 +1,36 @@
+"""A session is its user's. This says when the connection of another user may end it, and have its client id."""
+
+from typing import TYPE_CHECKING
+
+from node.broker.metadata.subscriptions import session_queue_name
+from node.protocols.mqtt.session.permissions import queue_error
+from node.session.access_control import has_tag
+from node.session.publishing.topic_routes import TOPIC_EXCHANGE
+
+if TYPE_CHECKING:
+    from node.broker.queues.commands.pages import SessionInfo
+    from node.protocols.mqtt.session.session import MqttSession
+
+
+def may_replace(session: "MqttSession", vhost: str, old: "SessionInfo", *, clean_start: bool) -> bool:
+    """Who may delete it over HTTP may do so by Clean Start. And a user who cannot use its session locks nobody out.
+
+    The metadata must be current.
+    """
+    may_configure = not queue_error(session, session_queue_name(session.client_id), "configure", vhost=vhost)
+    if clean_start and may_configure and has_tag(session, "administrator"):
+        return True
+    if old.queue_uid and not may_configure:
+        return False
+    accounts = session.node.metadata.accounts
+    if accounts.user(old.user) is not None:
+        refusals = [
+            accounts.check_access(old.user, vhost, each, "exchange", TOPIC_EXCHANGE)
+            for each in ("read", "write")
+        ]
+        return all(refusals)
+    if not session.context.options.takes_tokens:
+        return True
+    # The user of a token is not stored either. It is not a deleted one if it is connected. Otherwise only a stored
+    # user takes its place, and only one who could delete its queue anyway.
+    return not old.node and session.grant is None and may_configure

@@ -1,0 +1,235 @@
+"""What one user can do to the topics and sessions of another."""
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from node.broker.metadata import changes
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire.methods import ExchangeBind
+from node.session.token_scopes import Identity, read_scopes
+from tests.protocols.mqtt import client as wire
+from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+
+OWN = r"^phones\.{username}\."
+NOT_AUTHORIZED = 0x87
+FORGED = "$SYS/broker/uptime"
+
+
+def add_user(fleet: Fleet, name: str, topics: str | None = None, allowed: str = ".*") -> dict[str, Any]:
+    """Returns its login."""
+    confined = (
+        [] if topics is None else [changes.set_topic_permission(0, name, "/", "amq.topic", topics, topics)]
+    )
+    permit = changes.set_permissions(0, name, "/", allowed, allowed, allowed)
+    fleet.change(changes.add_user(0, name, b"", b""), permit, *confined)
+    return {"user": name, "password": "p"}
+
+
+def confine_guest(fleet: Fleet, pattern: str) -> None:
+    fleet.change(changes.set_topic_permission(0, "guest", "/", "amq.topic", pattern, pattern))
+
+
+def topics(device: Device) -> list[str]:
+    return [topic for topic, _ in device.messages()]
+
+
+def is_refused(events: list[Any]) -> bool:
+    return "ACCESS_REFUSED" in repr(events)
+
+
+# Topics
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_wildcard_delivers_only_the_topics_of_its_user(fleet: Fleet, is_kept: bool) -> None:
+    ann, publisher, worker = add_user(fleet, "ann", OWN), fleet.connect(node=2), fleet.amqp(3)
+    for owner in ("ann.lee", "ann", "bob"):
+        publisher.publish(f"phones/{owner}/old", retain=True)
+    device = fleet.kept("a", **ann) if is_kept else fleet.connect(**ann)
+    assert device.subscribe(("#", 1), ("phones/ann.lee/#", 1)) == [1, NOT_AUTHORIZED]
+    for owner in ("ann.lee", "ann", "bob"):
+        publisher.publish(f"phones/{owner}/live")
+        fleet.connect(will=wire.Will(f"phones/{owner}/will", b"x")).drop()
+    for owner in ("bob", "ann"):
+        worker.amqp.publish(1, "amq.topic", f"phones.{owner}.amqp", b"x")
+    fleet.finish(worker)
+    assert topics(device) == [f"phones/ann/{each}" for each in ("old", "live", "will", "amqp")]
+
+
+def test_a_dot_in_a_name_opens_no_way_to_write(fleet: Fleet) -> None:
+    ann, lee = add_user(fleet, "ann", OWN), add_user(fleet, "ann.lee", OWN)
+    assert kinds(fleet.connect(**lee).publish("phones/ann.lee/x", qos=1, retain=True)) == [("PUBACK", 0x10)]
+    assert kinds(fleet.connect(**lee).publish("phones/ann/lee/x", qos=1)) == [("PUBACK", NOT_AUTHORIZED)]
+    clearing = fleet.connect(**ann).publish("phones/ann.lee/x", b"", qos=1, retain=True)
+    assert kinds(clearing) == [("PUBACK", NOT_AUTHORIZED)]
+    assert fleet.connect(will=wire.Will("phones/ann.lee/x"), **ann).connack.reason == NOT_AUTHORIZED
+    assert topics(fleet.subscriber("#")) == ["phones/ann.lee/x"]
+
+
+def test_amqp_cannot_name_a_forbidden_topic_in_a_header(fleet: Fleet) -> None:
+    watcher = fleet.connect(**add_user(fleet, "watcher"))
+    watcher.subscribe(("#", 0))
+    confine_guest(fleet, OWN)
+    worker = fleet.amqp(2)
+    for topic in ("phones/guest/lee.x", "phones/guest.lee/x"):
+        worker.amqp.publish(
+            1, "amq.topic", "phones.guest.lee.x", b"", BasicProperties(headers={"x-mqtt-topic": topic})
+        )
+        events = fleet.finish(worker)
+    assert is_refused(events) and topics(watcher) == ["phones/guest/lee.x"]
+
+
+def test_a_confined_user_cannot_read_past_its_subscription(fleet: Fleet) -> None:
+    confine_guest(fleet, OWN)
+    fleet.kept("a").subscribe(("#", 1))
+    worker = fleet.amqp()
+    worker.amqp.consume(1, "mqtt-subscription-aqos1")
+    assert is_refused(fleet.finish(worker))
+
+
+def test_a_revoked_right_to_read_holds_at_once_and_for_what_waits(fleet: Fleet) -> None:
+    publisher, live, away = fleet.connect(**add_user(fleet, "p")), fleet.subscriber("#"), fleet.kept("a")
+    away.subscribe(("#", 1))
+    away.drop()
+    publisher.send(wire.publish("secret", qos=1), wire.publish("open", qos=1, packet_id=2))
+    assert topics(live) == ["secret", "open"]
+    confine_guest(fleet, "^open$")
+    publisher.send(wire.publish("secret"), wire.publish("open"))
+    assert (topics(live), topics(fleet.kept("a"))) == (["open"], ["open", "open"])
+
+
+def test_messages_wait_while_a_user_is_locked_out(fleet: Fleet) -> None:
+    ann = add_user(fleet, "ann")
+    device = fleet.kept("a", **ann)
+    device.subscribe(("t", 1))
+    fleet.change(changes.clear_permissions(0, "ann", "/"))
+    fleet.connect().publish("t", qos=1)
+    assert kinds(device.take()) == [("DISCONNECT", NOT_AUTHORIZED)]
+    assert topics(fleet.kept("a", **add_user(fleet, "ann"))) == ["t"]
+
+
+@pytest.mark.parametrize("qos", [0, 1, 2])
+def test_a_share_keeps_for_the_others_what_a_member_may_not_read(fleet: Fleet, qos: int) -> None:
+    shallow = fleet.connect(properties={"receive_maximum": 1}, **add_user(fleet, "ann", r"^rooms\.[^.]+$"))
+    assert shallow.subscribe(("$share/g/rooms/#", qos)) == [qos]
+    deep = [f"rooms/hall/{number}" for number in range(20)]
+    fleet.connect().send(
+        *[wire.publish(each, qos=qos, packet_id=at) for at, each in enumerate([*deep, "rooms/a"], 1)]
+    )
+    fleet.wait(1_000)
+    assert topics(shallow) == ["rooms/a"]
+    shallow.send(*[wire.ack(kind, 1) for kind in ((), ("PUBACK",), ("PUBREC", "PUBCOMP"))[qos]])
+    other = fleet.subscriber("$share/g/rooms/#", qos, node=2)
+    fleet.wait(3_000)
+    assert (sorted(topics(other)), topics(shallow)) == (sorted(deep), [])
+
+
+def test_a_member_that_leaves_returns_what_it_may_not_read(fleet: Fleet) -> None:
+    away = fleet.kept("k")
+    away.subscribe(("$share/g/rooms/#", 0))
+    away.drop()
+    shallow = fleet.connect(**add_user(fleet, "ann", r"^rooms\.[^.]+$"))
+    shallow.subscribe(("$share/g/rooms/#", 0))
+    fleet.connect().publish("rooms/hall/door")
+    shallow.drop()
+    assert topics(fleet.kept("k")) == ["rooms/hall/door"]
+
+
+@pytest.mark.parametrize("end", ["drop", "node"])
+def test_a_will_needs_the_permission_when_it_is_due(fleet: Fleet, end: str) -> None:
+    watcher, ann = fleet.subscriber("#"), add_user(fleet, "ann")
+    devices = [fleet.connect(node=2, will=wire.Will(topic, b"x"), **ann) for topic in ("secret", "open")]
+    add_user(fleet, "ann", "^open$")
+    if end == "node":
+        fleet.kill(2)
+    for device in devices if end == "drop" else ():
+        device.drop()
+    assert topics(watcher) == ["open"]
+
+
+def test_no_client_speaks_for_the_broker(fleet: Fleet) -> None:
+    watcher, kept, worker = fleet.subscriber("$SYS/#"), fleet.kept("a"), fleet.amqp(2)
+    kept.subscribe(("$SYS/#", 1))
+    assert kinds(fleet.connect().publish(FORGED, qos=1, retain=True)) == [("PUBACK", NOT_AUTHORIZED)]
+    assert kinds(fleet.connect().publish(FORGED)) == [("DISCONNECT", NOT_AUTHORIZED)]
+    assert fleet.connect(will=wire.Will(FORGED)).connack.reason == NOT_AUTHORIZED
+    worker.amqp.bind(1, "mqtt-subscription-aqos1", "amq.fanout", "")
+    worker.amqp.send(1, ExchangeBind(destination="amq.topic", source="amq.fanout", routing_key=""))
+    worker.amqp.publish(1, "amq.fanout", "$SYS.broker.uptime", b"x")
+    assert not is_refused(fleet.finish(worker))
+    for key in (FORGED, "$SYS.broker.uptime"):
+        worker = fleet.amqp()
+        worker.amqp.publish(1, "amq.topic", key, b"x")
+        assert is_refused(fleet.finish(worker))
+    bridge = "$SYS/broker/connection/edge/state"
+    fleet.connect(will=wire.Will(bridge, b"0")).drop()
+    assert topics(watcher) == topics(kept) == [bridge]
+
+
+# Sessions
+
+
+def with_backlog(fleet: Fleet, login: dict[str, Any]) -> None:
+    """The session `a` has a message, and a will that waits."""
+    will = wire.Will("will", b"x", properties={"will_delay": 5})
+    device = fleet.kept("a", will=will, **login)
+    device.subscribe(("t", 1))
+    device.drop()
+    fleet.connect().publish("t", qos=1)
+
+
+@pytest.mark.parametrize("allowed", ["", ".*"])
+def test_another_user_neither_ends_a_session_nor_touches_its_will(fleet: Fleet, allowed: str) -> None:
+    ann, eve, watcher = (
+        add_user(fleet, "ann"),
+        add_user(fleet, "eve", allowed=allowed),
+        fleet.subscriber("will"),
+    )
+    live = fleet.connect("b", will=wire.Will("will", b"x"), **ann)
+    with_backlog(fleet, ann)
+    for client_id in ("a", "b"):
+        assert fleet.connect(client_id, node=2, **eve).connack.reason == NOT_AUTHORIZED
+        assert fleet.connect(client_id, version=4, **eve).connack.reason == 5
+        assert fleet.connect(client_id, clean=False, **eve).connack.reason == NOT_AUTHORIZED
+    assert live.socket.is_open and topics(watcher) == []
+    fleet.wait(6_000)
+    assert (topics(watcher), topics(fleet.kept("a", **ann))) == (["will"], ["t"])
+
+
+def test_an_administrator_ends_it_by_clean_start_only(fleet: Fleet) -> None:
+    with_backlog(fleet, add_user(fleet, "ann"))
+    assert fleet.kept("a").connack.reason == NOT_AUTHORIZED
+    assert fleet.connect("a").connack.reason == 0
+
+
+@pytest.mark.parametrize("change", [changes.delete_user(0, "old"), changes.clear_permissions(0, "old", "/")])
+def test_the_session_of_a_former_user_locks_no_device_out(fleet: Fleet, change: tuple[bytes, ...]) -> None:
+    with_backlog(fleet, add_user(fleet, "old"))
+    new, nobody = add_user(fleet, "new"), add_user(fleet, "nobody", allowed="")
+    fleet.change(change)
+    assert fleet.connect("a", **nobody).connack.reason == NOT_AUTHORIZED
+    device = fleet.kept("a", node=2, **new)
+    assert (device.connack.reason, device.connack.is_present, topics(device)) == (0, False, [])
+
+
+def test_a_user_without_permissions_cannot_occupy_a_client_id(fleet: Fleet) -> None:
+    fleet.kept("a", **add_user(fleet, "nobody", allowed=""))
+    assert fleet.kept("a", **add_user(fleet, "ann")).connack.reason == 0
+
+
+def test_the_user_of_a_token_is_not_taken_for_a_deleted_one(fleet: Fleet) -> None:
+    context, eve = fleet.cores[1].frontend.context, add_user(fleet, "eve")
+    context.options = replace(context.options, takes_tokens=True)
+    grant = read_scopes(["configure:*/*", "write:*/*/*", "read:*/*/*"], "", 1 << 40)
+    fleet.cluster._login = lambda sim, core, login: (
+        core.frontend.login_result(login.conn, Identity(login.user, None if login.user == "eve" else grant)),
+        fleet.world.wake(sim),
+    )
+    owner = fleet.kept("a", user="ann", password="p")
+    owner.subscribe(("t", 1))
+    assert fleet.connect("a", **eve).connack.reason == NOT_AUTHORIZED
+    owner.drop()
+    assert fleet.connect("a", user="bob", password="p").connack.reason == NOT_AUTHORIZED
+    assert fleet.kept("a", user="ann", password="p").connack.is_present
