@@ -43,6 +43,7 @@ from node.runtime.client_ports import ClientPorts
 from node.runtime.core_factory import make_core
 from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import pause, stale_store_error
+from node.runtime.guest_warning import GuestWarning
 from node.runtime.housekeeping import Housekeeping
 from node.runtime.load_definitions import begin_load
 from node.runtime.login_gate import LoginGate
@@ -255,6 +256,7 @@ class Node:
     def _build_management(self, local_stats: LocalStats) -> None:
         """Wire what operators see and change: status, metrics and the HTTP API."""
         config, core, names = self._config, self._core, self._core.names
+        self._guest = GuestWarning(lambda: core.metadata.accounts.user("guest"), self._logins.admits_guest)
         self._status = CoreStatus(
             config,
             core,
@@ -268,6 +270,7 @@ class Node:
             log_bytes=self._store.log_bytes,
             refusals=self._network.refusals,
             flushes_ms=self._writer.flushes_ms,
+            warnings=self._guest.active,
         )
         self._status.pid = self._siblings.pid
         self._administration = Administration(core, self._driver.wake)
@@ -290,7 +293,7 @@ class Node:
             self._resources.tls.expiries,
         )
         local_stats.scrape = Scrapes(self._status, managed).of_process
-        self._http_server = AdminServer(build(self._status, managed))
+        self._http_server = AdminServer(build(self._status, managed, trusts_loopback=config.trust_loopback))
         self._metrics_server = AdminServer(build_metrics(self._status, managed))
         self._default_user = DefaultUser(config, core, self._administration)
 
@@ -357,8 +360,13 @@ class Node:
         await self._ports.start(resources.clients)
         self._status.serving = True
         self._tasks.append(_spawn(record(self._core, self._cluster_stats)))
+        if self._config.guest_warning:
+            self._tasks.append(
+                _spawn(self._guest.run(self._administration, is_logged=self._siblings.is_first))
+            )
         if self._siblings.is_first:
-            self._tasks.append(_spawn(self._default_user.check(is_new=self._bootstrap.is_new)))
+            if not self._bootstrap.is_new:
+                self._tasks.append(_spawn(self._default_user.compare()))
             await self._announce()
 
     async def _announce(self) -> None:

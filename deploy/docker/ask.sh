@@ -15,12 +15,14 @@ connect() {
   { exec 3<>"/dev/tcp/$host/${address##*:}"; } 2>/dev/null || { answer="nobody listens on $address"; return 1; }
 }
 
-# ask PATH: sets `answer` to the last line of the body, and fails unless the status is 200, or if the node hangs.
+# ask PATH [PATTERN]: sets `answer` to the last line of the body, or to the last one that matches the pattern.
+# It fails unless the status is 200, or if the node hangs.
 ask() {
   local TMOUT=2 status line # seconds that `read` waits
   connect "$http" || return 1
   printf 'GET %s HTTP/1.0\r\n\r\n' "$1" >&3
   read -r _ status _ <&3 || { answer="no answer"; return 1; }
-  while read -r line || [[ $line ]]; do answer=$line; done <&3
+  answer=
+  while read -r line || [[ $line ]]; do [[ $line =~ ${2:-^} ]] && answer=$line; done <&3
   [ "$status" = 200 ]
 }

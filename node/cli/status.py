@@ -66,7 +66,14 @@ def render(status: Json) -> str:
         parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
     if any(queue["ready"] is None for queue in shown):
         parts.append("?: no replica of the shard responds")
-    return "\n".join([*parts, "", *_alarms(status)])
+    return "\n".join([*parts, "", *_warnings(status), *_alarms(status)])
+
+
+def _warnings(status: Json) -> list[str]:
+    """A node of an older release reports none."""
+    if not status.get("warnings"):
+        return []
+    return ["warnings", *[f"  {each['name']}: {each['text']}" for each in _list(status, "warnings")], ""]
 
 
 def _alarms(status: Json) -> list[str]:

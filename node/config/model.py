@@ -166,6 +166,13 @@ class Config(BaseSettings):
         "optional",
         description="whether AMQP and MQTT clients with TLS need a certificate: optional or required",
     )
+    tls_version_min: Literal["1.2", "1.3"] = Field(
+        "1.2", description="oldest version of TLS for clients and HTTPS: 1.2 or 1.3"
+    )
+    tls_ciphers: str = Field(
+        "",
+        description="cipher suites of TLS 1.2 for clients and HTTPS, in OpenSSL's format; empty: Python's default",
+    )
     tls_login_from: Literal["common_name", "distinguished_name", "subject_alternative_name"] = Field(
         "common_name",
         description="what names the user in the certificate of a client: common_name, distinguished_name or "
@@ -231,6 +238,21 @@ class Config(BaseSettings):
         description="a new cluster gets no guest if the definitions have users and no default user is set",
     )
     loopback_users: NamesField = Field(("guest",), description="users who may connect only from this machine")
+    trust_loopback: bool = Field(
+        True,
+        description="clients from a loopback address count as local, for loopback_users and /status; false: nobody "
+        "does, as is right behind a proxy or sidecar on this machine",
+    )
+    guest_warning: bool = Field(
+        True,
+        description="warn in the log, the status and the page while the user guest has the password guest",
+    )
+    stored_user_login: bool = Field(
+        True, description="the users of the cluster may log in; false: only clients with a token may"
+    )
+    amqp_password_login: bool = Field(
+        True, description="AMQP clients may log in with a password or token; false: they need a certificate"
+    )
     events_need_tag: bool = Field(
         True,
         description="only users with the tag monitoring or administrator may bind to amq.rabbitmq.event, "

@@ -143,6 +143,14 @@ class AlarmStatus:
 
 
 @dataclass(slots=True, frozen=True)
+class WarningStatus:
+    """A risk in how the cluster is set up. Unlike an alarm, it counts for no health check and no metric."""
+
+    name: str
+    text: str
+
+
+@dataclass(slots=True, frozen=True)
 class NodeStatus:
     """`/status` without the queues. `failures_tolerated`: how many more nodes can fail without an outage."""
 
@@ -162,6 +170,7 @@ class NodeStatus:
     replicas: int = 0
     moves: list[MoveStatus] = field(default_factory=list)
     last_backup_ms: int | None = None
+    warnings: list[WarningStatus] = field(default_factory=list)
 
 
 @dataclass(slots=True, frozen=True)

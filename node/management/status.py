@@ -32,6 +32,7 @@ from node.management.ports import (
     QueueStatus,
     ReplicaStatus,
     ShardStatus,
+    WarningStatus,
 )
 from node.management.processes import fold_replicas
 from node.management.stats.cluster import ClusterStats
@@ -55,6 +56,7 @@ class CoreStatus:
         log_bytes: Callable[[int], int],
         refusals: Callable[[], Mapping[int, str]],
         flushes_ms: Histogram,
+        warnings: Callable[[], list[WarningStatus]] = list,
     ) -> None:
         """Args:
         login: authenticates a user; slow.
@@ -67,6 +69,7 @@ class CoreStatus:
         self._login = login
         self._log_bytes = log_bytes
         self._refusals = refusals
+        self._warnings = warnings
         self._metrics = CoreMetrics(core, flushes_ms)
         self._started_s = time.monotonic()
         self._names = core.names
@@ -119,6 +122,7 @@ class CoreStatus:
             replicas=core.host.roster.replicas,
             moves=self._members.moves(),
             last_backup_ms=last_backup_ms(core.metadata),
+            warnings=self._warnings(),
         )
 
     def _shard(self, handle: Handle, queues: int) -> ShardStatus:

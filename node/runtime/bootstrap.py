@@ -98,7 +98,7 @@ class Bootstrap:
             DamagedStore: another node remembers more of this store than it holds.
             StartupError, StoreError, TransportError
         """
-        admin = AdminServer(build(status))
+        admin = AdminServer(build(status, trusts_loopback=self._config.trust_loopback))
         await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
         try:
             while (result := await self._find_cluster(status.set_reason, stop)) and self.local.is_removed:

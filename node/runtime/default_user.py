@@ -65,12 +65,6 @@ class DefaultUser:
         if self._is_open_to_guest and config.data.is_dir():
             write_file(config.data / OPEN_TO_GUEST, "")
 
-    async def check(self, *, is_new: bool) -> None:
-        """Call this once the node serves."""
-        if not is_new:
-            await self.compare()
-        await self.warn_of_guest()
-
     async def compare(self) -> None:
         """Warn if the configured password differs from the stored one, or reset the stored one."""
         self.close_to_guest()
@@ -87,16 +81,6 @@ class DefaultUser:
             if self._config.opens_guest_while_alone and not self._core.host.roster.is_one_node:
                 logger.warning(
                     "user 'guest' may log in only from this machine from now on, because the node is no longer alone"
-                )
-
-    async def warn_of_guest(self) -> None:
-        """Warn if everybody who reaches a single node can log in as guest, with the default password."""
-        if self._is_open_to_guest:
-            await self._catch_up()
-            if await asyncio.to_thread(verify_password, self._core.metadata.accounts.user("guest"), "guest"):
-                logger.warning(
-                    "user 'guest' with the password 'guest' may log in from other machines: "
-                    "unless this node is for development, change that password, or set WARREN_LOOPBACK_USERS=guest"
                 )
 
     @property

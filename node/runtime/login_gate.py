@@ -1,4 +1,4 @@
-"""Refuses the logins that a node's place in its cluster forbids, whatever the credentials are."""
+"""Refuses the logins that a node's settings or its place in its cluster forbid, whatever the credentials are."""
 
 import asyncio
 from collections.abc import Callable
@@ -14,6 +14,7 @@ from node.session.ports import NOT_LOOPBACK, CheckLogin
 from node.session.token_scopes import Identity, TryLater
 
 CATCHING_UP = TryLater("this node does not know the users of its cluster yet")
+STORED_USERS_OFF = "only clients with a token may log in: stored_user_login is false"
 
 
 class LoginGate:
@@ -55,7 +56,17 @@ class LoginGate:
             request, lambda conn, answer: result(conn, self._admit(answer, address)), is_connected
         )
 
+    def admits_guest(self, address: str) -> bool:
+        return isinstance(self._admit(Identity("guest"), address), Identity)
+
     def _admit(self, answer: Identity | str, address: str) -> Identity | str:
-        is_closed = self._config.opens_guest_while_alone and not self._host.roster.is_one_node
-        is_guest = isinstance(answer, Identity) and answer.user == "guest"
-        return NOT_LOOPBACK if is_closed and is_guest and not is_loopback(address) else answer
+        """Every login of every protocol ends here."""
+        config = self._config
+        if isinstance(answer, str):
+            return answer
+        if answer.grant is None and not config.stored_user_login:
+            return STORED_USERS_OFF
+        is_closed = config.opens_guest_while_alone and not self._host.roster.is_one_node
+        must_be_local = answer.user in config.loopback_users or (is_closed and answer.user == "guest")
+        is_local = config.trust_loopback and is_loopback(address)
+        return NOT_LOOPBACK if must_be_local and not is_local else answer

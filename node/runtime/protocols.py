@@ -35,8 +35,8 @@ class ClientProtocol(NamedTuple):
     sessions: Callable[[Config, NodeCore, ClientPort], SessionFactory]
 
 
-def amqp_sessions(config: Config) -> SessionFactory:
-    """Also for the internal clients of the HTTP API, which have no port."""
+def amqp_sessions(config: Config, *, takes_passwords: bool = True) -> SessionFactory:
+    """Also for the internal clients of the HTTP API, which have no port, and pass on their caller's password."""
     options = AmqpOptions(
         information=f"Warren {__version__}",
         cluster_name=config.cluster_name,
@@ -46,6 +46,7 @@ def amqp_sessions(config: Config) -> SessionFactory:
         heartbeat_s=config.heartbeat_s,
         message_size_bytes_max=config.message_size_bytes_max,
         anonymous_user=config.anonymous_user,
+        mechanisms=AmqpOptions().mechanisms if takes_passwords else (),
     )
     return partial(AmqpSession, options=options)
 
@@ -54,7 +55,7 @@ PROTOCOLS: Final = {
     "amqp091": ClientProtocol(
         "AMQP",
         (ClientPort("amqp", "amqp"), ClientPort("amqps", "amqp/ssl", has_tls=True)),
-        lambda config, _core, _port: amqp_sessions(config),
+        lambda config, _core, _port: amqp_sessions(config, takes_passwords=config.amqp_password_login),
     ),
     "mqtt": ClientProtocol(
         "MQTT",

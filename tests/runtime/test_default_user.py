@@ -148,21 +148,3 @@ def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tm
         start(alone, settings, is_new=is_new)
         marks.append((tmp_path / OPEN_TO_GUEST).exists())
     assert marks == [True, True, False, False]
-
-
-@pytest.mark.parametrize(
-    ("settings", "is_warned"),
-    [
-        ({"loopback_users": ""}, True),
-        ({}, False),
-        ({"loopback_users": "", "default_password": "another"}, False),
-        ({"loopback_users": "", "default_user": "shop"}, False),
-    ],
-)
-def test_warning_comes_only_if_guest_gets_in_remotely(
-    settings: dict[str, str], is_warned: bool, tmp_path: Path, caplog: pytest.LogCaptureFixture
-) -> None:
-    user = default_user(SingleNode(), settings | {"data": str(tmp_path)})
-    asyncio.run(user.create())
-    asyncio.run(user.warn_of_guest())
-    assert ("may log in from other machines" in caplog.text) == is_warned

@@ -56,14 +56,23 @@ class Child:
 
     def start(self) -> None:
         self.config.data.mkdir(parents=True, exist_ok=True)
-        hidden = {f"WARREN_{name}" for name in (*OWN_SETTINGS, "IN_IMAGE")}
+        hidden = {f"WARREN_{name}" for name in (*OWN_SETTINGS, "IN_IMAGE", "TRUST_LOOPBACK")}
         # Variables that are meant for a RabbitMQ must not replace the login that `warren dev` prints.
         hidden |= {name for name in os.environ if name.startswith("RABBITMQ_")}
         parent = os.getpid()
         with self.log.open("ab") as log:
             self.log_start = log.tell()
             self.process = subprocess.Popen(
-                [sys.executable, "-P", "-m", "node", "serve", "--config", str(self.file)],
+                [
+                    sys.executable,
+                    "-P",
+                    "-m",
+                    "node",
+                    "serve",
+                    "--config",
+                    str(self.file),
+                    "--guest-warning=false",
+                ],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

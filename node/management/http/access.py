@@ -37,12 +37,14 @@ class AccessGuard:
     Args:
         public_paths: public, in addition to the metrics.
         managed: None during bootstrap, when there are neither users nor queues.
+        trusts_loopback: False: every request from this machine counts as one that a proxy has forwarded.
     """
 
     source: StatusSource
     failed_logins: FailedLoginLog
     public_paths: Set[str]
     managed: ManagedNode | None
+    trusts_loopback: bool
 
     @property
     def check(self) -> Middleware:
@@ -58,13 +60,10 @@ class AccessGuard:
         path = request.path
         if path in self.public_paths or (self.managed is not None and path.startswith("/api/")):
             return True
-        if is_loopback(address_of(request)):
+        if self.trusts_loopback and is_loopback(address_of(request)):
             return True
-        return (
-            path in PATHS
-            and not _may_be_rebinding(request)
-            and not (path in QUEUE_PATHS and is_forwarded(request))
-        )
+        is_proxied = is_forwarded(request) or (not self.trusts_loopback and is_loopback(request.remote))
+        return path in PATHS and not _may_be_rebinding(request) and not (path in QUEUE_PATHS and is_proxied)
 
     async def _log_in(self, request: web.Request) -> web.Response | None:
         """Authenticate, and set `VISIBLE_VHOSTS`. Returns the error response, if any."""

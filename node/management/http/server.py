@@ -185,12 +185,14 @@ def build_metrics(source: StatusSource, managed: ManagedNode | None = None) -> w
     return app
 
 
-def build(source: StatusSource, managed: ManagedNode | None = None) -> web.Application:
+def build(
+    source: StatusSource, managed: ManagedNode | None = None, *, trusts_loopback: bool = True
+) -> web.Application:
     """Make the application of the port for HTTP. Args: managed: None during bootstrap."""
     failed_logins = FailedLoginLog()
     page = Page()
     resources = _Resources(source)
-    guard = AccessGuard(source, failed_logins, PROBED | page.paths, managed)
+    guard = AccessGuard(source, failed_logins, PROBED | page.paths, managed, trusts_loopback)
     app = web.Application(middlewares=[_close_after_response, guard.check], client_max_size=BODY_BYTES_MAX)
     app[SHARE] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)

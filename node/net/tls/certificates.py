@@ -45,7 +45,20 @@ class CertificateFiles:
         return tuple(stamps)
 
 
-def make_context(files: CertificateFiles, *, is_required: bool = False) -> ssl.SSLContext:
+@dataclass(slots=True, frozen=True)
+class Suites:
+    """What a client may negotiate. `ciphers` are those of TLS 1.2: Python cannot choose those of 1.3."""
+
+    version_min: str = "1.2"
+    ciphers: str = ""
+
+
+DEFAULT_SUITES = Suites()
+
+
+def make_context(
+    files: CertificateFiles, suites: Suites = DEFAULT_SUITES, *, is_required: bool = False
+) -> ssl.SSLContext:
     """The server context: TLS 1.2 or 1.3, and no renegotiation.
 
     Args:
@@ -56,7 +69,16 @@ def make_context(files: CertificateFiles, *, is_required: bool = False) -> ssl.S
         CertificateError: a file is missing or is invalid.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.minimum_version = (
+        ssl.TLSVersion.TLSv1_3 if suites.version_min == "1.3" else ssl.TLSVersion.TLSv1_2
+    )
+    if suites.ciphers:
+        try:
+            context.set_ciphers(suites.ciphers)
+        except (ssl.SSLError, ValueError):
+            raise CertificateError(
+                "tls_ciphers: names no cipher suite of TLS 1.2: see `openssl ciphers`"
+            ) from None
     context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
     certificate, key, ca = read_files(files)
     try:

@@ -11,6 +11,7 @@ from node.config.settings import Config
 from node.net.tls.certificates import (
     CertificateError,
     CertificateFiles,
+    Suites,
     expiry,
     find_first_to_expire,
     make_context,
@@ -79,6 +80,7 @@ class TlsContexts:
     """
 
     def __init__(self, config: Config) -> None:
+        self._suites = Suites(config.tls_version_min, config.tls_ciphers)
         self._is_required = config.tls_client_certificate == "required"
         self._rule = NameRule(config.tls_login_from, config.tls_login_san_type, config.tls_login_san_index)
         self.has_user: Callable[[str], bool] = lambda _name: False
@@ -102,9 +104,9 @@ class TlsContexts:
                 logger.error("%s", text)
 
     def _install_for_clients(self, files: CertificateFiles) -> None:
-        clients = make_context(files, is_required=self._is_required)
+        clients = make_context(files, self._suites, is_required=self._is_required)
         # A browser would ask its user for a certificate.
-        http = make_context(CertificateFiles(files.certificate, files.key))
+        http = make_context(CertificateFiles(files.certificate, files.key), self._suites)
         self._clients, self._http = clients, http
 
     def _install_for_peers(self, files: CertificateFiles) -> None:

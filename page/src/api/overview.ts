@@ -50,6 +50,8 @@ export interface Shard {
 export interface Status {
   node: string;
   shards: Shard[];
+  /** Risks in how the cluster is set up. An older release has none. */
+  warnings?: { name: string; text: string }[];
 }
 
 export interface ClusterOverview extends Overview {

@@ -62,6 +62,7 @@ export const en = {
   },
   overview: {
     alarms: "Alarms",
+    warning: "Warning:",
     noAlarms: "No alarms.",
     since: (when: string) => `raised ${when}`,
     rates: "Message rates (per second)",

@@ -60,6 +60,7 @@ export const ko: Texts = {
   },
   overview: {
     alarms: "알람",
+    warning: "경고:",
     noAlarms: "알람이 없습니다.",
     since: (when) => `${when}부터`,
     rates: "초당 메시지",

@@ -33,14 +33,21 @@ def api() -> ApiDriver:
 
 
 def send(
-    api: ApiDriver, path: str, headers: str, user: str = "", *, method: str = "GET", version: str = "1.1"
+    api: ApiDriver,
+    path: str,
+    headers: str,
+    user: str = "",
+    *,
+    method: str = "GET",
+    version: str = "1.1",
+    trusts_loopback: bool = True,
 ) -> tuple[int, str]:
     """The status and the whole answer. The request is sent as it is written, which no library would do."""
     login = f"Authorization: Basic {b64encode(f'{user}:right'.encode()).decode()}" if user else ""
     lines = [f"{method} {path} HTTP/{version}", headers, login]
 
     async def run() -> str:
-        async with TestServer(build(api.node.status, api.node)) as server:
+        async with TestServer(build(api.node.status, api.node, trusts_loopback=trusts_loopback)) as server:
             reader, writer = await asyncio.open_connection(server.host, server.port)
             writer.write("\r\n".join([*filter(None, lines), "", ""]).encode())
             try:
@@ -138,3 +145,11 @@ def test_proxy_that_hides_the_host_passes_only_what_no_other_site_can_send(
     path = "/api/definitions" if method == "POST" else "/api/users/absent"
     headers = f"{PLAIN_NGINX}\r\nOrigin: http://somewhere.example\r\n{header}"
     assert (send(api, path, headers, "boss", method=method, version="1.0")[0] == 401) == is_refused
+
+
+def test_where_nobody_is_local_only_probes_and_totals_need_no_login(api: ApiDriver) -> None:
+    def status_of(path: str, user: str = "") -> int:
+        return send(api, path, "Host: localhost", user, trusts_loopback=False)[0]
+
+    assert [status_of(path) for path in ("/status", "/metrics/per-object")] == [401, 401]
+    assert [status_of("/status", "boss"), status_of("/metrics"), status_of("/health/live")] == [200] * 3

@@ -4,9 +4,7 @@ import os
 import subprocess
 import threading
 from collections.abc import Iterator
-from dataclasses import asdict
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from json import dumps
 from pathlib import Path
 
 import pytest
@@ -41,7 +39,9 @@ class Answers(BaseHTTPRequestHandler):
         node = self.server
         self.send_response(200 if node.is_ready else 503)
         self.end_headers()
-        status = dumps({"name": "disk", "alarms": [asdict(alarm) for alarm in node.alarms]})
+        status = (
+            "".join([f'warren_alarm{{alarm="{alarm.name}"}} 1\n' for alarm in node.alarms]) + "warren_up 1\n"
+        )
         ready = "ready\n" if node.is_ready else "no majority\n"
         self.wfile.write((ready if self.path == "/health/ready" else status).encode())
 

@@ -20,6 +20,9 @@ export function OverviewPage({ overview }: { overview: ClusterOverview | null })
     <>
       <h1>{t.value.pages.overview}</h1>
       {nodes !== null && <Alarms nodes={nodes.filter(({ name, running }) => running || isExpected(name))} />}
+      {status?.warnings?.map(({ name, text }) => (
+        <p key={name} class="standing-warning" role="note"><strong>{texts.warning}</strong> {text}</p>
+      ))}
       {overview.unreachable_shards && <p class="alarms" role="status">{t.value.shards.unreachable(overview.unreachable_shards.join(", "))}</p>}
       <dl class="numbers card">
         <Stat name={texts.ready} value={messages.messages_ready} />

@@ -1,0 +1,80 @@
+"""Warns for as long as the user guest has the password guest.
+
+That guest may log in only from this machine protects little: a proxy, a tunnel or a sidecar here passes on anybody's
+connection, and a node cannot always tell. It is no alarm, because nothing has failed.
+"""
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from typing import Final
+
+from node.broker.metadata.accounts.passwords import verify_password
+from node.broker.metadata.records import UserRecord
+from node.management.administration import Administration
+from node.management.ports import UnansweredError, WarningStatus
+
+logger = logging.getLogger(__name__)
+
+POLL_S: Final = 1.0
+REPEAT_S: Final = 24 * 3600.0
+"""The log has the warning again after so long."""
+ADVICE: Final = "add an administrator, then delete guest or change its password (docs/operations/security.md)"
+OPEN: Final = f"user 'guest' with the password 'guest' may log in from other machines: {ADVICE}"
+LOCAL: Final = (
+    "user 'guest' has the password 'guest', and a proxy, tunnel or sidecar on this machine can let anybody in with it: "
+    f"{ADVICE}"
+)
+UNUSED: Final = f"user 'guest' has the password 'guest', although this node does not let it in: {ADVICE}"
+
+
+class GuestWarning:
+    """Args:
+    guest: the stored user, if there is one.
+    admits: whether guest may log in from an address.
+    """
+
+    def __init__(self, guest: Callable[[], UserRecord | None], admits: Callable[[str], bool]) -> None:
+        self._guest = guest
+        self._admits = admits
+        self._checked: UserRecord | None = None
+        self._has_default_password = False
+        self._log_at_s = 0.0
+
+    def active(self) -> list[WarningStatus]:
+        if not self._has_default_password or self._guest() is None:
+            return []
+        return [
+            WarningStatus("guest", OPEN if self._admits("") else LOCAL if self._admits("::1") else UNUSED)
+        ]
+
+    async def run(self, administration: Administration, *, is_logged: bool) -> None:
+        """A replica that is behind may still have a guest that the cluster has deleted, so it catches up first."""
+        while True:
+            try:
+                await administration.catch_up()
+            except UnansweredError:
+                continue
+            break
+        while True:
+            await self.check()
+            if is_logged:
+                self.log_if_due(time.monotonic())
+            await asyncio.sleep(POLL_S)
+
+    async def check(self) -> None:
+        """Only a changed user costs a hash."""
+        if (guest := self._guest()) != self._checked:
+            self._checked = guest
+            self._has_default_password = guest is not None and await asyncio.to_thread(
+                verify_password, guest, "guest"
+            )
+
+    def log_if_due(self, now_s: float) -> None:
+        warnings = self.active()
+        if not warnings:
+            self._log_at_s = now_s
+        elif now_s >= self._log_at_s:
+            logger.warning("%s", warnings[0].text)
+            self._log_at_s = now_s + REPEAT_S
