@@ -6,7 +6,7 @@ node.
 
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from node.config.settings import ConfigError
@@ -32,6 +32,8 @@ class ConfEntry(NamedTuple):
         return f"{self.source}: {self.name}" if self.source else self.name
 
 
+NODE_IP = "RABBITMQ_NODE_IP_ADDRESS"
+"""This variable has no key."""
 DEFAULT_VARIABLES = {
     "RABBITMQ_DEFAULT_USER": "default_user",
     "RABBITMQ_DEFAULT_PASS": "default_pass",
@@ -40,6 +42,7 @@ DEFAULT_VARIABLES = {
 """These count outside the image, too."""
 IMAGE_VARIABLES = DEFAULT_VARIABLES | {
     "RABBITMQ_NODE_PORT": "listeners.tcp.default",
+    "RABBITMQ_NODE_IP_ADDRESS": NODE_IP,
     # Images up to RabbitMQ 3.8 read these, and Testcontainers for Java sets them.
     "RABBITMQ_SSL_CACERTFILE": "ssl_options.cacertfile",
     "RABBITMQ_SSL_CERTFILE": "ssl_options.certfile",
@@ -55,14 +58,17 @@ _REFERENCE = re.compile(r"\$\((\w+)\)")
 _ERLANG_KEYS = {
     "rabbit.tcp_listeners": "listeners.tcp",
     "rabbit.ssl_listeners": "listeners.ssl",
-    "rabbitmq_management.listener.port": "management.tcp.port",
-    "rabbitmq_management.tcp_config.port": "management.tcp.port",
     "rabbitmq_management.load_definitions": "management.load_definitions",
     "rabbitmq_mqtt.tcp_listeners": "mqtt.listeners.tcp",
     "rabbitmq_mqtt.ssl_listeners": "mqtt.listeners.ssl",
 }
 """Those that have another name in rabbitmq.conf. The others of the application `rabbit` only lose that prefix."""
 _ERLANG_PREFIXES = {
+    "rabbitmq_management.listener.": "management.listener.",
+    "rabbitmq_management.tcp_config.": "management.tcp.",
+    "rabbitmq_management.ssl_config.": "management.ssl.",
+    "rabbitmq_prometheus.tcp_config.": "prometheus.tcp.",
+    "rabbitmq_prometheus.ssl_config.": "prometheus.ssl.",
     "rabbitmq_mqtt.": "mqtt.",
     "rabbitmq_web_mqtt.tcp_config.": "web_mqtt.tcp.",
     "rabbitmq_web_mqtt.ssl_config.": "web_mqtt.ssl.",
@@ -154,25 +160,38 @@ def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
         yield ConfEntry(key, term, source, name)
     elif not term:
         yield ConfEntry(key, "none", source, name)
-    elif key == "loopback_users":
-        yield ConfEntry(key, "none", source, name)
-        yield from (ConfEntry(f"{key}.{user}", "true", source, name) for user in term)
-    elif key in ("auth_backends", "auth_mechanisms"):
-        for number, each in enumerate(term, start=1):
-            # Of a pair, the first one checks logins.
-            first = each[0] if isinstance(each, tuple) and each else each
-            yield ConfEntry(f"{key}.{number}", str(first), source, name)
-    elif key.startswith(("listeners.", "mqtt.listeners.")):
-        for number, each in enumerate(term, start=1):
-            address = each if isinstance(each, str) else ":".join(map(_host, each))
-            yield ConfEntry(f"{key}.{number}", address, source, name)
-    elif key in ("web_mqtt.tcp.ip", "web_mqtt.ssl.ip") and isinstance(term, tuple):
+    elif (listed := _listed(key, term)) is not None:
+        yield from (ConfEntry(f"{key}{ending}", str(value), source, name) for ending, value in listed)
+    elif key.endswith(".ip") and isinstance(term, tuple):
         yield ConfEntry(key, _host(term), source, name)
     elif pairs := _pairs(term):
         for inner, value in pairs:
             yield from _flattened(f"{name}.{inner}", value, source)
     else:
-        yield ConfEntry(name, "", source, name)
+        yield ConfEntry(key, "", source, name)
+
+
+def _listed(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | None:
+    """If rabbitmq.conf has a line for each item of this list: how the key of each ends, and its value."""
+    numbered = [(f".{number}", each) for number, each in enumerate(items, start=1)]
+    if key == "loopback_users":
+        return [("", "none"), *[(f".{user}", "true") for user in items]]
+    if key == "default_user_tags":
+        return [(f".{tag}", "true") for tag in items]
+    if key == "default_permissions":
+        return list(zip((".configure", ".write", ".read"), items, strict=False))
+    if key == "auth_backends":
+        return [(at + role, backend) for at, each in numbered for role, backend in _roles(each)]
+    if key.startswith(("listeners.", "mqtt.listeners.")):
+        return [(at, each if isinstance(each, str) else ":".join(map(_host, each))) for at, each in numbered]
+    return numbered if key == "auth_mechanisms" or key.endswith((".versions", ".ciphers")) else None
+
+
+def _roles(backend: Term) -> list[tuple[str, Term]]:
+    """Of a pair, the first one checks logins, and the second one permissions."""
+    if isinstance(backend, tuple):
+        return list(zip((".authn", ".authz"), backend, strict=False))
+    return [("", backend)]
 
 
 def _host(term: Term) -> str:

@@ -1,6 +1,7 @@
 """Translates the keys of rabbitmq.conf into Warren's settings.
 
 A rule consumes the keys that it translates. Whatever is left afterwards has no effect, so no key is dropped silently.
+If such a key would keep somebody out, the node does not start: `restrictions.py`.
 """
 
 import json
@@ -11,7 +12,8 @@ from typing import NamedTuple
 from urllib.parse import urlencode
 
 from node.config.settings import ConfigError
-from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
+from node.runtime.rabbitmq_compat.conf_keys import NODE_IP, ConfEntry
+from node.runtime.rabbitmq_compat.restrictions import cannot_follow, check_restrictions
 
 PLUGINS_BUILT_IN = frozenset({
     "rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl", "rabbitmq_consistent_hash_exchange",
@@ -49,6 +51,7 @@ _MQTT = {
     "anonymous_login_user": "mqtt_anonymous_user",
     "anonymous_login_pass": "mqtt_anonymous_password",
 }
+_TLS_PREFIXES = ("ssl_options", r"management\.ssl", r"management\.listener\.ssl_opts", r"web_mqtt\.ssl")
 _EXPIRY_S_MAX = 0xFFFF_FFFF
 _OAUTH = {
     "resource_server_id": "oauth_resource_server_id",
@@ -65,8 +68,7 @@ _TRUE_ALREADY = re.compile(
     r"log\.console=true|log\.file=false|default_user_tags\.administrator=true"
     r"|default_permissions\.(configure|read|write)=\.\*|definitions\.import_backend=local(_filesystem)?"
     r"|definitions\.skip_if_unchanged=true|auth_backends\.\d+=(rabbit_auth_backend_)?internal"
-    r"|auth_mechanisms\.\d+=(PLAIN|AMQPLAIN|EXTERNAL)|proxy_protocol=false|anonymous_login_user=none"
-    r"|management\.listener\.ip=(0\.0\.0\.0|::)|management\.listener\.ssl=false"
+    r"|auth_mechanisms\.\d+=(PLAIN|AMQPLAIN|EXTERNAL)|anonymous_login_user=none"
     r"|listeners\.ssl=none|ssl_options\.fail_if_no_peer_cert=false|log\.console\.formatter=plaintext"
     r"|mqtt\.exchange=amq\.topic|mqtt\.(ssl_cert_login|sparkplug)=false|mqtt\.listeners\.ssl=none"
     r"|web_mqtt\.ws_path=/(ws|mqtt)|(web_)?mqtt\.proxy_protocol=false"
@@ -113,6 +115,9 @@ class _Translator:
     def __init__(self, entries: Iterable[ConfEntry], plugins: Mapping[str, str]) -> None:
         self._plugins = {name: ConfEntry(name, "", source, name) for name, source in plugins.items()}
         self._remaining = {entry.key: entry for entry in entries}
+        self._backend_entries = [
+            entry for key, entry in self._remaining.items() if key.startswith("auth_backends.")
+        ]
         self._result = Translation()
 
     def run(self) -> Translation:
@@ -131,14 +136,17 @@ class _Translator:
             self._mqtt_logins()
             self._mqtt_limits()
         self._logins()
-        self._passwords()
         self._oauth()
+        self._backends()
+        self._mechanisms()
+        self._default_user_tags()
         self._log()
         self._result.unused += [
             entry
             for key, entry in self._remaining.items()
             if not _TRUE_ALREADY.fullmatch(f"{key}={entry.value}")
         ]
+        check_restrictions(self._result.unused, self._result.settings)
         return self._result
 
     def _set(self, setting: str, value: object, entry: ConfEntry) -> None:
@@ -161,6 +169,18 @@ class _Translator:
         entry = self._remaining.get(key)
         return self._remaining.pop(key) if entry is not None and entry.value == value else None
 
+    def _take_none(self, key: str) -> ConfEntry | None:
+        """Take a key that can only turn something off. Another value is a mistake, which must not leave it on."""
+        if (entry := self._remaining.pop(key, None)) and entry.value != "none":
+            raise ConfigError(f"{entry.origin}: must be none")
+        return entry
+
+    def _take_flag(self, key: str) -> ConfEntry | None:
+        """Take a boolean. Returns its entry if it is true."""
+        if (entry := self._remaining.pop(key, None)) and entry.value not in ("true", "false"):
+            raise ConfigError(f"{entry.origin}: must be true or false")
+        return entry if entry and entry.value == "true" else None
+
     def _limits(self) -> None:
         for key, (setting, maximum) in _LIMITS.items():
             if entry := self._remaining.pop(key, None):
@@ -172,31 +192,45 @@ class _Translator:
             self._set("memory_bytes_max", _size(entry), entry)
 
     def _listeners(self) -> None:
-        if (entry := self._remaining.pop("listeners.tcp", None)) and entry.value == "none":
+        if entry := self._take_none("listeners.tcp"):
             self._set("amqp", "127.0.0.1:5672", entry)  # a node always has this port
         self._listener("amqp", self._take(r"listeners\.tcp\..+"))
+        self._address("amqp", None, self._remaining.pop(NODE_IP, None), 5672)
         self._listener("amqps", self._take(r"listeners\.ssl\..+"))
-        for setting, prefix, default_port in (
-            ("http", "management.tcp", 15672),
-            ("metrics", "prometheus.tcp", 15692),
-        ):
-            self._port_and_ip(setting, prefix, default_port)
-        is_tls = (tls := self._remaining.get("management.listener.ssl")) is not None and tls.value == "true"
-        if is_tls:
-            del self._remaining["management.listener.ssl"]
-        self._listener("https" if is_tls else "http", self._take(r"management\.listener\.port"))
-        self._listener("https", self._take(r"management\.ssl\.port"))
+        self._management_listeners()
+        self._port_and_ip("metrics", "prometheus.tcp", 15692)
+        closing = self._take_none("prometheus.tcp.listener") or self._remaining.get("prometheus.ssl.port")
+        if closing is not None and (closing.value == "none" or "metrics" not in self._result.settings):
+            self._set("metrics", "127.0.0.1:15692", closing)  # it has no TLS
+        if entry := self._take_flag("proxy_protocol"):
+            self._set("proxy_protocol_from", "0.0.0.0/0,::/0", entry)
+
+    def _management_listeners(self) -> None:
+        self._port_and_ip("http", "management.tcp", 15672)
+        if tls := self._take_flag("management.listener.ssl"):
+            self._set("https", f"{_ALL}:15672", tls)
+        self._port_and_ip("https" if tls else "http", "management.listener", 15672)
+        if "management.ssl.port" in self._remaining or tls:
+            self._port_and_ip("https", "management.ssl", 15671)
+        elif (host := self._remaining.get("management.ssl.ip")) and "http" not in self._result.settings:
+            raise cannot_follow(host, "management.ssl.port is missing")
         if (https := self._result.settings.get("https")) and "http" not in self._result.settings:
             # RabbitMQ has no plain port then. A node always has one, which the health checks ask.
             self._set("http", f"127.0.0.1:{15673 if https.value.endswith(':15672') else 15672}", https.entry)
-        if (entry := self._remaining.get("proxy_protocol")) and entry.value == "true":
-            self._set("proxy_protocol_from", "0.0.0.0/0,::/0", self._remaining.pop(entry.key))
 
     def _port_and_ip(self, setting: str, prefix: str, default_port: int) -> None:
         port, host = self._remaining.pop(f"{prefix}.port", None), self._remaining.pop(f"{prefix}.ip", None)
+        self._address(setting, port, host, default_port)
+
+    def _address(
+        self, setting: str, port: ConfEntry | None, host: ConfEntry | None, default_port: int
+    ) -> None:
+        """What is not named stays as another key has set it, so a port never undoes an address."""
         if entry := port or host:
+            known = self._result.settings.get(setting)
+            old_host, _, old_port = (known.value if known else f"{_ALL}:{default_port}").rpartition(":")
             self._set(
-                setting, f"{host.value if host else _ALL}:{port.value if port else default_port}", entry
+                setting, f"{host.value if host else old_host}:{port.value if port else old_port}", entry
             )
 
     def _listener(self, setting: str, entries: list[ConfEntry]) -> None:
@@ -210,7 +244,7 @@ class _Translator:
         """The keys count only with their plugin. That for WebSocket enables the other one, too."""
         web = self._plugins.get("rabbitmq_web_mqtt")
         if plugin := self._plugins.get("rabbitmq_mqtt", web):
-            if not self._take_value("mqtt.listeners.tcp", "none"):
+            if not self._take_none("mqtt.listeners.tcp"):
                 self._set("mqtt", f"{_ALL}:1883", plugin)
             self._listener("mqtt", self._take(r"mqtt\.listeners\.tcp\..+"))
             self._listener("mqtts", self._take(r"mqtt\.listeners\.ssl\..+"))
@@ -269,6 +303,7 @@ class _Translator:
             (entry := self._remaining.get("ssl_options.certfile"))
             and not entry.source
             and "amqps" not in settings
+            and not self._take_none("listeners.ssl")
         ):
             self._set("amqps", f"{_ALL}:5671", entry)  # the variable alone opened this port
         if not settings.keys() & {"amqps", "https", "mqtts", "web_mqtts"}:
@@ -283,15 +318,48 @@ class _Translator:
             for entry in entries:
                 if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
                     self._result.unused.append(entry)
+        self._tls_suites()
+        self._client_certificates()
+
+    def _tls_suites(self) -> None:
+        """A node has one choice for all ports, so the strictest counts."""
+        ciphers: list[str] | None = None
+        for prefix in _TLS_PREFIXES:
+            versions, suites = self._take(rf"{prefix}\.versions\..+"), self._take(rf"{prefix}\.ciphers\..+")
+            if unknown := [
+                each for each in versions if not re.fullmatch(r"tlsv1(\.[123])?|sslv3", each.value)
+            ]:
+                raise ConfigError(f"{unknown[0].origin}: must be a version such as tlsv1.3")
+            names = [each.value for each in suites if not each.value.startswith("TLS_")]
+            if unknown := [each for each in suites if not re.fullmatch(r"[\w-]+", each.value)]:
+                raise ConfigError(f"{unknown[0].origin}: must be OpenSSL's name of a cipher suite")
+            if names:
+                ciphers = names if ciphers is None else [name for name in ciphers if name in names]
+                if not ciphers:
+                    raise cannot_follow(
+                        suites[0], "all ports have the same cipher suites, and no suite is in all lists"
+                    )
+                self._set("tls_ciphers", ":".join(ciphers), suites[0])
+            if {each.value for each in versions} == {"tlsv1.3"} or (suites and not names):
+                self._set("tls_version_min", "1.3", (versions or suites)[0])
+            elif versions and "tlsv1.3" not in {each.value for each in versions}:
+                self._result.notes.append(f"{versions[0].origin}: TLS 1.3 stays on")
+            if len(names) < len(suites):
+                self._result.notes.append(f"{suites[0].origin}: TLS 1.3 keeps all its cipher suites")
+
+    def _client_certificates(self) -> None:
         verify = self._remaining.pop("ssl_options.verify", None)
+        if verify is not None and verify.value not in ("verify_peer", "verify_none"):
+            raise ConfigError(f"{verify.origin}: must be verify_peer or verify_none")
         if verify is None or verify.value != "verify_peer":
             return  # nobody is asked for a certificate
-        required = self._remaining.pop("ssl_options.fail_if_no_peer_cert", None)
+        required = self._take_flag("ssl_options.fail_if_no_peer_cert")
         ca = self._remaining.pop("ssl_options.cacertfile", None)
         if ca is not None:
             self._set("tls_ca_file", ca.value, ca)
-        if required is not None and required.value == "true":
+        if required is not None:
             self._set("tls_client_certificate", "required", required)
+            self._remaining.pop("web_mqtt.ssl.fail_if_no_peer_cert", None)
         login = self._remaining.pop("ssl_cert_login_from", verify._replace(value="distinguished_name"))
         self._set(
             "tls_login_from", login.value.replace("subject_alt_name", "subject_alternative_name"), login
@@ -307,18 +375,40 @@ class _Translator:
                 users = users | {user: entry.value == "true"} if user else {}
             self._set("loopback_users", ",".join(user for user in users if users[user]), entries[0])
 
-    def _passwords(self) -> None:
-        """A node always takes passwords. Where RabbitMQ took none, the log says so, and guest stays outside."""
-        for prefix, password_method in (("auth_backends.", "internal"), ("auth_mechanisms.", "PLAIN")):
-            entries = [entry for key, entry in self._remaining.items() if key.startswith(prefix)]
-            # A backend for authorization checks no password.
-            entries = [entry for entry in entries if not entry.key.endswith(".authz")]
-            if entries and not any(entry.value.endswith(password_method) for entry in entries):
-                before = self._result.settings.get("loopback_users")
-                self._set("loopback_users", f"guest,{before.value if before else ''}", entries[0])
-                self._result.notes.append(
-                    f"{entries[0].source}: {prefix}* cannot turn off logins with the passwords of stored users"
-                )
+    def _backends(self) -> None:
+        """Stored users log in only if one backend checks both their passwords and their permissions here."""
+        chains: dict[str, list[ConfEntry]] = {}
+        for entry in self._backend_entries:
+            chains.setdefault(entry.key.split(".")[1], []).append(entry)
+        cached = self._remaining.get("auth_cache.cached_backend")
+        internal = (
+            ("internal", "cache") if cached is None or _backend_of(cached) == "internal" else ("internal",)
+        )
+        if not chains or any(
+            all(_backend_of(each) in internal for each in chain) for chain in chains.values()
+        ):
+            return
+        foreign = next(each for each in self._backend_entries if _backend_of(each) not in internal)
+        if "oauth_resource_server_id" not in self._result.settings:
+            raise cannot_follow(
+                foreign, "Warren has only its stored users, and OAuth 2 with auth_oauth2.resource_server_id"
+            )
+        self._set("stored_user_login", "false", foreign)
+
+    def _mechanisms(self) -> None:
+        entries = [entry for key, entry in self._remaining.items() if key.startswith("auth_mechanisms.")]
+        if not entries or any(entry.value.endswith("PLAIN") for entry in entries):
+            return
+        self._set("amqp_password_login", "false", entries[0])
+        before = self._result.settings.get("loopback_users")  # the HTTP API and MQTT still take passwords
+        self._set("loopback_users", f"guest,{before.value if before else ''}", entries[0])
+
+    def _default_user_tags(self) -> None:
+        tags = [entry for key, entry in self._remaining.items() if key.startswith("default_user_tags")]
+        if tags and not any(
+            (each.key, each.value) == ("default_user_tags.administrator", "true") for each in tags
+        ):
+            raise cannot_follow(tags[0], "the first user is an administrator; definitions can make others")
 
     def _oauth(self) -> None:
         """RabbitMQ takes tokens only if they are one of its backends."""
@@ -367,6 +457,10 @@ class _Translator:
                 self._set("log_level", _LEVELS[entry.value], self._remaining.pop(key))
         if (entry := self._remaining.get("log.console.formatter")) and entry.value == "json":
             self._set("log_format", "json", self._remaining.pop(entry.key))
+
+
+def _backend_of(entry: ConfEntry) -> str:
+    return entry.value.removeprefix("rabbit_auth_backend_")
 
 
 def _size(entry: ConfEntry) -> int:

@@ -178,7 +178,7 @@ def test_each_key_and_plugin_without_effect_is_named_once_and_no_value_is(contai
         "cluster_name",
         "ssl_options.certfile",
         "auth_oauth2.issuer",
-        "default_permissions.read",
+        "default_limits.a.pattern",
     ]
     log = "\n".join(container.load("".join(f"{key} = private\n" for key in keys)).notes)
     assert [log.count(name) for name in (*keys, "rabbitmq_stomp")] == [1] * 6
@@ -246,32 +246,6 @@ def test_guest_gets_in_remotely_only_at_a_single_node_that_began_so(
 def test_cluster_with_warrens_own_definitions_keeps_guest(container: Container) -> None:
     assert container.load(WARREN_DEFINITIONS="/d.json").definitions_replace_guest
     assert not container.load(**CLUSTER).definitions_replace_guest
-
-
-@pytest.mark.parametrize(
-    "conf", ["auth_backends.1 = ldap", "auth_mechanisms.1 = EXTERNAL\nloopback_users = none"]
-)
-def test_guest_stays_outside_where_rabbitmq_took_no_passwords(container: Container, conf: str) -> None:
-    config = container.load(conf)
-    assert config.loopback_users == ("guest",)
-    assert "cannot turn off logins with the passwords" in config.notes[0]
-
-
-@pytest.mark.parametrize(
-    ("name", "text", "is_open"),
-    [
-        ("rabbitmq.conf", "auth_backends.1.authn = ldap\nauth_backends.1.authz = internal", False),
-        ("advanced.config", "[{rabbit, [{auth_backends, [rabbit_auth_backend_ldap]}]}].", False),
-        ("advanced.config", "[{rabbit, [{auth_backends, [{ldap, rabbit_auth_backend_internal}]}]}].", False),
-        ("advanced.config", "[{rabbit, [{auth_mechanisms, ['EXTERNAL']}]}].", False),
-        ("advanced.config", "[{rabbit, [{auth_backends, [ldap, rabbit_auth_backend_internal]}]}].", True),
-    ],
-)
-def test_each_spelling_of_backends_counts_for_guest(
-    container: Container, name: str, text: str, is_open: bool
-) -> None:
-    container.write(f"etc/rabbitmq/{name}", text)
-    assert ("guest" not in container.load().loopback_users) == is_open
 
 
 def test_encrypted_password_is_not_taken_for_the_password(container: Container) -> None:

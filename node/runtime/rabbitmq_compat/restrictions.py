@@ -1,0 +1,74 @@
+"""Keys of rabbitmq.conf that keep somebody out, and that a node cannot follow. Each stops the start.
+
+A line in the log would not do: the node would serve whom its operator has shut out.
+"""
+
+import re
+from collections.abc import Collection, Iterable
+from typing import Final, NamedTuple
+
+from node.config.settings import ConfigError
+from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
+
+
+class Restriction(NamedTuple):
+    """Args:
+    line: matches `key=value`.
+    reason: what a node does instead.
+    settings: it counts only if one of these ports is open, and always if there are none.
+    """
+
+    line: str
+    reason: str
+    settings: tuple[str, ...] = ()
+
+
+_TLS: Final = ("amqps", "mqtts", "web_mqtts")
+_HTTPS: Final = r"management\.(ssl|listener\.ssl_opts)"
+_CHECKS: Final = r"(crl_check=(?!false$)|depth=0$|verify_fun|partial_chain)"
+_NO_CHECKS: Final = "Warren checks only that the CA has signed a certificate, and that it has not expired"
+_ADDRESS: Final = r"\.ip=(?!(0\.0\.0\.0|::|0(:0){7})$)"
+
+RESTRICTIONS: Final = (
+    Restriction(rf"ssl_options\.{_CHECKS}", _NO_CHECKS, _TLS),
+    Restriction(rf"web_mqtt\.ssl\.{_CHECKS}", _NO_CHECKS, ("web_mqtts",)),
+    Restriction(r"(rabbitmq_)?trust_store\.", _NO_CHECKS, _TLS),
+    Restriction(r"auth_oauth2\.https\.crl_check=(?!false$)", _NO_CHECKS, ("oauth_resource_server_id",)),
+    Restriction(
+        rf"{_HTTPS}\.fail_if_no_peer_cert=true", "Warren's HTTPS port asks for no certificate", ("https",)
+    ),
+    Restriction(
+        r"web_mqtt\.ssl\.fail_if_no_peer_cert=true",
+        "certificates are required on all ports for clients or on none, by ssl_options",
+        ("web_mqtts",),
+    ),
+    Restriction(r"mqtt\.ssl_cert_client_id_from=", "Warren ties no client id to a certificate", _TLS[1:]),
+    Restriction(
+        rf"((web_)?mqtt\.)?(tcp_listen_options|ssl_options){_ADDRESS}",
+        "write the address in the key of the listener",
+    ),
+    Restriction(r"(rabbitmq_)?management\.disable_basic_auth=true", "Warren's HTTP API takes passwords"),
+    Restriction(r"(rabbitmq_)?prometheus\.authentication\.enabled=true", "Warren's metrics need no login"),
+    Restriction(r"http_dispatch\.auth_backends\.", "Warren's HTTP API has the same users as its other ports"),
+    Restriction(r"credential_validator\.", "Warren has no rules for passwords"),
+    Restriction(
+        r"default_permissions\.(configure|read|write)=(?!\^?\.\*\$?$)",
+        "the first user has all permissions; definitions can make others",
+    ),
+)
+
+
+def check_restrictions(unused: Iterable[ConfEntry], settings: Collection[str]) -> None:
+    """Raise ConfigError for the first of the entries without effect that is a restriction."""
+    for entry in unused:
+        for line, reason, needed in RESTRICTIONS:
+            if re.match(line, f"{entry.key}={entry.value}") and (
+                not needed or any(each in settings for each in needed)
+            ):
+                raise cannot_follow(entry, reason)
+
+
+def cannot_follow(entry: ConfEntry, reason: str) -> ConfigError:
+    return ConfigError(
+        f"{entry.origin} cannot be followed: {reason}. To start without that restriction, remove it"
+    )
