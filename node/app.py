@@ -305,7 +305,7 @@ class Node:
             sockets_max=clients_max(config.connections_max),
             memory_bytes_max=config.memory_bytes_max or usable_bytes(),
             disk_bytes_min=max(config.disk_free_bytes_min, self._environment.space.low_bytes),
-            disk_free_bytes=self._environment.free_bytes,
+            disk_free_bytes=lambda: self._environment.space.free_bytes,
         )
         return LocalStats(
             config.name,

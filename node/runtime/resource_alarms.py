@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
 
 from cluster.host import Host
 from cluster.replication.envelope import Health
@@ -42,21 +43,43 @@ class ResourceAlarms:
         self._writer = writer
         self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
         self._timer: asyncio.TimerHandle | None = None
+        # Measuring fills the reserve up, and that waits for a disk that stalls.
+        self._thread = ThreadPoolExecutor(1, "disk-space")
+        self._measuring: asyncio.Future[str | None] | None = None
         self.disk: str | None = None
         self.memory: str | None = None
 
     def start(self) -> None:
         """Measure now, and then every `POLL_S`."""
         self.disk = disk_alarm(self._environment, self._free_bytes_min)
+        self._poll()
+
+    def _poll(self) -> None:
+        loop = asyncio.get_running_loop()
+        if self._measuring is None:
+            self._measuring = loop.run_in_executor(
+                self._thread, disk_alarm, self._environment, self._free_bytes_min
+            )
+            self._measuring.add_done_callback(self._on_measured)
         self.memory = self._memory_alarm.poll()
         self._report_memory(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
+        self._report_shortage()
+        self._timer = loop.call_later(POLL_S, self._poll)
+
+    def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
+        self._measuring = None
+        self.disk = measured.result()
+        self._report_shortage()
+
+    def _report_shortage(self) -> None:
         shortage = Health.LOW_ON_DISK if self.disk else Health(0)
         self._host.shortage = shortage | Health.LOW_ON_MEMORY if self.memory else shortage
-        self._timer = asyncio.get_running_loop().call_later(POLL_S, self.start)
 
     def stop(self) -> None:
+        """Afterwards, the store may be closed."""
         if self._timer is not None:
             self._timer.cancel()
+        self._thread.shutdown()
 
     def spare_bytes(self) -> int:
         """How far the disk alarm was at the last measurement; negative while it is on."""
