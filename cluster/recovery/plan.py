@@ -82,8 +82,9 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
     restarts = tuple([each for each in planned if each is not None])
     if lost and not restarts:
         gone = " ".join(dict.fromkeys([roster.members[node].profile.node_name for node in lost]))
+        first = "add nodes, and then " if len(roster.nodes_of(survivors)) < roster.replicas else ""
         raise ChangeRefused(
-            f"every group still has a majority, so there is nothing to recover: `warren drain {gone}` "
+            f"every group still has a majority, so there is nothing to recover: {first}`warren drain {gone}` "
             "removes nodes without any loss"
         )
     keepers = {each.group: tuple([replica.node for replica in by_group[each.group]]) for each in restarts}

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from cluster.cluster_time import CLOSE_MS
 from cluster.membership.outage import lacking
 from cluster.replication.checksums import Divergence
+from cluster.replication.envelope import Health
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.health import ClusterHealth
@@ -135,14 +136,7 @@ class Alarms:
             for entry in (*overdue, *lost)
         }
         if overdue:
-            unreachable = [
-                self._names[node] for node in sorted({node for one in overdue.values() for node in one.away})
-            ]
-            remedy = (
-                f"start {', '.join(unreachable)}, which may have intact copies"
-                if unreachable
-                else "no node has an intact copy, so they are dropped in a few seconds"
-            )
+            remedy = self._copies_on(sorted({node for one in overdue.values() for node in one.away}))
             messages = self._messages_in(overdue)
             text = (
                 f"messages are corrupt on this node's disk, and consumers are blocked: {messages}; {remedy}"
@@ -154,6 +148,21 @@ class Alarms:
                 "publish them again if you can, and check the disks; this alarm ends after a day"
             )
             yield AlarmStatus("lost_messages", text, min(lost.values()))
+
+    def _copies_on(self, unheard: Sequence[int]) -> str:
+        """How to get at the copies of the nodes that have not said whether they have one."""
+        if not unheard:
+            return "no node has an intact copy, so they are dropped in a few seconds"
+        outage, detector = self._health.outage(), self._core.host.failure_detector
+        names = ", ".join([self._names[node] for node in unheard])
+        if all(detector.reports_health(node, Health.RECOVERING) for node in unheard):
+            # Their snapshots wait for these very messages.
+            return (
+                f"only the former data of {names} may have intact copies: put it back "
+                "(docs/operations/recovery.md), or give the messages up by deleting their queues"
+            )
+        remedy = outage.remedy() if set(unheard).intersection(outage.down) else "repair the network"
+        return f"intact copies may be on {names}: {remedy}"
 
     def _count_messages(self, group: int, index: int) -> dict[int, int]:
         machine = self._core.queues.get(group)

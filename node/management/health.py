@@ -7,6 +7,7 @@ from cluster.membership.availability import Readiness
 from cluster.membership.outage import Outage, covering_names
 from cluster.replication.envelope import Health
 from cluster.roster import State, node_name_of
+from node.control.alarms import blocking_shortages
 from node.management.ports import AlarmStatus
 from node.management.stall_alarms import StallAlarms
 
@@ -136,10 +137,14 @@ class ClusterHealth:
         if not nodes:
             self._short_since_ms.pop(resource, None)
             return None
-        text = (
-            f"publishers are blocked because {name} is low on {self._join_names(nodes)}: "
-            f"consume or purge messages, or add {name} there"
-        )
+        blocking = blocking_shortages(self._host)
+        if needed := [node for node in nodes if resource in blocking.get(node, Health(0))]:
+            text = f"publishers are blocked because {name} is low on {self._join_names(needed)}: "
+            text += f"consume or purge messages, or add {name} there"
+        else:
+            text = (
+                f"{name} is low on {self._join_names(nodes)}, and the shards do without it: add {name} there"
+            )
         return text, self._short_since_ms.setdefault(resource, self._host.now_ms)
 
     def _unreachable(self) -> list[int]:

@@ -9,7 +9,7 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.replication.envelope import Health
-from cluster.roster import Profile
+from cluster.roster import Profile, State
 from node.cli.status import render
 from node.management import alarms, membership_alarms
 from node.protocols.amqp091.wire.methods import QueueDelete
@@ -246,6 +246,31 @@ def test_peer_is_low_on_disk_or_memory() -> None:
                 watched.cluster.cores[node].host.shortage &= ~shortage
 
 
+def test_low_disk_of_a_peer_is_not_said_to_block_publishers_that_go_on() -> None:
+    watched = Watched(4)
+    watched.cluster.cores[4].host.shortage = Health.LOW_ON_DISK
+    watched.run_until(lambda: "blocked" in watched.alarms().get("peer_disk", ""))
+    watched.run_until(lambda: "blocked" not in watched.alarms()["peer_disk"])
+    client = client_of(watched.cluster, 1)
+    declare(watched.cluster, client, "q", durable=True)
+    assert publish(watched.cluster, client, "q") == [True]
+
+
+def test_recovery_that_is_not_needed_names_what_helps() -> None:
+    watched = Watched(3)
+    watched.cluster.crash(3)
+    watched.run(1_000)
+    with pytest.raises(
+        roster_changes.ChangeRefused, match="add nodes, and then `warren drain n3`"
+    ) as refusal:
+        recover(watched.cluster, 1, "n3")
+    watched.cluster.join("n4")
+    watched.run_until(lambda: len(watched.cluster.roster.ids(State.ACTIVE)) == 4)
+    watched.run(1_000)
+    drain(watched, str(refusal.value))
+    assert [member.name for member in watched.first.status().members] == ["n1", "n2", "n4"]
+
+
 def test_clock_is_wrong() -> None:
     watched = Watched(3, walls_ms={1: HOUR, 2: 0, 3: 0})
     with watched.advice_of("clock", 1) as text:
@@ -324,6 +349,19 @@ def test_message_is_damaged_on_all_nodes_that_run() -> None:
         for node in named_after("start", text):
             damaged.cluster.world.start(node)
         damaged.run(3_000)
+
+
+def test_message_is_damaged_on_all_nodes_that_have_their_data() -> None:
+    damaged = DamagedMessage(1, 2)
+    damaged.cluster.crash(3)
+    damaged.run(3_000)
+    damaged.cluster.join("n3")
+    damaged.run(3_000)
+    with advice_of("damaged_messages", damage_alarm(damaged, "damaged_messages")) as text:
+        assert "1 of queue 'q'" in text and text.endswith("by deleting their queues")
+        damaged.client.amqp.send(1, QueueDelete(queue="q"))
+        damaged.run(15_000)
+    assert not damaged.cluster.cores[3].host.replicas.is_recovering
 
 
 def test_message_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:

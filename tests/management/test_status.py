@@ -132,7 +132,7 @@ def test_alarm_names_queue_and_count_of_unrepaired_messages() -> None:
     damaged.cluster.crash(3)
     damaged.run(5_000)
     (alarm,) = damaged.status.alarms()
-    assert "blocked: 1 of queue 'q' of vhost '/'; start n3, which may have intact copies" in alarm.text
+    assert "blocked: 1 of queue 'q' of vhost '/'; intact copies may be on n3: start n3" in alarm.text
     assert damaged.consumed == []
     damaged.cluster.world.start(3)
     damaged.run(3_000)
