@@ -1,6 +1,7 @@
 """The simulator itself: a few seeds in each mode, the same trace twice, old bugs, and bugs planted to be found."""
 
 import os
+import re
 import subprocess
 import sys
 from collections import Counter
@@ -12,16 +13,15 @@ from tests.sim.hunt import PLANTED, hunt
 from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
 from tests.sim.trace import digest
+from tests.sim.workloads import Case
 
 SEEDS = 30
 EVENTS = 1_000
 LIVENESS_SEEDS = 8
 CHANGING_SEEDS = {"safety": 10, "liveness": 3}
-FOUND = [
-    line.split()[:2]
-    for line in (Path(__file__).parent / "seeds.txt").read_text().splitlines()
-    if line[0] != "#"
-]
+SEEDS_FILE = Path(__file__).parent / "seeds.txt"
+FOUND = re.findall(r"(?m)^(?!#| )(\S+) (\S+) (\d+) (.*)\n(?: +(\S+))?", SEEDS_FILE.read_text())
+"""Workload, mode, seed, the bug, and what keeps it away."""
 
 
 @pytest.mark.parametrize("seed", range(1, SEEDS + 1))
@@ -56,10 +56,19 @@ def test_nothing_is_violated_in_a_scripted_run(script: str) -> None:
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize(("seed", "mode"), FOUND)
-def test_bugs_found_once_stay_away(seed: str, mode: str) -> None:
-    report = Run(int(seed), mode=mode.removeprefix("changing-"), has_fixed_members="-" not in mode).execute()
+@pytest.mark.parametrize("case", [Case(name, mode, int(seed)) for name, mode, seed, *_ in FOUND], ids=str)
+def test_bugs_found_once_stay_away(case: Case) -> None:
+    report = case.run()
     assert not report.failure, f"{report.failure}\n{report.where}"
+
+
+def test_each_fixed_bug_keeps_more_than_its_seed() -> None:
+    tests = Path(__file__).parents[1]
+    known = {name for *_, name in PLANTED} | {file.name for file in tests.rglob("transcripts/*.txt")}
+    for file in tests.rglob("test_*.py"):
+        known.update(re.findall(r"(?m)^def (test_\w+)", file.read_text()))
+    assert len(FOUND) == len(re.findall(r"(?m)^[^# ]", SEEDS_FILE.read_text())), "a line has another form"
+    assert [bug for *_, bug, keeper in FOUND if keeper not in known and not bug.startswith("sim: ")] == []
 
 
 def test_a_seed_always_gives_the_same_trace() -> None:

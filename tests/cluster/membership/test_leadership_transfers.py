@@ -1,5 +1,11 @@
 """The guards of a leadership transfer hold for a node that stops, too."""
 
+from dataclasses import replace
+
+import pytest
+
+from cluster.host import RESEND_MS
+from cluster.membership.leader_balancer import REBALANCE_MS, SETTLED_MS
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.envelope import Health
 from tests.cluster.test_host import Cluster
@@ -37,3 +43,44 @@ def test_after_a_failed_transfer_a_successor_needs_its_leases() -> None:
     group.raft.leadership.transferee = 0  # type: ignore[union-attr]  # as after an election timeout
     assert not transfers.begin(group, lagging)
     assert host.balancer.transfer_leadership() and group.raft.transferee == other
+
+
+def test_a_failed_hand_back_is_not_tried_again_at_once() -> None:
+    """Each attempt blocks the group for an election timeout."""
+    cluster, leader = with_leader()
+    host = cluster.hosts[leader]
+    group, now_ms = host.groups[GROUP], host.now_ms + SETTLED_MS
+    placements = list(host.roster.placements)
+    placements[GROUP] = placements[GROUP]._replace(leader=host.balancer.transfers.successors(group)[0])
+    roster, lead = replace(host.roster, placements=tuple(placements)), group.raft.leadership
+    assert lead is not None
+    attempts = []
+    for later_ms in (0, REBALANCE_MS - 1, REBALANCE_MS):
+        host.balancer.rebalance(roster, now_ms + later_ms)
+        attempts.append(bool(lead.transferee))
+        lead.transferee = 0  # as after an election timeout
+    assert attempts == [True, False, True]
+
+
+@pytest.mark.parametrize("failures", [1, 2])
+def test_a_batch_that_a_failed_transfer_kept_out_is_requested_before_it_is_overdue(failures: int) -> None:
+    """With two, the repeated batch is refused as well."""
+    cluster, leader = with_leader()
+    world, group = cluster.world, cluster.hosts[leader].groups[GROUP]
+    origin, successor = cluster.hosts[leader].balancer.transfers.successors(group)
+    lead, requests = group.raft.leadership, []
+    world.on_turn.append(
+        lambda _, turn: requests.extend(turn.envelopes[origin].expects if origin in turn.envelopes else ())
+    )
+    assert lead is not None
+    world.rules[leader, successor].cut = True  # it never hears that it may campaign
+    begun_ms, number = world.now_ms, cluster.submit(origin, GROUP)
+    for failure in range(1, failures + 1):
+        lead.transferee, lead.transfer_elapsed = successor, 0
+        world.run(until_ms=world.now_ms + 20)
+        lead.transferee = 0
+        assert number not in cluster.done.get((origin, GROUP), [])
+        while failure < failures and not requests and world.now_ms < begun_ms + RESEND_MS:
+            world.run(steps=1)
+    world.run(until_ms=begun_ms + RESEND_MS // 2)
+    assert number in cluster.done.get((origin, GROUP), [])

@@ -5,6 +5,8 @@ from collections.abc import Mapping
 import pytest
 
 from cluster.ports import LostEntry, RepairPending
+from cluster.repair.entry_repair import RETRY_MS
+from cluster.replication.envelope import RepairReply, RepairRequest
 from tests.cluster.test_host import Cluster, ListMachine
 
 GROUP = 1
@@ -157,3 +159,71 @@ def test_a_leader_steps_down_when_a_snapshot_needs_an_entry_out_of_its_reach(
     number = cluster.submit(whole, GROUP)
     world.run(until_ms=world.now_ms + 20_000)
     assert number in [reports for _, _, reports in machines[late][GROUP].reports]
+
+
+def test_the_member_that_had_the_last_copy_is_asked_first(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise each entry waits for the members that cannot help, one after the other."""
+    cluster = Damaged(monkeypatch)
+    cluster.world.start(3)
+    cluster.run(3_000)
+    waited_ms = []
+    for _ in range(2):
+        cluster.index += 1
+        cluster.damage(1, 3)
+        begun_ms = cluster.world.now_ms
+        with pytest.raises(RepairPending):
+            cluster.hosts[1].entry_data(GROUP, cluster.index)
+        while cluster.world.nodes[1].disk.has_damage:
+            cluster.run(10)
+        waited_ms.append(cluster.world.now_ms - begun_ms)
+    assert waited_ms[1] < RETRY_MS <= waited_ms[0]
+
+
+def test_a_follower_gives_a_copy_that_it_has_not_applied(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The leader that asks may be the only one who could tell it of the commit."""
+    cluster = Damaged(monkeypatch)
+    cluster.run(3_000)
+    leader = cluster.hosts[1].groups[GROUP].leader
+    follower, index = cluster.hosts[3 - leader], cluster.hosts[leader].groups[GROUP].raft.last_index + 1
+    cluster.submit(leader, GROUP)
+    while cluster.world.nodes[3 - leader].disk.view(GROUP).last_index() < index:
+        cluster.world.run(steps=1)
+    follower.repair.handlers()[RepairRequest](leader, RepairRequest(GROUP, index))
+    sent = follower.flush(cluster.world.now_ms).envelopes[leader].rare
+    (reply,) = [each for each in sent if isinstance(each, RepairReply)]
+    assert ([entry.index for entry in reply.entries], reply.is_applied) == ([index], False)
+
+
+def lagging_behind_damage() -> tuple[Cluster, int, int, int, int]:
+    """A leader that cannot read an entry, the member that has missed it, the third member, and its index."""
+    cluster = Cluster(seed=1)
+    world = cluster.world
+    world.run(until_ms=world.now_ms + 2_000)
+    (leader,) = [node for node, host in cluster.hosts.items() if host.groups[GROUP].leads]
+    late, whole = [node for node in world.nodes if node != leader]
+    world.crash(late)
+    for _ in range(NUMBERS):
+        cluster.submit(whole, GROUP)
+        world.run(until_ms=world.now_ms + 100)
+    index = cluster.machines[leader][GROUP].reports[NUMBERS // 2][0]
+    world.nodes[leader].disk.damage(GROUP, index)
+    return cluster, leader, late, whole, index
+
+
+def test_a_member_that_lags_gets_a_snapshot_in_place_of_an_entry_that_nobody_has() -> None:
+    cluster, leader, late, whole, index = lagging_behind_damage()
+    cluster.world.nodes[whole].disk.damage(GROUP, index)
+    cluster.world.start(late)
+    cluster.world.run(until_ms=cluster.world.now_ms + 10_000)
+    assert cluster.machines[late][GROUP].reports == cluster.machines[leader][GROUP].reports
+
+
+def test_a_leader_steps_down_when_its_log_needs_an_entry_out_of_its_reach() -> None:
+    """It reaches only the member that lags. The third member, which has the entry, reaches that one too."""
+    cluster, leader, late, whole, _ = lagging_behind_damage()
+    cluster.world.cut(leader, whole)
+    cluster.world.cut(whole, leader)
+    cluster.world.start(late)
+    number = cluster.submit(late, GROUP)
+    cluster.world.run(until_ms=cluster.world.now_ms + 20_000)
+    assert number in cluster.done.get((late, GROUP), [])

@@ -127,3 +127,17 @@ def test_every_loopback_user_is_kept_to_this_host() -> None:
     assert m.ConnectionOpenOk() in near.take_methods()
     guest = broker.connect(loopback=False).login()
     assert m.ConnectionOpenOk() in guest.take_methods()
+
+
+def test_a_passive_declare_does_not_find_a_queue_that_was_deleted_elsewhere() -> None:
+    broker = Loopback()
+    client = broker.connect().login().open()
+    client.call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
+    record = broker.metadata.topology.queue("/", "q")
+    assert record is not None
+    broker.held[0] = None
+    broker.submit_elsewhere(0, changes.delete_queue(0, record.uid))  # committed; not applied here yet
+    client.send(1, m.QueueDeclare(queue="q", passive=True))
+    del broker.held[0]
+    broker.run()
+    assert [(type(each), each.reply_code) for each in client.take_methods()] == [(m.ChannelClose, 404)]

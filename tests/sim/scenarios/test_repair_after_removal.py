@@ -1,0 +1,25 @@
+"""A damaged entry of the metadata hides the later ones from its node, also those that change the members."""
+
+from cluster.types import METADATA_GROUP
+from tests.sim.cluster import SimCluster
+from tests.sim.limits import Limits
+from tests.sim.scenarios.test_partitions import client_of, declare, wait
+
+
+def test_node_does_not_wait_for_the_copy_of_a_member_whose_removal_lies_behind_the_entry():
+    cluster = SimCluster(1, 5, shards=1, limits=Limits(dead_node_ms=2_000))
+    wait(cluster, 1_500)
+    group = cluster.cores[2].host.groups[METADATA_GROUP]
+    group.compactor.hold("test", group.applied)  # so that it replays the entry after its restart
+    declare(cluster, client_of(cluster, 1), "q", durable=True)
+    index = cluster.cores[1].host.groups[METADATA_GROUP].applied
+    wait(cluster, 1_000)
+    cluster.crash(5)
+    cluster.crash(2)
+    for sim in cluster.world.nodes.values():
+        sim.disk.damage(METADATA_GROUP, index)
+    given_up = []
+    cluster.world.on_damage = lambda sim: given_up.append((sim.id, 5 in cluster.roster.members))
+    cluster.world.start(2)
+    wait(cluster, 12_000)
+    assert given_up == [(2, False)]
