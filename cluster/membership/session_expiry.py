@@ -13,6 +13,7 @@ from cluster.types import METADATA_GROUP
 
 VOUCHED_GRACES = 2
 """A node that others still reach gets so many grace periods. By then the lead has moved, or it has no clients."""
+STALLED = "it is stalled"
 
 
 class SessionExpiry:
@@ -28,12 +29,16 @@ class SessionExpiry:
         self._links = links
         self._detector = detector
         self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
+        # (group, node) -> own term in which the sessions of a node that is still stalled were ended.
+        self._stalled: dict[tuple[int, int], int] = {}
         # Group -> last term in which this node has led it, and since when.
         self._led: dict[int, tuple[int, int]] = {}
 
     def end_origins(self, roster: Roster, now_ms: int) -> list[tuple[int, int, str]]:
         """As a leader, propose to end the streams of dead processes. Returns (group, node, reason) of each."""
         ended: list[tuple[int, int, str]] = []
+        reports = self._detector.reports_health
+        self._stalled = {key: term for key, term in self._stalled.items() if reports(key[1], Health.STALLED)}
         for group in self._groups.values():
             if not group.leads:
                 continue
@@ -45,11 +50,16 @@ class SessionExpiry:
                     reason = self._death_reason(node, epoch >> EPOCH_SHIFT, now_ms, led_ms)
                 else:
                     reason = "it has left the cluster" if roster.has_removed(node) else ""
-                if not reason:
+                # A stalled node may begin one epoch after the other, but has no clients in them.
+                if not reason or (
+                    reason == STALLED and self._stalled.get((group.id, node)) == group.raft.term
+                ):
                     continue
                 mark = (epoch, group.raft.term)
                 if self._proposed.get((group.id, node)) != mark and group.propose_gone(node, epoch):
                     self._proposed[(group.id, node)] = mark
+                    if reason == STALLED:
+                        self._stalled[group.id, node] = group.raft.term
                     ended.append((group.id, node, reason))
         return ended
 
@@ -81,7 +91,7 @@ class SessionExpiry:
             return "it has restarted"
         if self._detector.reports_health(node, Health.STALLED):
             # It has closed its clients, but may be unable to say so: its stream waits for its own replica.
-            return "it is stalled"
+            return STALLED
         is_refusing = peer.ended and boot == peer.boot
         silent_ms = now_ms - peer.heard_ms
         if not is_refusing and silent_ms <= grace_ms:

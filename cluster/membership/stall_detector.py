@@ -26,6 +26,9 @@ DEGRADED_MS = 2_000
 """An outlier gives up its leaderships when it has been late for so long."""
 RECOVERY_MS = 5_000
 """A state ends after so long without lateness. Reports name the longest delay for as long."""
+RECOVERY_MS_MAX = 80_000
+"""A state that comes back within this time lasts twice as long as before, up to this. Otherwise a node that is slow
+only under load would get its load back, and lose it again, every few seconds."""
 PROBE_MS = 500
 """While a disk is in doubt, an idle node writes so often."""
 BUSY_SHARE = 4
@@ -37,17 +40,24 @@ class _Bucket:
     """A leaky bucket of late time: on when it is full, and off when it is empty."""
 
     size_ms: int
-    level_ms: int = 0
+    level_ms: float = 0
     is_on: bool = False
+    recovery_ms: int = RECOVERY_MS
+    off_ms: int = RECOVERY_MS_MAX
 
     def fill(self, step_ms: int) -> None:
         """One pause does not fill it, however long: that may be the migration of a virtual machine."""
         self.level_ms = min(self.size_ms, self.level_ms + min(step_ms, self.size_ms * 3 // 5))
-        self.is_on = self.is_on or self.level_ms == self.size_ms
+        if self.level_ms == self.size_ms and not self.is_on:
+            is_relapse = self.off_ms < RECOVERY_MS_MAX
+            self.recovery_ms = min(2 * self.recovery_ms, RECOVERY_MS_MAX) if is_relapse else RECOVERY_MS
+            self.is_on, self.off_ms = True, 0
 
     def leak(self, step_ms: int) -> None:
-        self.level_ms = max(0, self.level_ms - step_ms * self.size_ms // RECOVERY_MS)
+        leaked_ms = step_ms * self.size_ms / (self.recovery_ms if self.is_on else RECOVERY_MS)
+        self.level_ms = max(0, self.level_ms - leaked_ms)
         self.is_on = self.is_on and self.level_ms > 0
+        self.off_ms = 0 if self.is_on else self.off_ms + step_ms
 
 
 class _Delay:

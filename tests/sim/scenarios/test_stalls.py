@@ -158,6 +158,33 @@ def test_slow_disk_costs_its_leaderships_but_no_client() -> None:
     watched.run_until(lambda: sick in leaders(cluster))
 
 
+def test_node_that_relapses_stays_aside_for_longer() -> None:
+    watched = watch(3)
+    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    world, stalls, recoveries_ms = cluster.world, cluster.cores[sick].host.stalls, []
+    for _ in range(2):
+        world.stall_disk(sick)
+        publish(cluster, clients[sick], "q", ms=3_000)
+        assert Health.DEGRADED in stalls.health
+        world.stall_disk(sick, is_stalled=False)
+        begun_ms = world.now_ms
+        watched.run_until(lambda: not stalls.health)
+        recoveries_ms.append(world.now_ms - begun_ms)
+    assert [ms // 5_000 for ms in recoveries_ms] == [1, 2]
+
+
+def test_sessions_of_a_stalled_node_end_once_in_each_group() -> None:
+    """Its gateway needs no disk, and begins a new epoch at once."""
+    watched = watch(4)
+    cluster, ended = watched.cluster, []
+    sick = cluster.gateways(1)[0]
+    cluster.world.on_turn.append(lambda _, turn: ended.extend(turn.expired_sessions))
+    cluster.world.stall_disk(sick)
+    declare(cluster, client_of(cluster, sick % 4 + 1), "q", durable=True)
+    watched.run(10_000)
+    assert ended.count((1, sick, "it is stalled")) == 1
+
+
 @pytest.mark.parametrize(("nodes", "slow"), [(1, 1), (3, 2), (3, 3), pytest.param(5, 5, marks=LONG)])
 @pytest.mark.parametrize("sync_ms", [(400, 1_500), None])
 def test_nothing_flaps_if_no_majority_is_quicker(
