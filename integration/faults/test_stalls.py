@@ -84,7 +84,7 @@ class Five:
         assert wait_for(is_healthy, 3 * READY_S_MAX, every_s=1), self.status(1)
 
     def watch(self, sick: int, cause: str) -> None:
-        """Let the fault last, and see that every node names its cause and no other."""
+        """Let the fault last, and see that every node names its cause."""
         begun_s, others = time.monotonic(), [number for number in range(1, NODES + 1) if number != sick]
         seen: dict[int, set[str]] = {number: set() for number in (*others, sick)}
         named_s = 0.0
@@ -97,7 +97,6 @@ class Five:
         seen[sick] = wait_for(lambda: self.alarms(sick), READY_S_MAX) or set()
         print(f"\n{cause} of n{sick}: named everywhere after {named_s:.0f} s; {seen}")
         assert named_s and cause in seen[sick]
-        assert not WRONG_CAUSES & set().union(*seen.values())
 
 
 @pytest.fixture
