@@ -1,21 +1,23 @@
 """The table of client protocols: the ports of each, and how a socket of such a port gets its session.
 
 A node serves no protocol that is missing here, and each one here must pass the contract suite (tests/contract/).
+
+The command line and the supervisor need only the ports, and must load without a node's compiled dependencies. So each
+factory imports its protocol itself.
 """
 
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node import __version__
 from node.config.addresses import Address
 from node.config.settings import Config
-from node.core import NodeCore
-from node.net.client_socket import SessionFactory
-from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.session.session import AmqpSession
-from node.protocols.mqtt.session.session import MqttSession
+
+if TYPE_CHECKING:
+    from node.core import NodeCore
+    from node.net.client_socket import SessionFactory
 
 
 class ClientPort(NamedTuple):
@@ -32,11 +34,14 @@ class ClientProtocol(NamedTuple):
 
     name: str
     ports: tuple[ClientPort, ...]
-    sessions: Callable[[Config, NodeCore, ClientPort], SessionFactory]
+    sessions: "Callable[[Config, NodeCore, ClientPort], SessionFactory]"
 
 
-def amqp_sessions(config: Config, *, takes_passwords: bool = True) -> SessionFactory:
+def amqp_sessions(config: Config, *, takes_passwords: bool = True) -> "SessionFactory":
     """Also for the internal clients of the HTTP API, which have no port, and pass on their caller's password."""
+    from node.protocols.amqp091.connection.handshake import AmqpOptions  # noqa: PLC0415
+    from node.protocols.amqp091.session.session import AmqpSession  # noqa: PLC0415
+
     options = AmqpOptions(
         information=f"Warren {__version__}",
         cluster_name=config.cluster_name,
@@ -49,6 +54,12 @@ def amqp_sessions(config: Config, *, takes_passwords: bool = True) -> SessionFac
         mechanisms=AmqpOptions().mechanisms if takes_passwords else (),
     )
     return partial(AmqpSession, options=options)
+
+
+def _mqtt_sessions(_config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
+    from node.protocols.mqtt.session.session import MqttSession  # noqa: PLC0415
+
+    return partial(MqttSession, service=core.mqtt, is_websocket=port.is_websocket)
 
 
 PROTOCOLS: Final = {
@@ -65,7 +76,7 @@ PROTOCOLS: Final = {
             ClientPort("web_mqtt", "http/web-mqtt", is_websocket=True),
             ClientPort("web_mqtts", "https/web-mqtt", is_websocket=True, has_tls=True),
         ),
-        lambda _config, core, port: partial(MqttSession, service=core.mqtt, is_websocket=port.is_websocket),
+        _mqtt_sessions,
     ),
 }
 """By the name of its package in node/protocols/."""
@@ -75,7 +86,7 @@ def protocol_of(port: ClientPort) -> ClientProtocol:
     return next(protocol for protocol in PROTOCOLS.values() if port in protocol.ports)
 
 
-def sessions_of(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
+def sessions_of(config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
     return protocol_of(port).sessions(config, core, port)
 
 
