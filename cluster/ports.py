@@ -137,7 +137,7 @@ class LogStore(Protocol):
         """Indexes of all rows at or below `index`, ascending. A restart compares them with the live entries."""
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
-        """The rows of a group's checkpoint, in key order."""
+        """The rows of a group's checkpoint, in key order. Take all of them before the next write."""
 
     def rows_after(self, group: int, key: bytes, bytes_max: int) -> list[tuple[bytes, bytes]]:
         """The next of these rows after `key`, about `bytes_max` of them; none only at the end. Raises DamagedRow."""

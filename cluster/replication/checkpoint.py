@@ -1,5 +1,7 @@
 """The rows of a group's checkpoint: its origin streams, its state machine, its roster, and the hash of its log."""
 
+from collections import deque
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from cluster.replication.checksums import RollingHash
@@ -34,12 +36,24 @@ def changed_rows(state: GroupState) -> list[Row]:
     return rows
 
 
-def restore(rows: list[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
+def restore(rows: Iterable[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
+    """The rows of the machine are not kept here, so each is freed once the machine has decoded it."""
     cut = len(ORIGIN_ROWS)
-    state.origins.restore([(k[cut:], v) for k, v in rows if k.startswith(ORIGIN_ROWS)])
-    state.machine.restore([(k[cut:], v) for k, v in rows if k.startswith(MACHINE_ROWS)])
-    state.register.restore([v for k, v in rows if k == ROSTER_ROW])
-    state.rolling_hash.restore([v for k, v in rows if k == ROLLING_HASH_ROW], applied)
+    others: list[tuple[bytes, bytes]] = []
+
+    def of_machine() -> Iterator[tuple[bytes, bytes]]:
+        for key, value in rows:
+            if key.startswith(MACHINE_ROWS):
+                yield key[cut:], value
+            else:
+                others.append((key, value))
+
+    machine_rows = of_machine()
+    state.machine.restore(machine_rows)
+    deque(machine_rows, maxlen=0)  # a machine need not read all
+    state.origins.restore([(k[cut:], v) for k, v in others if k.startswith(ORIGIN_ROWS)])
+    state.register.restore([v for k, v in others if k == ROSTER_ROW])
+    state.rolling_hash.restore([v for k, v in others if k == ROLLING_HASH_ROW], applied)
 
 
 def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:

@@ -68,8 +68,7 @@ class Compactor:
 
     def restore(self, meta: SnapshotMeta) -> None:
         """Load the state from the checkpoint in the store, and find the rows that were not trimmed yet."""
-        rows = list(self._store.rows(self._group))
-        checkpoint.restore(rows, meta.index, self._state)
+        checkpoint.restore(self._store.rows(self._group), meta.index, self._state)
         self.checkpoint = self._compactable = meta
         live = self._machine.live()
         stored = self._store.stored_below(self._group, self._first_index() - 1)

@@ -24,6 +24,9 @@ from node.storage.errors import CorruptRow, damaged
 from node.storage.journal.record import Journaled, RowLocation
 from node.storage.lmdb import schema
 
+PAGE_BYTES = 1 << 20
+"""A node that starts has no room for all rows of a group beside the state that it makes of them."""
+
 RowKey = TypeVar("RowKey")
 Value = TypeVar("Value")
 Overlay = dict[int, tuple[int, Entry | RowLocation]]
@@ -198,8 +201,11 @@ class GroupLog:
         return (stored for stored, _ in groupby(heapq.merge(in_log, beside, unflushed)))
 
     def rows(self) -> Iterator[tuple[bytes, bytes]]:
-        """The snapshot rows in key order, as of this call. Raises CorruptRow."""
-        return iter(self.rows_after(None, sys.maxsize))
+        """The snapshot rows in key order, read a page at a time. Take all before the next write. Raises CorruptRow."""
+        key = None
+        while page := self.rows_after(key, PAGE_BYTES):
+            key = page[-1][0]
+            yield from page
 
     def rows_after(self, key: bytes | None, bytes_max: int) -> list[tuple[bytes, bytes]]:
         """A page of `rows`, after `key` or from the first. It is empty only at the end. Raises CorruptRow."""

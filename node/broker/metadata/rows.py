@@ -281,7 +281,8 @@ def _encode(key: int, entity: Any) -> bytes:
 def decode_rows(rows: Iterable[tuple[bytes, bytes]]) -> list[tuple[RowKind, int, list[Any]]]:
     """Decode rows as (kind, uid, fields). The header comes first, and each row comes after those that it needs."""
     decoded = []
-    for key, value in sorted(rows):
+    for key, value in rows:
         kind = RowKind(key[0])
         decoded.append((kind, int.from_bytes(key[1:], "big"), unpack_fields(FIELDS[kind], value, 0)))
+    decoded.sort(key=lambda row: row[:2])
     return decoded

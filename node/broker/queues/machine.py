@@ -240,9 +240,9 @@ class QueueMachine:
         Raises:
             ValueError: a row is of another version, or not of a queue machine.
         """
-        (stored, saved_overflows), old = overflows.split(rows), self._engine
+        stored, mqtt = mqtt_rows.split(rows)  # first: a list of all rows would keep the large ones in memory
+        (stored, saved_overflows), old = overflows.split(stored), self._engine
         stored, marks = moves.split(stored)
-        stored, mqtt = mqtt_rows.split(stored)
         engine = Engine(
             old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.BLOCKS)
         )

@@ -187,7 +187,11 @@ def _encode_rows(rows: Iterable[SnapshotRow], meta: list[bytes]) -> None:
     rows = list(rows)
     meta.append(_LENGTH.pack(len(rows)))
     for key, value in rows:
-        meta += (_blob(key), _LENGTH.pack(NO_VALUE)) if value is None else (_blob(key), _blob(value))
+        meta += (
+            (_blob(key), _LENGTH.pack(NO_VALUE))
+            if value is None
+            else (_blob(key), _LENGTH.pack(len(value)), value)
+        )
 
 
 def _blob(data: bytes) -> bytes:

@@ -18,6 +18,7 @@ from node.broker.queues.mqtt.wills import Client, DueWill, Request
 
 _PREFIX = b"T"
 _COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (_PREFIX + bytes((section,)) for section in range(5))
+_SORTED_BYTES_MAX = 256
 _SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
 
 
@@ -67,7 +68,9 @@ def split(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[tuple[bytes, bytes]
             own.append(row)
         else:
             others.append(row)
-    for key, value in sorted(own, key=_restore_order):
+    own.sort(key=_restore_order, reverse=True)
+    while own:  # each row is freed as it is decoded
+        key, value = own.pop()
         reader = FieldReader(value)
         _READERS[key[:2]](state, FieldReader(key, 2), reader)
         reader.finish()
@@ -79,7 +82,9 @@ def split(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[tuple[bytes, bytes]
 def _restore_order(row: tuple[bytes, bytes]) -> bytes:
     """By key, but retained messages by topic: a wide level of the tree is much faster to build in order."""
     key, value = row
-    return key[: 2 + U64.size] + FieldReader(value).blob() if key[:2] == _RETAINED else key
+    return (
+        key[: 2 + U64.size] + FieldReader(value).blob()[:_SORTED_BYTES_MAX] if key[:2] == _RETAINED else key
+    )
 
 
 def _counters(state: MqttState) -> bytes | None:
