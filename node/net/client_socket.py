@@ -77,7 +77,7 @@ class ClientSocket(asyncio.Protocol):
         self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
         self._read_bytes = 0
         self._read_s = 0.0
-        self._pause_timer: asyncio.TimerHandle | None = None  # see `_pause_for`
+        self._pause_timer: asyncio.TimerHandle | None = None  # see `pause_for`
         start = (asyncio.get_running_loop().time(), 0)
         self._received, self._sent = ByteCounter(start), ByteCounter(start)
         self._close_timer: asyncio.TimerHandle | None = None  # runs until the client closes its side, too
@@ -127,7 +127,7 @@ class ClientSocket(asyncio.Protocol):
         self._read_bytes += len(data)
         self._read_s += spent_s
         if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
-            self._pause_for(spent_s if spent_s >= READ_S_MAX else 0.0)
+            self.pause_for(spent_s if spent_s >= READ_S_MAX else 0.0)
 
     def socket_stats(self) -> Row | None:
         """The socket's stats under RabbitMQ's field names; None: it is closed, or the client is this node."""
@@ -157,7 +157,7 @@ class ClientSocket(asyncio.Protocol):
             "ssl_cipher": tls.cipher()[0] if tls else None,
         }
 
-    def _pause_for(self, pause_s: float) -> None:
+    def pause_for(self, pause_s: float) -> None:
         """Stop reading for a time, or until the next turn. Otherwise uvloop would read up to 32 times in a row."""
         self._read_bytes, self._read_s = 0, 0.0
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():

@@ -9,7 +9,7 @@ from typing import assert_never
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.config.addresses import Network
 from node.net.acceptor import Acceptor
-from node.net.client_socket import ClientSocket, SessionFactory
+from node.net.client_socket import READ_BYTES_MAX, ClientSocket, SessionFactory
 from node.net.proxy_protocol import Proxies
 from node.net.tls.transport import ProtocolFactory
 from node.session.client import Row
@@ -31,6 +31,8 @@ from node.session.ports import (
 
 logger = logging.getLogger(__name__)
 
+OVERFULL_PAUSE_S = 0.05
+"""A node over its bound reads `READ_BYTES_MAX` of all clients together in this time."""
 MOVED = "queue %r in vhost %r has moved from shard %d to shard %d"
 NOT_MOVED = (
     "queue %r in vhost %r stays in shard %d and does not move to shard %d: it did not drain in time, a transaction "
@@ -69,6 +71,7 @@ class Listener:
         self._failed_logins = FailedLoginLog()
         self._behind: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._count = 0
+        self._read_bytes = 0  # since the last look at the node's bound
         self._rejections = RejectionLog("clients")
         self._refusals = RejectionLog("requests")
         self._acceptor = Acceptor(self._rejections)
@@ -130,7 +133,20 @@ class Listener:
             self._frontend.receive(conn, data)
         except Exception as error:  # noqa: BLE001 - the event loop would close the connection without an error frame
             self._frontend.failed_at(conn, error)
+        self._read_bytes += len(data)
+        if self._read_bytes >= READ_BYTES_MAX:
+            self._read_bytes = 0
+            if self._frontend.is_overfull:
+                self._pause_all(conn)
         self._notice()
+
+    def _pause_all(self, last_read: int) -> None:
+        """Back-pressure stops a publisher only after a read, and one read of each of thousands is more than a node has.
+
+        The sockets resume in the order of their pauses, so those after `last_read` are read first.
+        """
+        for client in sorted(self._sockets.values(), key=lambda client: client.conn <= last_read):
+            client.pause_for(OVERFULL_PAUSE_S)
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:
         return self._frontend.answer_ping(conn, data)

@@ -310,9 +310,9 @@ class Frontend:
         return self._context.options.budget_bytes_max
 
     @property
-    def is_low_on_memory(self) -> bool:
-        """Whether some node of the cluster has a memory alarm."""
-        return self._context.pressure.is_low_on_memory
+    def is_overfull(self) -> bool:
+        """Whether more waits for the groups than the node's bound allows."""
+        return self._context.pressure.pending_bytes > self._context.options.node_bytes_max
 
     @property
     def unread_bytes(self) -> int:

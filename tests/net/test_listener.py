@@ -33,6 +33,7 @@ class Recorder:
         self.calls: list[tuple[object, ...]] = []
         self.received = bytearray()
         self.unread_bytes: list[int] = []
+        self.is_overfull = False
 
     def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, **_socket: object) -> None:
         self.calls.append(("connect", conn, peer.rpartition(":")[0], loopback))
@@ -319,6 +320,25 @@ async def _flooding_client_yields_to_the_loop() -> None:
     assert (received, most < READ_BYTES_MAX + read_max) == (size, True)
 
 
+async def _overfull_node_stops_reading_all_sockets() -> None:
+    """Also those that have sent nothing yet, and within the same pass of the loop."""
+    server = Server()
+    server.frontend.is_overfull = True
+    await server.listener.start([server.socket])
+    with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
+        patch.setattr("node.net.listener.READ_BYTES_MAX", 10)
+        patch.setattr("node.net.listener.OVERFULL_PAUSE_S", 3600)
+        clients = [
+            stack.enter_context(socket.create_connection(("127.0.0.1", server.port))) for _ in range(3)
+        ]
+        await server.until(lambda: len(server.frontend.calls) == 3)
+        for client in clients:
+            client.sendall(bytes(10))
+        await server.until(lambda: bool(server.frontend.received))
+        assert len(server.frontend.received) == 10
+        server.listener.close()
+
+
 async def _ended_connections_leave_nothing() -> None:
     """Not even for as long as a client may take to close: that would be 5 s of connections."""
     server = Server()
@@ -361,6 +381,7 @@ SCENARIOS = [
     _abort_closes_a_client_that_does_not_read,
     _paused_reading_holds_bytes_back,
     _flooding_client_yields_to_the_loop,
+    _overfull_node_stops_reading_all_sockets,
     _connections_are_bounded,
     _reserve_is_kept_from_clients,
     _client_waits_while_the_system_cannot_accept_it,
