@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 BUCKET_MS: Final = 50
 """The time of a timer is rounded up to a multiple of this, because a node does not tick more often."""
+EMPTY_BUCKETS_MAX: Final = 1_000
 
 
 class TimerTarget(Protocol):
@@ -30,12 +31,13 @@ class TimerTarget(Protocol):
 
 
 class Timers:
-    __slots__ = ("_buckets", "_node", "_times")
+    __slots__ = ("_buckets", "_dropped", "_node", "_times")
 
     def __init__(self, node: "NodePort") -> None:
         self._node = node
         self._buckets: dict[int, dict[TimerTarget, None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times
+        self._dropped = 0  # timers since the empty buckets were dropped
 
     def at(self, due_ms: int, target: TimerTarget) -> None:
         """Fire the target's timer at `due_ms`, unless it is set to fire earlier."""
@@ -58,6 +60,14 @@ class Timers:
         if target.timer_due_ms != NEVER_MS:
             del self._buckets[target.timer_due_ms][target]
             target.timer_due_ms = NEVER_MS
+            self._dropped += 1
+            if self._dropped > len(self._buckets) // 2 + EMPTY_BUCKETS_MAX:
+                self._drop_empty_buckets()
+
+    def _drop_empty_buckets(self) -> None:
+        """A keep alive may last 18 hours, and each client that has left would hold its bucket for as long."""
+        self._buckets = {due_ms: bucket for due_ms, bucket in self._buckets.items() if bucket}
+        self._times[:], self._dropped = sorted(self._buckets), 0
 
     def tick(self) -> None:
         now_ms, times = self._node.now_ms(), self._times

@@ -4,7 +4,8 @@ import sys
 from types import FrameType
 
 from node.limits import HANDSHAKE_TIMEOUT_MS, NEVER_MS
-from node.session.timers import BUCKET_MS, Timers
+from node.session.timers import BUCKET_MS, EMPTY_BUCKETS_MAX, Timers
+from tests.leftovers import held_by
 from tests.session.loopback import Loopback
 from tests.session.ready import watched
 
@@ -41,6 +42,18 @@ def test_timer_keeps_the_earliest_of_its_times() -> None:
         timers.at(due_ms, bell)
     _pass(broker, timers, 3000)
     assert bell.fired_ms == [1300]
+
+
+def test_dropped_timers_of_a_far_future_take_no_memory() -> None:
+    broker, bell, passing = Loopback(), Bell(), Bell()
+    timers = Timers(broker)
+    timers.at(1500, bell)
+    for number in range(10 * EMPTY_BUCKETS_MAX):
+        timers.at(60_000_000 + number * BUCKET_MS, passing)
+        timers.drop(passing)
+    assert held_by(timers, beside=broker) < 7 * EMPTY_BUCKETS_MAX
+    _pass(broker, timers, 2000)
+    assert bell.fired_ms == [1500]
 
 
 def test_dropped_timer_does_not_ring() -> None:

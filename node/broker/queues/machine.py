@@ -420,5 +420,6 @@ class QueueMachine:
         return counts
 
     def source_uids(self) -> list[int]:
-        """The uids of all queues that have sent dead letters to queues of this group."""
-        return list(self._engine.targets)
+        """The uids of all queues that have sent dead letters to queues of this group, or numbered messages."""
+        inbox = self._engine.inbox
+        return list(dict.fromkeys([*self._engine.targets, *(inbox.sources if inbox is not None else ())]))

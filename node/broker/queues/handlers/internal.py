@@ -31,6 +31,8 @@ def drop_all_sources(engine: Engine, _meta: Meta, _data: bytes, _body: int, _end
 
 
 def _drop_source(engine: Engine, uid: int) -> None:
+    if engine.inbox is not None:
+        engine.inbox.sources.pop(uid, None)
     for target in engine.targets.pop(uid, {}):
         queue = engine.queues[target]
         del queue.sources[uid]

@@ -7,6 +7,9 @@ from typing import Generic, TypeVar
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.timers import STALE_TIMERS_MAX
 
+STALE_SIZE_MAX = 1 << 20
+"""A topic may have 64 KiB, and each replaced message leaves its own copy in the heap."""
+
 K = TypeVar("K", int, tuple[int, str])
 
 
@@ -16,18 +19,21 @@ class Deadlines(Generic[K]):
     All other items are stale. Replicas differ in those, so they never count as due.
     """
 
-    __slots__ = ("_due_of", "_heap")
+    __slots__ = ("_due_of", "_heap", "_size")
 
     def __init__(self, due_of: Callable[[K], int]) -> None:
         self._due_of: Callable[[K], int] = due_of
         self._heap: list[tuple[int, K]] = []
+        self._size = 0  # of the keys that were added since the last trim
 
     @property
     def next_ts(self) -> int:
         """It may be too early. `TIME_MAX`: no timer is set."""
         return self._heap[0][0] if self._heap else TIME_MAX
 
-    def add(self, due_ts: int, key: K) -> None:
+    def add(self, due_ts: int, key: K, size: int = 0) -> None:
+        """`size` is that of a key that may be long."""
+        self._size += size
         heappush(self._heap, (due_ts, key))
 
     def has_due(self, now: int) -> bool:
@@ -42,7 +48,8 @@ class Deadlines(Generic[K]):
         """Return the next key that is due. The caller must end its timer, or set a later one."""
         return heappop(self._heap)[1] if self.has_due(now) else None
 
-    def trim(self, live_count: int) -> None:
-        """Drop the stale items if they may be the majority. At most `live_count` keys have a timer."""
-        if len(self._heap) > 2 * live_count + STALE_TIMERS_MAX:
+    def trim(self, live_count: int, live_size: int = 0) -> None:
+        """Drop the stale items if they may be the majority. At most `live_count` keys of `live_size` have a timer."""
+        if len(self._heap) > 2 * live_count + STALE_TIMERS_MAX or self._size > live_size + STALE_SIZE_MAX:
+            self._size = 0
             self._heap = sorted({item for item in self._heap if self._due_of(item[1]) == item[0]})

@@ -64,7 +64,7 @@ class RetainedStore:
         topics.tree.put(topic, message)
         self._account(vhost, topic, message, 1)
         if message.expires_ms:
-            self.deadlines.add(message.expires_ms, (vhost, topic))
+            self.deadlines.add(message.expires_ms, (vhost, topic), len(topic))
 
     def delete(self, vhost: int, topic: str) -> None:
         topics = self.by_vhost.get(vhost)

@@ -49,7 +49,7 @@ class MqttState:
     def refresh(self, now: int) -> None:
         sessions, retained = self.sessions, self.retained
         sessions.deadlines.trim(len(sessions.by_uid))
-        retained.deadlines.trim(retained.count)
+        retained.deadlines.trim(retained.count, retained.size_bytes)
         self.is_unfinished = sessions.deadlines.has_due(now) or retained.deadlines.has_due(now)
         self.due_ts = min(sessions.deadlines.next_ts, retained.deadlines.next_ts)
         self.has_leader_tasks = self.is_unfinished or bool(self.wills.due)

@@ -77,6 +77,13 @@ def test_timers_of_replaced_messages_do_not_pile_up(monkeypatch: pytest.MonkeyPa
     assert shard.machine.due_ts == shard.now_ms + 19
 
 
+def test_timers_of_replaced_messages_with_long_topics_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(deadlines, "STALE_SIZE_MAX", 5_000)
+    shard = Shard()
+    store(shard, *[Retained("a" * 1_000, b"a", shard.now_ms + ms) for ms in range(1, 20)])
+    assert shard.machine.due_ts == shard.now_ms + 19
+
+
 def test_will_is_stored_once_until_a_recovery() -> None:
     shard = Shard()
     store(shard, Retained("a", b"will"), source=3, number=4)

@@ -3,6 +3,7 @@
 import gc
 from collections import Counter
 
+from cluster.types import transient_group_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
@@ -43,3 +44,15 @@ def test_ended_sessions_leave_no_cycles() -> None:
         gc.garbage.clear()
         gc.enable()
     assert not left
+
+
+def test_inbox_forgets_the_numbers_of_an_ended_session() -> None:
+    fleet = Fleet(1)
+    watcher, kept = fleet.subscriber("t", 0), fleet.kept("k", properties={"session_expiry": 1})
+    kept.publish("t", qos=2)
+    inbox = fleet.cores[1].queues[transient_group_of(1)]
+    fleet.wait(2_000)
+    assert (len(watcher.messages()), len(inbox.source_uids())) == (1, 1)
+    kept.drop()
+    fleet.wait(4_000)
+    assert inbox.source_uids() == []
