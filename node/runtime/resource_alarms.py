@@ -1,14 +1,14 @@
 """The disk and memory alarms of a node, and how it frees disk space while any node is low on it."""
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster.host import Host
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from node.config.settings import Config
 from node.control.alarms import blocking_shortages
+from node.core import NodeCore
 from node.storage.environment import Environment
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
@@ -21,24 +21,14 @@ POLL_S = 0.25
 class ResourceAlarms:
     """Blocks publishers early enough that consuming and deleting, which write too, still work.
 
-    Args:
-        report_memory: gets the free bytes and the size of a reserve after each measurement.
-
     Attributes:
         disk, memory: the text of the alarm; None while it is off.
     """
 
-    def __init__(
-        self,
-        config: Config,
-        host: Host,
-        environment: Environment,
-        writer: Writer,
-        report_memory: Callable[[int, int], None],
-    ) -> None:
-        self._report_memory = report_memory
+    def __init__(self, config: Config, core: NodeCore, environment: Environment, writer: Writer) -> None:
+        self._memory_reports = core.memory_reports
         self._free_bytes_min = config.disk_free_bytes_min
-        self._host = host
+        self._host = core.host
         self._environment = environment
         self._writer = writer
         self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
@@ -62,7 +52,7 @@ class ResourceAlarms:
             )
             self._measuring.add_done_callback(self._on_measured)
         self.memory = self._memory_alarm.poll()
-        self._report_memory(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
+        self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
         self._report_shortage()
         self._timer = loop.call_later(POLL_S, self._poll)
 
