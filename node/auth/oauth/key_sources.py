@@ -9,6 +9,7 @@ from typing import Final, Protocol
 import aiohttp
 
 from node.auth.oauth.keys import Key, KeysError, read_keys
+from node.auth.oauth.proxy import proxy_for
 from node.config.pem import as_file, clean_pem, read_pem
 from node.config.textfile import TextError
 
@@ -130,9 +131,16 @@ async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
 
 
 async def _request(session: aiohttp.ClientSession, url: str) -> bytes:
+    where = url
     try:
+        if proxy := proxy_for(url):
+            where = f"{url} through the proxy {proxy.url}"
         async with session.get(
-            url, allow_redirects=False, headers={"Accept-Encoding": "identity"}
+            url,
+            allow_redirects=False,
+            headers={"Accept-Encoding": "identity"},
+            proxy=proxy.url if proxy else None,
+            proxy_headers=proxy.headers if proxy else None,
         ) as response:
             if response.status != 200:
                 kind = _TransientError if response.status in _TRANSIENT_STATUSES else KeysError
@@ -142,9 +150,9 @@ async def _request(session: aiohttp.ClientSession, url: str) -> bytes:
             except asyncio.IncompleteReadError as at_eof:
                 return at_eof.partial
     except (aiohttp.ClientSSLError, ValueError) as error:  # ValueError: it cannot be an address
-        raise KeysError(f"cannot fetch {url}: {error}") from None
+        raise KeysError(f"cannot fetch {where}: {error}") from None
     except (aiohttp.ClientError, OSError) as error:
-        raise _TransientError(f"cannot fetch {url}: {error}") from None
+        raise _TransientError(f"cannot fetch {where}: {error}") from None
 
 
 def _read(data: bytes, where: str) -> list[Key]:
