@@ -23,8 +23,8 @@ from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
-STALLED_MS_MAX = 120_000
-"""A backup ends if its client reads nothing for this long."""
+STALLED_MS_MAX = 900_000
+"""A backup ends if its client reads nothing for this long. The client may be waiting out an outage of its target."""
 HERE = "this node"
 
 

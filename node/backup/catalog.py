@@ -1,12 +1,15 @@
 """The backups in one target: which there are, which one a user means, and which files none of them needs."""
 
-from collections import Counter
+import contextlib
+from collections.abc import Set
+from typing import NamedTuple
 
-from node.backup.errors import BackupError, Damaged
+from node.backup.errors import BackupError, Damaged, Retained
 from node.backup.manifest import (
     MANIFEST_NAME,
     PART_NAME,
     Manifest,
+    NewerFormat,
     decode,
     manifest_name,
     number_of,
@@ -30,7 +33,7 @@ class Catalog:
         self.target = target
         self.files = target.files()
         manifests = (found[1] for found in map(MANIFEST_NAME.fullmatch, self.files) if found)
-        self.ids = sorted(manifests, key=number_of)
+        self.ids = sorted(sorted(manifests), key=number_of)
         newest = number_of(self.ids[-1]) if self.ids else 0
         begun = {found[1] for found in map(PART_NAME.fullmatch, self.files) if found}
         self.unfinished = sorted((each for each in begun if number_of(each) > newest), key=number_of)
@@ -57,49 +60,77 @@ class Catalog:
             raise BackupError(f"there is no backup {wanted!r} in {self.target}: see warren backup list")
         return wanted
 
+    def rivals(self) -> list[Manifest]:
+        """The backups that `latest` may stand for, newest first; none if that is not in doubt.
+
+        The newest backup supersedes only those of its own past. It may be of the empty cluster that has replaced a
+        lost one, or of nodes that came back with old data.
+        """
+        rivals: list[Manifest] = []
+        for backup_id in reversed(self.ids):
+            with contextlib.suppress(Damaged, NewerFormat):
+                manifest = self.manifest(backup_id)
+                if not any(_supersedes(newer, manifest) for newer in rivals):
+                    rivals.append(manifest)
+        return rivals if len(rivals) > 1 else []
+
     def require_dedicated(self) -> None:
         """Refuse to begin with backups among somebody's other files."""
-        if self.ids or self.unfinished:
-            return
-        for name in sorted(self.files):
-            if not name.startswith((".", "lost+found")):
-                raise BackupError(
-                    f"{self.target} holds other files ({name}): choose an empty or a new folder"
-                )
+        if name := self._foreign_file():
+            raise BackupError(f"{self.target} holds other files ({name}): choose an empty or a new folder")
+
+    def require_target(self) -> None:
+        """Refuse what is likely a mistyped address."""
+        if name := self._foreign_file():
+            raise BackupError(f"{self.target} holds no backups, but other files ({name}): check the address")
+        if not self.files and not self.target.exists():
+            raise BackupError(f"there is no backup in {self.target}, which does not exist: check the address")
+
+    def _foreign_file(self) -> str | None:
+        names = () if self.ids or self.unfinished else sorted(self.files)
+        return next((name for name in names if not name.startswith((".", "lost+found"))), None)
 
 
-def delete_old(target: Target, *, lineage: str, keep: int) -> tuple[list[str], int]:
+def _supersedes(newer: Manifest, older: Manifest) -> bool:
+    """Two backups have one number if targets were merged. Only the clock could tell them apart, and it may be wrong."""
+    is_later = number_of(newer.id) > number_of(older.id) and newer.position >= older.position
+    return is_later and newer.cluster_id == older.cluster_id
+
+
+class Pruned(NamedTuple):
+    """Ids, newest first. `others` are of other lineages, and the store protects the `retained`."""
+
+    deleted: list[str]
+    retained: list[str]
+    others: list[str]
+
+
+def delete_old(target: Target, *, lineage: str, keep: int) -> Pruned:
     """Delete the manifests before the newest `keep` intact ones of a lineage. Needs the lock.
 
     Backups of other lineages stay: the empty cluster that has replaced a lost one must not delete its backups.
-
-    Returns:
-        The ids of the deleted backups, and the number of those of other lineages.
     """
     catalog = Catalog(target)
-    seen: Counter[bool] = Counter()
-    deleted = []
+    pruned, kept = Pruned([], [], []), 0
     for backup_id in reversed(catalog.ids):
-        try:
-            is_ours = catalog.manifest(backup_id).lineage == lineage
-        except Damaged:
-            is_expired = seen[True] >= keep
-        else:
-            is_expired = is_ours and seen[True] >= keep
-            seen[is_ours] += 1
+        is_expired = kept >= keep
+        with contextlib.suppress(Damaged):
+            if catalog.manifest(backup_id).lineage != lineage:
+                pruned.others.append(backup_id)
+                continue
+            kept += 1
         if is_expired:
-            target.delete(manifest_name(backup_id))
-            deleted.append(backup_id)
-    return deleted, seen[False]
+            is_deleted = _delete_unless_retained(target, manifest_name(backup_id))
+            (pruned.deleted if is_deleted else pruned.retained).append(backup_id)
+    return pruned
 
 
-def delete_unfinished(target: Target) -> None:
+def delete_unfinished(catalog: Catalog, sparing: Set[str] = frozenset()) -> None:
     """Delete what interrupted backups have written. Needs the lock, but reads no manifest."""
-    catalog = Catalog(target)
     folders = tuple(map(part_folder, catalog.unfinished))
     for name in catalog.files:
-        if name.startswith(folders) and PART_NAME.fullmatch(name):
-            target.delete(name)
+        if name.startswith(folders) and PART_NAME.fullmatch(name) and name not in sparing:
+            _delete_unless_retained(catalog.target, name)
 
 
 def delete_unused_parts(target: Target) -> None:
@@ -115,7 +146,16 @@ def delete_unused_parts(target: Target) -> None:
     for name in catalog.files:
         found = PART_NAME.fullmatch(name)
         if found and name not in used and number_of(found[1]) > unknown_up_to:
-            target.delete(name)
+            _delete_unless_retained(target, name)
+
+
+def _delete_unless_retained(target: Target, name: str) -> bool:
+    """What stays is found again by a later backup."""
+    try:
+        target.delete(name)
+    except Retained:
+        return False
+    return True
 
 
 def delete_backup(target: Target, wanted: str) -> str:

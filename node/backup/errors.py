@@ -7,3 +7,11 @@ class BackupError(Exception):
 
 class Damaged(BackupError):
     """A file of a backup is missing, or is not what was written."""
+
+
+class Retained(BackupError):
+    """A retention policy of the store forbids to delete or replace a file for now."""
+
+
+class Dropped(BackupError):
+    """The stream of a cut has ended while it waited for the target. A new cut can build on what is stored."""

@@ -69,6 +69,14 @@ class GroupWriter:
         for writer in (self._rows, self._live, self._entries):
             writer.flush()
 
+    def stored(self) -> Base:
+        """What a later cut can build on, if the stream ends now. Entries arrive in the order of their indexes."""
+        if not self._entries.parts:
+            return self._base
+        since = self._entries.parts[-1].last
+        lost = sorted(index for index in {*self._base.lost, *self._lost} if index <= since)
+        return Base(since, (*self._base.parts, *self._entries.parts), tuple(lost))
+
     def finish(self) -> Group:
         """Call it when the stream has ended. Raises Damaged if a part of the base is."""
         self.flush()

@@ -109,7 +109,18 @@ class Manifest(_Frozen):
     @property
     def added_bytes(self) -> int:
         """Of the parts that this backup has written."""
-        return sum(part.size_bytes for part in self.parts() if part.name.startswith(part_folder(self.id)))
+        own = (part for part in self.parts() if number_of(part.name.split("/")[1]) == number_of(self.id))
+        return sum(part.size_bytes for part in own)
+
+    @property
+    def cluster_id(self) -> str:
+        return self.lineage.partition("/")[0]
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """The number of recoveries, and the index of the metadata. Within one cluster it never goes back."""
+        generation = self.lineage.partition("/")[2]
+        return int(generation) if generation.isdecimal() else 0, self.groups[0].index
 
     @property
     def taken_at(self) -> str:

@@ -12,12 +12,14 @@ from typing import Protocol
 import node
 from cluster.backup.stream import Entries, Header, Live, Lost, Record, Rows
 from node.backup.catalog import Catalog, delete_old, delete_unfinished, delete_unused_parts
-from node.backup.errors import BackupError, Damaged
+from node.backup.errors import BackupError, Damaged, Dropped
 from node.backup.group_writer import Base, GroupWriter
 from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
 from node.backup.parts import PartReader
 from node.backup.progress import Progress
 from node.backup.targets.target import Target
+
+CUTS_MAX = 5
 
 
 class Source(Protocol):
@@ -27,7 +29,7 @@ class Source(Protocol):
         """Raise an error unless the cluster answers, and lets this user take a backup."""
 
     def cut(
-        self, previous: Manifest | None, since: Mapping[int, int]
+        self, previous: Manifest | Header | None, since: Mapping[int, int]
     ) -> AbstractContextManager[Iterator[Record]]:
         """Make a cut and stream it. If `previous` is of the cluster's own past, entries up to `since` are left out."""
 
@@ -42,7 +44,7 @@ def take_backup(
     source.require_access()  # first, so that a wrong URL or password leaves no folder behind
     Catalog(target).require_dedicated()
     with target.lock() as require_lock:
-        delete_unfinished(target)
+        delete_unfinished(Catalog(target))
         try:
             catalog = Catalog(target)
             previous = None if is_full else _previous(catalog, progress)
@@ -50,13 +52,15 @@ def take_backup(
                 manifest = _copy(source, catalog, previous, progress)
             except Damaged as error:
                 progress.note(f"cannot build on the previous backup: {error}; taking a full one")
-                delete_unfinished(target)
+                delete_unfinished(Catalog(target))
                 manifest = _copy(source, catalog, None, progress)
             require_lock()
+            _settle(Catalog(target), manifest)
         except BaseException:
+            target.stop_waiting()
             with contextlib.suppress(BackupError):  # then the next backup deletes them
                 require_lock()
-                delete_unfinished(target)
+                delete_unfinished(Catalog(target))
             raise
         target.write(manifest_name(manifest.id), encode(manifest))
         source.record(manifest)
@@ -77,22 +81,34 @@ def _previous(catalog: Catalog, progress: Progress) -> Manifest | None:
 
 
 def _copy(source: Source, catalog: Catalog, previous: Manifest | None, progress: Progress) -> Manifest:
+    """A node, or a proxy before it, may not wait as long as the target takes. Then a new cut sends only the rest."""
     bases = _bases(catalog, previous, progress) if previous else {}
-    since = {group: base.since for group, base in bases.items()}
-    with source.cut(previous, since) as records:
-        header = next(records)
-        assert isinstance(header, Header)
-        backup_id = make_id(time_ms=header.time_ms, number=catalog.next_number)
-        if not header.is_incremental:
-            bases = {}
-        writers = [
-            GroupWriter(
-                catalog.target, f"{part_folder(backup_id)}{group}", position, bases.get(group, Base())
-            )
-            for group, position in enumerate(header.groups)
-        ]
-        progress.begin("copying", sum(position.entries for position in header.groups))
-        _store(records, writers, progress)
+    earlier: Manifest | Header | None = previous
+    is_incremental, id_ms = previous is not None, 0
+    cuts = 0
+    while True:
+        cuts += 1
+        with source.cut(earlier, {group: base.since for group, base in bases.items()}) as records:
+            first = next(records)
+            assert isinstance(first, Header)
+            earlier = header = first
+            is_incremental &= header.is_incremental
+            id_ms = max(header.time_ms, id_ms + 1000)  # each cut has its own folder, whatever the clock does
+            backup_id = make_id(time_ms=id_ms, number=catalog.next_number)
+            writers = _writers(catalog.target, backup_id, header, bases if header.is_incremental else {})
+            progress.begin("copying", sum(position.entries for position in header.groups))
+            try:
+                _store(records, writers, progress)
+            except Dropped as error:
+                if cuts == CUTS_MAX:
+                    raise
+                progress.note(f"{error}; going on with a new cut, which keeps the messages that are stored")
+                bases = {group: writer.stored() for group, writer in enumerate(writers)}
+                continue
+        return _finish(backup_id, header._replace(is_incremental=is_incremental), writers, progress)
+
+
+def _finish(backup_id: str, header: Header, writers: list[GroupWriter], progress: Progress) -> Manifest:
     progress.begin("repacking", len(writers))
     groups = []
     for writer in writers:
@@ -108,6 +124,21 @@ def _copy(source: Source, catalog: Catalog, previous: Manifest | None, progress:
         is_incremental=header.is_incremental,
         groups=tuple(groups),
     )
+
+
+def _writers(target: Target, backup_id: str, header: Header, bases: Mapping[int, Base]) -> list[GroupWriter]:
+    return [
+        GroupWriter(target, f"{part_folder(backup_id)}{group}", position, bases.get(group, Base()))
+        for group, position in enumerate(header.groups)
+    ]
+
+
+def _settle(catalog: Catalog, manifest: Manifest) -> None:
+    """Make sure that the target has the parts of a manifest, and none that only an earlier cut needed."""
+    names = {part.name for part in manifest.parts()}
+    if missing := names - catalog.files.keys():
+        raise BackupError(f"{min(missing)} was deleted from {catalog.target} during the backup: try again")
+    delete_unfinished(catalog, sparing=names)
 
 
 def _bases(catalog: Catalog, previous: Manifest, progress: Progress) -> dict[int, Base]:
@@ -153,12 +184,16 @@ def _store(records: Iterator[Record], writers: list[GroupWriter], progress: Prog
 
 
 def _apply_retention(target: Target, lineage: str, keep: int, progress: Progress) -> None:
-    deleted, others = delete_old(target, lineage=lineage, keep=keep)
+    deleted, retained, others = delete_old(target, lineage=lineage, keep=keep)
     delete_unused_parts(target)
     if deleted:
         progress.note(f"deleted older backups: {', '.join(reversed(deleted))}")
+    if retained:
+        progress.note(
+            f"the store's retention policy keeps {len(retained)} older backups: a later run deletes them"
+        )
     if others:
         progress.note(
-            f"--keep leaves the backups of another cluster, or from before a restore or recovery, alone ({others}): "
-            "see warren backup list and warren backup delete"
+            f"--keep leaves the backups of another cluster, or from before a restore or recovery, alone "
+            f"({len(others)}): see warren backup list and warren backup delete"
         )

@@ -2,14 +2,18 @@
 
 import contextlib
 import http.client
+import time
 from collections.abc import Iterator, Mapping
 
-from cluster.backup.stream import BackupFailed, Record, read_records
-from node.backup.errors import BackupError
+from cluster.backup.stream import BackupFailed, Header, Record, read_records
+from node.backup.errors import BackupError, Dropped
 from node.backup.manifest import Manifest
 from node.backup.progress import Progress
 from node.cli.api_client import ApiClient
 from node.cli.http_client import RequestError
+
+LONG_WAIT_S = 10.0
+"""A stream that was not read for so long may have ended for that reason. Proxies commonly wait for 30 or 60 s."""
 
 
 class ApiSource:
@@ -23,17 +27,22 @@ class ApiSource:
             raise BackupError(f"a backup needs an administrator, and the user {user['name']!r} is none")
 
     @contextlib.contextmanager
-    def cut(self, previous: Manifest | None, since: Mapping[int, int]) -> Iterator[Iterator[Record]]:
+    def cut(self, previous: Manifest | Header | None, since: Mapping[int, int]) -> Iterator[Iterator[Record]]:
         body = {"lineage": previous.lineage, "time_ms": previous.time_ms, "since": since} if previous else {}
         with self._api.stream("backup", body=body) as response:
             yield self._records(response)
 
     def _records(self, response: http.client.HTTPResponse) -> Iterator[Record]:
+        has_waited = False
         try:
-            yield from read_records(response.read)
+            for record in read_records(response.read):
+                handed_at = time.monotonic()
+                yield record
+                has_waited |= time.monotonic() - handed_at >= LONG_WAIT_S
         except (BackupFailed, OSError, http.client.HTTPException) as error:
             reason = "the connection has ended" if isinstance(error, http.client.IncompleteRead) else error
-            raise BackupError(f"the backup from {self._api.target.where} broke off: {reason}") from error
+            kind = Dropped if has_waited else BackupError
+            raise kind(f"the backup from {self._api.target.where} broke off: {reason}") from error
 
     def record(self, manifest: Manifest) -> None:
         try:

@@ -11,6 +11,7 @@ from node.backup.errors import BackupError, Damaged
 from node.backup.manifest import Manifest, NewerFormat
 from node.backup.take import take_backup
 from node.backup.targets.address import open_target
+from node.backup.targets.target import Target
 from node.cli.api_client import ApiClient
 from node.cli.backup_source import ApiSource
 from node.cli.output import print_line, print_note, show_json, show_list
@@ -29,7 +30,7 @@ COLUMNS = {
 
 def _create(options: argparse.Namespace) -> None:
     started = time.monotonic()
-    target = open_target(options.target)
+    target = open_noting(options.target)
     # A scheduler ends a job with SIGTERM. As after Ctrl-C, the unfinished files and the lock are then deleted.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     with ProgressLine() as progress:
@@ -37,7 +38,7 @@ def _create(options: argparse.Namespace) -> None:
         manifest = take_backup(source, target, progress, is_full=options.full, keep=options.keep)
     warn_of_lost(manifest)
     print_line(
-        f"backup {manifest.id}: {_kind(manifest)}, {manifest.messages:,} message{'s' * (manifest.messages != 1)}; "
+        f"backup {manifest.id}: {_kind(manifest)}, {_messages(manifest)}; "
         f"wrote {_size(manifest.added_bytes)} of "
         f"{_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
         f"publishers waited {manifest.pause_ms} ms"
@@ -45,7 +46,8 @@ def _create(options: argparse.Namespace) -> None:
 
 
 def _list(options: argparse.Namespace) -> None:
-    catalog = Catalog(open_target(options.target))
+    catalog = Catalog(open_noting(options.target))
+    catalog.require_target()
     items = [_item(catalog, backup_id) for backup_id in catalog.ids]
     warn_of_unfinished(catalog)
     if options.json:
@@ -82,8 +84,10 @@ def _item(catalog: Catalog, backup_id: str) -> dict[str, Any]:
 def _verify(options: argparse.Namespace) -> None:
     from node.backup.verify import verify, verify_files  # noqa: PLC0415  # taking a backup needs no broker
 
-    catalog = Catalog(open_target(options.target))
+    catalog = Catalog(open_noting(options.target))
     chosen = catalog.choose(options.backup or LATEST)
+    if not options.backup and (doubt := describe_doubt(catalog)):
+        print_note(doubt)
     warn_of_unfinished(catalog)
     intact: set[str] = set()
     failures = []
@@ -109,10 +113,28 @@ def _verify(options: argparse.Namespace) -> None:
 
 
 def _delete(options: argparse.Namespace) -> None:
-    print_line(f"deleted backup {delete_backup(open_target(options.target), options.backup)}")
+    print_line(f"deleted backup {delete_backup(open_noting(options.target), options.backup)}")
 
 
 ACTIONS = {"create": _create, "list": _list, "verify": _verify, "delete": _delete}
+
+
+def open_noting(address: str) -> Target:
+    return open_target(address, ProgressLine().note)
+
+
+def describe_doubt(catalog: Catalog) -> str:
+    """Empty if the newest backup is the one to restore."""
+    choices = [
+        f"{each.id} (cluster {each.cluster_name}, id {each.cluster_id[:8]}, {_messages(each)})"
+        for each in catalog.rivals()
+    ]
+    if not choices:
+        return ""
+    return (
+        f"{catalog.target} has backups of more than one cluster, or of one that went back to older data, so a restore "
+        f"needs --backup ID (in the chart: restore.backup). The newest of each: {'; '.join(choices)}"
+    )
 
 
 def describe_damage(catalog: Catalog, backup_id: str, error: Damaged) -> str:
@@ -129,6 +151,10 @@ def warn_of_lost(manifest: Manifest) -> None:
         print_note(
             f"backup {manifest.id} lacks the messages of {lost} log entries, which the cluster had lost"
         )
+
+
+def _messages(manifest: Manifest) -> str:
+    return f"{manifest.messages:,} message{'s' * (manifest.messages != 1)}"
 
 
 def _kind(manifest: Manifest) -> str:

@@ -9,9 +9,8 @@ from node.backup.errors import BackupError, Damaged
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader
 from node.backup.reading import live_entries
-from node.backup.targets.address import open_target
 from node.backup.verify import Contents, verify
-from node.cli.backups import describe_damage, warn_of_lost, warn_of_unfinished
+from node.cli.backups import describe_damage, describe_doubt, open_noting, warn_of_lost, warn_of_unfinished
 from node.cli.output import print_line
 from node.cli.progress_line import ProgressLine
 from node.config.settings import Config, ConfigError, load
@@ -55,12 +54,14 @@ def restore_for_dev(data: Path, address: str, wanted: str | None) -> None:
 
 def _verify(address: str, wanted: str | None) -> VerifiedBackup:
     """Writes nothing. Raises BackupError."""
-    catalog = Catalog(open_target(address))
+    catalog = Catalog(open_noting(address))
     backup_id = catalog.choose(wanted or LATEST)
     warn_of_unfinished(catalog)
     try:
         with ProgressLine() as progress:
             manifest = catalog.manifest(backup_id)
+            if backup_id != wanted and (doubt := describe_doubt(catalog)):
+                raise BackupError(doubt)
             return VerifiedBackup(catalog, manifest, verify(catalog.target, manifest, progress))
     except Damaged as error:
         advice = "; choose another one with --backup" if len(catalog.ids) > 1 else ""

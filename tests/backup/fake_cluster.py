@@ -26,6 +26,8 @@ class Notes(list[str]):
 
 
 class FakeCluster:
+    time_ms = 1_800_000_000_000
+
     def __init__(self, lineage: str = "a") -> None:
         self.lineage = lineage
         self.live: dict[int, Entry] = {}
@@ -57,13 +59,13 @@ class FakeCluster:
     def record(self, manifest: Manifest) -> None: ...
 
     @contextlib.contextmanager
-    def cut(self, previous: Manifest | None, since: Mapping[int, int]) -> Iterator[Iterator[Record]]:
+    def cut(self, previous: Manifest | Header | None, since: Mapping[int, int]) -> Iterator[Iterator[Record]]:
         is_incremental = previous is not None and previous.lineage == self.lineage
         yield self._records(is_incremental, since[1] if is_incremental else 0)
 
     def _records(self, is_incremental: bool, since: int) -> Iterator[Record]:
         groups = (Position(1, 1, 0, 16), Position(self.index, 1, 0, 16))
-        yield Header(self.lineage, "test", 1_800_000_000_000, 3, is_incremental, groups)
+        yield Header(self.lineage, "test", self.time_ms, 3, is_incremental, groups)
         yield Rows(0, [(b"key", b"value"), (b"empty", b"")])
         yield Live(1, list(self.live))
         for index, entry in self.live.items():

@@ -9,8 +9,9 @@ import pytest
 
 from node.backup.catalog import Catalog
 from node.backup.errors import BackupError
-from node.backup.targets import s3
+from node.backup.targets import s3, s3_lease
 from node.backup.targets.address import open_target
+from node.backup.targets.s3_objects import Objects
 from node.config.settings import ConfigError
 from tests.backup.fake_cluster import FakeCluster
 
@@ -28,6 +29,8 @@ ROLE = b"""<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><
         ({"AWS_ACCESS_KEY_ID": "a"}, "AWS_SECRET_ACCESS_KEY"),
         (KEYS | {"AWS_ENDPOINT_URL": "minio:9000"}, "Invalid endpoint: minio:9000"),
         (KEYS | {"AWS_REGION": "a/b"}, "a/b"),
+        (KEYS | {"AWS_MAX_ATTEMPTS": "0"}, "AWS_MAX_ATTEMPTS"),
+        (KEYS | {"AWS_MAX_ATTEMPTS": "many"}, "AWS_MAX_ATTEMPTS"),
         ({"AWS_PROFILE": "missing"}, "missing"),
     ],
 )
@@ -61,11 +64,11 @@ def test_a_wrong_key_and_a_missing_bucket_get_advice(
 def test_a_listing_follows_its_pages_and_keeps_to_its_prefix(
     s3_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    client = s3.connect()
+    client, _ = s3.connect()
     client.meta.events.register(
         "provide-client-params.s3.ListObjectsV2", lambda params, **_: params.update(MaxKeys=2)
     )
-    monkeypatch.setattr(s3, "connect", lambda: client)
+    monkeypatch.setattr(s3, "connect", lambda: (client, None))
     target = open_target(f"{s3_address}/")
     written = {f"parts/{number}": target.write(f"parts/{number}", b"x" * number) for number in range(5)}
     open_target(f"{s3_address}-other").write("parts/9", b"")
@@ -86,7 +89,7 @@ def test_an_increment_downloads_no_part(s3_address: str, monkeypatch: pytest.Mon
 def test_a_writer_whose_lease_has_expired_writes_no_manifest(
     s3_address: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(s3, "LEASE_S", 0.0)
+    monkeypatch.setattr(s3_lease, "LEASE_S", 0.0)
     slow, target, taken = FakeCluster(), open_target(s3_address), []
     slow.publish(10)
     slow.before_end = lambda: taken.append(FakeCluster("b").backup(target).id)
@@ -96,11 +99,11 @@ def test_a_writer_whose_lease_has_expired_writes_no_manifest(
 
 
 def test_a_lease_is_renewed(s3_address: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(s3, "RENEW_S", 0.01)
+    monkeypatch.setattr(s3_lease, "RENEW_S", 0.01)
     target, renewed = open_target(s3_address), threading.Event()
-    write = target.write
+    write = Objects.write
     with target.lock():
-        monkeypatch.setattr(target, "write", lambda name, data: renewed.set() or write(name, data))
+        monkeypatch.setattr(Objects, "write", lambda *arguments: renewed.set() or write(*arguments))
         assert renewed.wait(30)
     with target.lock() as require_lock:
         require_lock()

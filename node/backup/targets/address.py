@@ -1,6 +1,7 @@
 """Finds the target that a user names."""
 
 import re
+from collections.abc import Callable
 from pathlib import Path
 
 from node.backup.targets.folder import Folder
@@ -8,8 +9,11 @@ from node.backup.targets.target import Target
 from node.config.settings import ConfigError
 
 
-def open_target(address: str) -> Target:
-    """A folder, or `s3://bucket/prefix`. Nothing is read or written yet. Raises ConfigError."""
+def open_target(address: str, note: Callable[[str], None] = lambda _: None) -> Target:
+    """A folder, or `s3://bucket/prefix`. Nothing is read or written yet. Raises ConfigError.
+
+    `note` gets a line now and then while the target is waited for.
+    """
     if address and not re.match(r"\w+://|s3:", address):
         return Folder(Path(address))
     found = re.fullmatch(r"s3://([A-Za-z0-9][\w.-]*)(/.*)?", address, re.ASCII)
@@ -18,4 +22,4 @@ def open_target(address: str) -> Target:
         raise ConfigError(f"{address!r} is neither a folder nor s3://bucket/prefix")
     from node.backup.targets.s3 import S3Prefix  # noqa: PLC0415  # botocore is slow to import
 
-    return S3Prefix(bucket=found[1], prefix="/".join(parts))
+    return S3Prefix(bucket=found[1], prefix="/".join(parts), note=note)

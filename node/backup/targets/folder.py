@@ -23,6 +23,10 @@ class Folder:
     def __str__(self) -> str:
         return str(self._path)
 
+    def exists(self) -> bool:
+        with self._explained():
+            return self._path.exists()
+
     def files(self) -> dict[str, Stored]:
         found: dict[str, Stored] = {}
         with self._explained():
@@ -87,6 +91,9 @@ class Folder:
             yield lambda: None  # the kernel keeps the lock for as long as the process lives
         finally:
             os.close(lock)
+
+    def stop_waiting(self) -> None:
+        """A folder is never waited for."""
 
     @contextlib.contextmanager
     def _explained(self) -> Iterator[None]:

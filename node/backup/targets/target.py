@@ -22,6 +22,9 @@ class Target(Protocol):
     def __str__(self) -> str:
         """The target as the user has named it."""
 
+    def exists(self) -> bool:
+        """False for a folder that is not there, and for a prefix without objects."""
+
     def files(self) -> dict[str, Stored]:
         """All files but the lock. A target that does not exist yet has none."""
 
@@ -32,7 +35,10 @@ class Target(Protocol):
         """Create a file, atomically and durably."""
 
     def delete(self, name: str) -> None:
-        """Delete a file durably, if it exists."""
+        """Delete a file durably, if it exists. Raises Retained."""
 
     def lock(self) -> AbstractContextManager[Callable[[], None]]:
         """Keep other writers out, or raise BackupError. Gives a function that raises it if the lock was lost."""
+
+    def stop_waiting(self) -> None:
+        """The work under the lock has failed: until the lock is released, do not wait through an outage."""

@@ -46,7 +46,9 @@ def _add_offline(group: Commands, word: str, text: str) -> argparse.ArgumentPars
 
 def add_backup_choice(parser: argparse.ArgumentParser) -> None:
     """For the commands that restore."""
-    parser.add_argument("--backup", metavar="ID", help="the backup to restore (default: latest)")
+    parser.add_argument(
+        "--backup", metavar="ID", help="the backup to restore (default: latest, unless that is in doubt)"
+    )
 
 
 def _imply_create(words: Sequence[str], subcommands: Sequence[str]) -> Sequence[str]:

@@ -8,7 +8,7 @@ import pytest
 from cluster.backup import hold
 from cluster.backup.cut import SEARCH_MS_MAX
 from cluster.backup.export import Pause
-from cluster.backup.manager import STALLED_MS_MAX, Backup
+from cluster.backup.manager import Backup
 from cluster.backup.stream import BackupFailed
 from cluster.replication.envelope import Health
 from tests.amqp_client import Confirmed, Received
@@ -162,7 +162,10 @@ def test_backup_that_would_hold_the_disk_is_ended(reason: str, monkeypatch: pyte
     elif reason == "logs grew":
         monkeypatch.setattr(hold, "PINNED_BYTES_MAX", 100)
         publish(cluster, client_of(cluster, 1), "q", 20)
-    wait(cluster, 100 + STALLED_MS_MAX * (reason == "read nothing"))
+    else:
+        monkeypatch.setattr("cluster.backup.manager.STALLED_MS_MAX", 10_000)
+        wait(cluster, 10_000)
+    wait(cluster, 100)
     assert holds_nothing(cluster, 1)
     with pytest.raises(BackupFailed, match=reason):
         finish(cluster, 1, backup)

@@ -1,0 +1,76 @@
+"""Repeats a request to a store until its outage is over, with backoff and a line that says what is waited for."""
+
+import random
+import time
+from collections.abc import Callable
+from typing import TypeVar
+
+from node.backup.errors import BackupError
+
+OUTAGE_S_MAX = 600.0
+"""A node waits longer than this for the client of its backup."""
+DELAY_S_FIRST = 0.1
+DELAY_S_MAX = 10.0
+NOTE_INTERVAL_S = 10.0
+BRIEF_ATTEMPTS = 3
+
+T = TypeVar("T")
+
+
+class Transient(BackupError):
+    """The same request may succeed later. `has_advanced`: this attempt got further than all before it."""
+
+    has_advanced = False
+
+
+class UnknownHost(Transient):
+    """It is a mistake in the address, unless the host has answered before."""
+
+
+class Retries:
+    """`attempts_max` bounds the attempts of each request. Without it, `OUTAGE_S_MAX` bounds the time."""
+
+    def __init__(self, note: Callable[[str], None], attempts_max: int | None) -> None:
+        self._note = note
+        self._attempts_max = attempts_max
+        self._has_answered = False
+
+    def brief(self) -> "Retries":
+        """For tidying up, which is not worth a wait."""
+        return Retries(lambda _: None, min(BRIEF_ATTEMPTS, self._attempts_max or BRIEF_ATTEMPTS))
+
+    def run(self, attempt: Callable[[], T]) -> T:
+        """Raises BackupError, but never Transient."""
+        began = time.monotonic()
+        attempts, delay_s, noted_at = 0, DELAY_S_FIRST, None
+        while True:
+            attempts += 1
+            try:
+                result = attempt()
+            except Transient as error:
+                now = time.monotonic()
+                if error.has_advanced:
+                    began, delay_s = now, DELAY_S_FIRST
+                self._require_patience(error, attempts, now - began)
+                if noted_at is None or now - noted_at >= NOTE_INTERVAL_S:
+                    noted_at = now
+                    self._note(f"{error}; trying again ({self._spent(attempts, now - began)})")
+            else:
+                self._has_answered = True
+                if noted_at is not None and (waited_s := time.monotonic() - began) >= NOTE_INTERVAL_S:
+                    self._note(f"the store answers again after {waited_s:.0f} s: going on")
+                return result
+            time.sleep(delay_s * random.uniform(0.5, 1))  # noqa: S311  # jitter
+            delay_s = min(2 * delay_s, DELAY_S_MAX)
+
+    def _require_patience(self, error: Transient, attempts: int, waited_s: float) -> None:
+        if isinstance(error, UnknownHost) and not self._has_answered:
+            raise BackupError(f"{error}: see AWS_ENDPOINT_URL and AWS_REGION") from error
+        if attempts == self._attempts_max or (self._attempts_max is None and waited_s >= OUTAGE_S_MAX):
+            spent = f"{attempts} attempt{'s' * (attempts != 1)} in {waited_s:.0f} s"
+            raise BackupError(f"{error}; gave up after {spent} (see AWS_MAX_ATTEMPTS)") from error
+
+    def _spent(self, attempts: int, waited_s: float) -> str:
+        if self._attempts_max is None:
+            return f"waited {waited_s:.0f} of at most {OUTAGE_S_MAX:.0f} s"
+        return f"{attempts} of {self._attempts_max} attempts have failed"

@@ -1,0 +1,159 @@
+"""The requests for the objects below a prefix, each repeated through an outage.
+
+A part is far below the 5 GiB that Amazon, GCS and R2 take in one request, so there are no multipart uploads.
+"""
+
+import base64
+import contextlib
+import hashlib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import Any, NamedTuple
+
+from node.backup.errors import BackupError, Retained
+from node.backup.targets.retries import Retries, Transient
+from node.backup.targets.s3_client import NO_S3, explained, status_of
+from node.backup.targets.target import Stored
+
+CHUNK_BYTES = 64 << 10
+
+
+class Listed(NamedTuple):
+    name: str
+    stored: Stored
+    modified: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class Objects:
+    """Every method raises BackupError.
+
+    Args:
+        prefix: empty, or ends with a slash.
+        before_change: called before each attempt to write or delete.
+    """
+
+    client: Any
+    bucket: str
+    prefix: str
+    retries: Retries
+    before_change: Callable[[], None] = lambda: None
+
+    def __str__(self) -> str:
+        return f"s3://{self.bucket}/{self.prefix}".rstrip("/")
+
+    def list(self, folder: str) -> Iterator[Listed]:
+        """A page may be empty and still not be the last one."""
+        position: dict[str, str] = {}
+        while True:
+            page = self.retries.run(partial(self._list_page, folder, position))
+            for item in page.get("Contents", ()):
+                stored = Stored(item["Size"], _etag(item))
+                yield Listed(item["Key"].removeprefix(self.prefix), stored, item["LastModified"])
+            if not page.get("IsTruncated"):
+                return
+            token = page.get("NextContinuationToken")
+            if not token or token == position.get("ContinuationToken"):
+                raise BackupError(f"{self}: the store lists only some objects: it must support ListObjectsV2")
+            position = {"ContinuationToken": token}
+
+    def _list_page(self, folder: str, position: dict[str, str]) -> Any:
+        with explained(str(self)):
+            page = self.client.list_objects_v2(Bucket=self.bucket, Prefix=self.prefix + folder, **position)
+        if not page.keys() & {"IsTruncated", "Contents", "Name", "KeyCount"}:
+            raise BackupError(f"{self}: {NO_S3}")
+        return page
+
+    def read(self, name: str) -> bytes | None:
+        download = _Download(partial(self.client.get_object, Bucket=self.bucket, Key=self.prefix + name))
+        return self.retries.run(partial(self._download, name, download))
+
+    def _download(self, name: str, download: "_Download") -> bytes | None:
+        try:
+            with explained(f"{self}/{name}"):
+                try:
+                    return download.resume()
+                except self.client.exceptions.NoSuchKey:
+                    return None
+        except Transient as error:
+            error.has_advanced = download.has_advanced()
+            raise
+
+    def write(self, name: str, data: bytes) -> Stored:
+        try:
+            return self.retries.run(partial(self._put, name, data))
+        except Retained:
+            # An attempt whose answer was lost may have succeeded, and this bucket lets nothing be overwritten.
+            if self.read(name) != data:
+                raise
+            return Stored(len(data), next((each.stored.etag for each in self.list(name)), ""))
+
+    def _put(self, name: str, data: bytes) -> Stored:
+        self.before_change()
+        # Object Lock demands a checksum, and this is the one that all stores know.
+        md5 = base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
+        with explained(f"{self}/{name}"):
+            reply = self.client.put_object(
+                Bucket=self.bucket, Key=self.prefix + name, Body=data, ContentMD5=md5
+            )
+        return Stored(len(data), _etag(reply))
+
+    def delete(self, name: str) -> None:
+        self.retries.run(partial(self._delete, name))
+
+    def _delete(self, name: str) -> None:
+        self.before_change()
+        # Amazon answers 204 for an object that is gone, and GCS 404.
+        with explained(f"{self}/{name}"), contextlib.suppress(self.client.exceptions.NoSuchKey):
+            self.client.delete_object(Bucket=self.bucket, Key=self.prefix + name)
+
+
+class _Download:
+    """One object, in as many requests as it takes. It never joins bytes of two versions.
+
+    The ETag names the version, because a request with a version id needs one more right.
+    """
+
+    def __init__(self, get: Callable[..., Any]) -> None:
+        self._get = get
+        self._data = bytearray()
+        self._etag = ""
+        self._furthest = 0
+
+    def resume(self) -> bytes:
+        reply = self._request_rest()
+        if reply is None:
+            self._data.clear()
+            reply = self._get()
+        self._etag = reply.get("ETag", "")
+        with contextlib.closing(reply["Body"]) as body:
+            for chunk in body.iter_chunks(CHUNK_BYTES):
+                self._data += chunk
+        return bytes(self._data)
+
+    def _request_rest(self) -> Any:
+        """None if the download must begin anew."""
+        if not self._data or not self._etag or self._etag.startswith("W/"):
+            return None
+        try:
+            reply = self._get(Range=f"bytes={len(self._data)}-", IfMatch=self._etag)
+        except Exception as error:
+            if status_of(error) in (412, 416, 501):  # another version; nothing is left; no ranges
+                return None
+            raise
+        is_rest = reply.get("ContentRange", "").startswith(f"bytes {len(self._data)}-")
+        if is_rest and reply.get("ETag") == self._etag:
+            return reply
+        reply["Body"].close()
+        return None
+
+    def has_advanced(self) -> bool:
+        """Whether it has come further than at any earlier call."""
+        before, self._furthest = self._furthest, max(self._furthest, len(self._data))
+        return self._furthest > before
+
+
+def _etag(described: Any) -> str:
+    return str(described.get("ETag", "")).strip('"')
