@@ -7,8 +7,11 @@ Every ten minutes it prints the memory of each node, and how many sessions have 
 import argparse
 import signal
 import sys
+import threading
 import time
 from collections import Counter
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TextIO
 
@@ -30,7 +33,7 @@ def main() -> int:
     """Run for as long as asked; 0 if no scenario failed."""
     parser = argparse.ArgumentParser(prog="python -m bench.soak", description=__doc__)
     parser.add_argument("--minutes", type=float, default=120, help="how long (120)")
-    parser.add_argument("--pace", type=float, default=3.0, help="scenarios a second (3)")
+    parser.add_argument("--pace", type=float, default=3.0, help="scenarios a second of each protocol (3)")
     parser.add_argument("--to", type=Path, default=Path("bench/results/soak"), help="folder for the results")
     parser.add_argument("--draw", action="store_true", help="only draw what is there already")
     options = parser.parse_args()
@@ -55,30 +58,41 @@ def main() -> int:
 
 
 def run(seconds: float, pace: float, to: Path) -> Counter[str]:
-    """Run scenarios on all nodes in turn, and write samples; returns what went wrong, and how often."""
-    errors: Counter[str] = Counter()
-    with Warren(has_mqtt=True) as cluster, to.open("w") as file:
+    """Run the scenarios of each protocol in a thread, and write samples; returns what went wrong, and how often."""
+    stop = threading.Event()
+    with Warren(has_mqtt=True) as cluster, to.open("w") as file, ThreadPoolExecutor() as threads:
         churn.prepare(cluster.hosts[0])
         sampler = Sampler(cluster)
-        scenarios = [(each, cluster.hosts) for each in churn.SCENARIOS]
-        scenarios += [(each, cluster.mqtt_hosts) for each in mqtt_churn.Churn(cluster.mqtt_hosts).scenarios]
         print(Sample.header(), file=file)
+        mqtt = mqtt_churn.Churn(cluster.mqtt_hosts)
+        plays = [
+            threads.submit(_play, churn.SCENARIOS, cluster.hosts, pace, stop),
+            threads.submit(_play, mqtt.scenarios, cluster.mqtt_hosts, pace, stop),
+        ]
         started = time.monotonic()
-        number, sampled_s = 0, -SAMPLE_S
-        while (now := time.monotonic() - started) < seconds:
-            if now - sampled_s >= SAMPLE_S:
-                sampled_s = int(now) // SAMPLE_S * SAMPLE_S
-                _sample(sampler, sampled_s, file)
-            round_, turn = divmod(number, len(scenarios))
-            scenario, hosts = scenarios[turn]
-            try:
-                scenario(hosts[round_ % len(hosts)], round_)
-            except (OSError, Refused) as error:
-                errors[f"{scenario.__name__}: {error}"] += 1
-            number += 1
-            time.sleep(max(0.0, started + number / pace - time.monotonic()))
-        _sample(sampler, int(seconds), file, is_last=True)
+        try:
+            for time_s in (*range(0, int(seconds), SAMPLE_S), int(seconds)):
+                time.sleep(max(0.0, started + time_s - time.monotonic()))
+                _sample(sampler, time_s, file, is_last=time_s == int(seconds))
+        finally:
+            stop.set()
         sampler.close()
+        return sum([play.result() for play in plays], Counter())
+
+
+def _play(
+    scenarios: Sequence[churn.Scenario], hosts: list[str], pace: float, stop: threading.Event
+) -> Counter[str]:
+    """Run scenarios on all nodes in turn."""
+    errors: Counter[str] = Counter()
+    started, number = time.monotonic(), 0
+    while not stop.wait(started + number / pace - time.monotonic()):
+        round_, turn = divmod(number, len(scenarios))
+        try:
+            scenarios[turn](hosts[round_ % len(hosts)], round_)
+        except (OSError, Refused) as error:
+            errors[f"{scenarios[turn].__name__}: {error}"] += 1
+        number += 1
     return errors
 
 
