@@ -114,3 +114,53 @@ def test_member_without_space_for_a_new_store_waits_for_it(tmp_path: Path, small
         assert wait_for(lambda: "waits for disk space" in str(small.status()["alarms"]), ANSWER_S_MAX)
         (small_disk / ".other").unlink()
         cluster.wait_ready()
+
+
+@pytest.fixture
+def btrfs(tmp_path: Path) -> Iterator[Path]:
+    if os.geteuid() != 0 or shutil.which("mkfs.btrfs") is None:
+        pytest.skip("a full btrfs needs root and btrfs-progs")
+    image, place = tmp_path / "image", tmp_path / "disk"
+    place.mkdir()
+    image.touch()
+    os.truncate(image, 600 << 20)
+    subprocess.run(["mkfs.btrfs", "--quiet", str(image)], check=True, capture_output=True)
+    mounted = subprocess.run(["mount", "-o", "loop", str(image), str(place)], capture_output=True, text=True)
+    if mounted.returncode:
+        pytest.skip(f"a full btrfs needs a loop device: {mounted.stderr.strip()}")
+    yield place
+    subprocess.run(["umount", str(place)], check=True)
+    image.unlink()
+
+
+@pytest.mark.long
+@not_relayed("it fills the disk under the replica on the client's own node")
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_full_btrfs_ends_no_node(tmp_path: Path, btrfs: Path, *, has_snapshot: bool) -> None:
+    """After a snapshot every write needs new space, so the node waits. Otherwise it purges on its reserve."""
+    cluster = Cluster(tmp_path / "cluster", nodes=1, settings=SETTINGS | {"disk_free_bytes_min": 0})
+    (node,) = cluster.nodes
+    (btrfs / "data").mkdir()
+    (node.home / "data").symlink_to(btrfs / "data")
+    with cluster:
+        publish(node, 20)
+        if has_snapshot:
+            subprocess.run(["btrfs", "subvolume", "snapshot", str(btrfs), str(btrfs / "old")], check=True)
+        for _ in range(3):  # a sync frees what was set aside for delayed writes
+            with (btrfs / ".other").open("ab", buffering=0) as file, contextlib.suppress(OSError):
+                while True:
+                    file.write(bytes(4096))
+            subprocess.run(["sync", "--file-system", str(btrfs)], check=True)
+        assert wait_for(lambda: disk_alarm(node), ANSWER_S_MAX)
+        if has_snapshot:
+            assert wait_for(lambda: "wait for space" in disk_alarm(node), ANSWER_S_MAX)
+        else:
+            with connected(node) as channel:
+                assert channel.queue_purge("bulk").method.message_count == 20
+        (btrfs / ".other").unlink()
+        subprocess.run(["sync", "--file-system", str(btrfs)], check=True)
+        assert wait_for(lambda: not disk_alarm(node), ANSWER_S_MAX)
+        cluster.wait_ready()
+        publish(node, 5)
+        assert cluster.counts("bulk", node)[0] == (25 if has_snapshot else 5)
+        assert node.stop() == 0

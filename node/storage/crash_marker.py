@@ -2,14 +2,18 @@
 
 LMDB does not check its pages, so a damaged page can kill the process by SIGSEGV or SIGBUS before anything is logged.
 `faulthandler` then writes the traceback into the data directory, and the next start reads it. Only crashes inside
-this package count. A signal from outside, even SIGKILL, writes nothing.
+this package count. A signal from outside, even SIGKILL, writes nothing. Nor does SIGBUS count while the
+disk is full: that is how the kernel reports that it has no space for a mapped page.
 """
 
 import faulthandler
 import logging
+import os
 import re
+import shutil
 from pathlib import Path
 
+from node.storage.disk_space import LEFT_BYTES
 from node.storage.errors import damaged
 
 FAULTS = "faults"
@@ -32,7 +36,12 @@ class CrashMarker:
         text = self._path.read_text(errors="replace") if self._path.exists() else ""
         package = Path(__file__).parent
         crashes = [fault for fault in _FAULT.findall(text) if Path(fault[1]).is_relative_to(package)]
-        if crashes:
+        if crashes and crashes[-1][0] == "Bus error" and shutil.disk_usage(path).free <= LEFT_BYTES:
+            _logger.warning(
+                "the last process ended by SIGBUS, and the disk of %s is full: free space there", path
+            )
+            os.truncate(self._path, 0)
+        elif crashes:
             signal, file, line = crashes[-1]
             what = f"the process that used it ended by a signal ({signal} in {Path(file).name}, line {line})"
             if len(crashes) >= FAULTS_MAX:

@@ -24,6 +24,7 @@ from node.storage.journal.journal import SEGMENT_BYTES, Journal
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.meta_table import JournalProgress, MetaTable
 from node.storage.migration import migrate
+from node.storage.nocow import disable_copy_on_write
 
 FORMAT = 6
 OLDER_FORMATS = ("3", "4", "5")
@@ -71,6 +72,7 @@ class Environment:
             opened.callback(os.close, _lock(self.path))
             try:
                 check_space_to_open(self.path, segment_bytes)
+                disable_copy_on_write(self.path)
                 self._crash_marker = CrashMarker(self.path)
                 opened.callback(self._crash_marker.close)
                 self.lmdb, file_bytes = integrity.open_environment(self.path, sync=sync, map_bytes=map_bytes)

@@ -3,7 +3,8 @@
 While an append is in flight, the loop gathers the next turns. So records are as large as the speed of the disk makes
 them, and no timer ever waits for more. After an error, here or in the flusher, nothing is written or reported any
 more: the kernel may have dropped the pages that failed, so the process must exit and read again what the disk holds.
-Lack of space is no such error: it shows before a record is begun, and the writer waits.
+Lack of space is no such error, and the writer waits. As a rule it shows before a record is begun. With copy-on-write
+it shows in the append, which is then repeated whole.
 """
 
 import asyncio
@@ -14,7 +15,7 @@ from typing import NamedTuple
 from cluster.ports import GroupWrite
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from node.storage.delta import Delta
-from node.storage.errors import described
+from node.storage.errors import described, lacks_space
 from node.storage.flusher import RETRY_S, Flusher
 from node.storage.journal import record
 from node.storage.journal.record import Body
@@ -53,7 +54,7 @@ class Writer:
         self._path = store.environment.path
         self._journal = store.environment.journal
         self._space = store.environment.space
-        self._retry_timer: asyncio.TimerHandle | None = None  # while a large record waits for space
+        self._retry_timer: asyncio.TimerHandle | None = None  # while a record waits for space
         self._loop = loop
         self._on_durable = on_durable
         self._on_failure = on_failure
@@ -90,7 +91,7 @@ class Writer:
         self._loop.remove_reader(self._journal.fileno())
         self._journal.end()
         self._begin()
-        while self._journal.is_appending and not self._has_failed:
+        while self._journal.is_appending and not self._has_failed and self._retry_timer is None:
             self._journal.wait()
             self._advance()
         if self._retry_timer is not None:
@@ -120,12 +121,20 @@ class Writer:
         if self._journal.allocate(length):
             self._space.stalled.discard("writer")
             return True
+        self._wait_for_space()
+        return False
+
+    def _wait_for_space(self) -> None:
         self._space.stalled.add("writer")
         self._retry_timer = self._loop.call_later(RETRY_S, self._retry)
-        return False
 
     def _retry(self) -> None:
         self._retry_timer = None
+        if self._journal.is_appending and not self._has_failed:
+            try:
+                self._journal.repeat()
+            except OSError as error:
+                self._fail(error)
         self._begin()
 
     def _prepare(self) -> _NextRecord:
@@ -146,11 +155,15 @@ class Writer:
             if journaled is None:
                 return
             self._prepared = None
+            self._space.stalled.discard("writer")
             self.flushes_ms.add((self._loop.time() - self._begun_s) * 1000)
             self._store.settle(journaled)
             self._flusher.add(self._journal.segment, self._journal.sequence, journaled)
         except Exception as error:  # noqa: BLE001 - as above
-            self._fail(error)
+            if lacks_space(error) and self._journal.is_appending:
+                self._wait_for_space()
+            else:
+                self._fail(error)
             return
         self._on_durable(done.number)
         self._begin()

@@ -1,5 +1,6 @@
 """Which crashes count as damage of the store. test_damage.py has a real one."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -25,4 +26,16 @@ def test_crashes_anywhere_in_the_package_count(tmp_path: Path, source: str) -> N
 
 def test_crashes_of_other_code_do_not_count(tmp_path: Path) -> None:
     record_crashes(tmp_path, PACKAGE.parent / "app.py")
+    CrashMarker(tmp_path).close()
+
+
+def test_bus_errors_on_a_full_disk_do_not_count_even_once_it_has_space(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    record_crashes(tmp_path, PACKAGE / "group_log.py")
+    disk = os.statvfs(tmp_path)
+    with pytest.MonkeyPatch.context() as full:
+        full.setattr(os, "statvfs", lambda _: os.statvfs_result((*disk[:3], 0, 0, *disk[5:])))
+        CrashMarker(tmp_path).close()
+    assert "is full" in caplog.text
     CrashMarker(tmp_path).close()

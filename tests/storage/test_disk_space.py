@@ -11,6 +11,7 @@ from node.runtime.resource_alarms import disk_alarm
 from node.storage import flusher, writer
 from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve
 from node.storage.errors import DiskFull
+from node.storage.journal.aio import AsyncWrite
 from tests.management.advice import advice_of
 from tests.storage.conftest import FIRST, SEGMENT_BYTES, Harness, entries, entry
 
@@ -77,6 +78,31 @@ def test_large_record_waits_until_its_file_can_grow(
         assert (harness.durable, harness.failures, harness.store.is_full) == ([], [], True)
     harness.wait()
     assert (harness.durable, harness.store.is_full) == ([1], False)
+
+
+@pytest.mark.parametrize("gets_space", [True, False])
+def test_record_waits_if_even_overwriting_needs_space(harness: Harness, *, gets_space: bool) -> None:
+    """As with copy-on-write. The store can be closed meanwhile."""
+    end = AsyncWrite.end
+
+    def refuse(disk: AsyncWrite) -> int:
+        end(disk)
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    write = GroupWrite(1, entries=[entry(1, BODY)])
+    with pytest.MonkeyPatch.context() as full:
+        full.setattr(AsyncWrite, "end", refuse)
+        harness.writer.submit(harness.note(write), [write])
+        while not (harness.environment.space.stalled or harness.failures):
+            harness.run()
+        assert (harness.durable, harness.failures, harness.store.is_full) == ([], [], True)
+        if not gets_space:
+            harness.reopen().close()
+            assert (harness.durable, harness.failures) == ([], [])
+            return
+    harness.wait()
+    assert (harness.durable, harness.store.is_full) == ([1], False)
+    assert harness.store.entry(1, 1) == entry(1, BODY)
 
 
 def test_reserve_lies_behind_the_end_of_the_file(tmp_path: Path) -> None:

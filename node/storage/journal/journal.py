@@ -183,6 +183,13 @@ class Journal:
         self._filled[segment] = offset + length
         self._disk.begin(self._fds[segment], memory, 0, length, offset)
 
+    def repeat(self) -> None:
+        """Write the whole record in flight again, after `advance` has failed for lack of space. Raises OSError."""
+        assert self._in_flight is not None
+        segment, memory, length, offset, _ = self._in_flight
+        self._written = 0
+        self._disk.begin(self._fds[segment], memory, 0, length, offset)
+
     @property
     def is_appending(self) -> bool:
         return self._in_flight is not None
@@ -198,7 +205,7 @@ class Journal:
         """Call when `fileno` is readable. Returns the locations of the rows, or None if a part is not written yet.
 
         Raises:
-            OSError: nothing may be promised any more.
+            OSError: nothing may be promised any more, unless it is lack of space and `repeat` succeeds.
         """
         in_flight = self._in_flight
         assert in_flight is not None
