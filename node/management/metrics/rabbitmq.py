@@ -130,9 +130,7 @@ def _process(row: Row) -> Iterator[Family]:
     yield _gauge("process_open_fds", "Open file descriptors.", row["fd_used"])
     yield _gauge("process_max_fds", "File descriptor limit.", row["fd_total"])
     yield _gauge("alarms_memory_used_watermark", "1 if the memory alarm blocks publishers.", row["mem_alarm"])
-    yield _gauge(
-        "alarms_free_disk_space_watermark", "1 if the disk alarm blocks publishers.", row["disk_free_alarm"]
-    )
+    yield _gauge("alarms_free_disk_space_watermark", "1 if the disk alarm is on.", row["disk_free_alarm"])
     is_full = row["fd_used"] >= row["fd_total"] or row["sockets_used"] >= row["sockets_total"]
     yield _gauge("alarms_file_descriptor_limit", "1 if no more clients can connect.", is_full)
 

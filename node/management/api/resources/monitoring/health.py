@@ -34,7 +34,7 @@ class ClusterAlarms(Resource, path="health/checks/alarms"):
     """Cluster-wide resource alarms."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
-        """Passes if no node has an alarm that blocks publishers."""
+        """Passes if no node has a disk or memory alarm."""
         alarms = _alarms(request)
         return _failed("There are alarms in effect in the cluster", alarms=alarms) if alarms else PASSED
 
@@ -43,7 +43,7 @@ class LocalAlarms(Resource, path="health/checks/local-alarms"):
     """This node's resource alarms."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
-        """Passes if it has no alarm that blocks publishers."""
+        """Passes if it has no disk or memory alarm."""
         own = request.node.status.status().node
         alarms = [alarm for alarm in _alarms(request) if alarm["node"] == own]
         return _failed("There are alarms in effect on the node", alarms=alarms) if alarms else PASSED
