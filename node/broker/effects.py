@@ -19,6 +19,7 @@ class Rejection(Enum):
     MOVED = "moved"  # probe, delete or dead letter: the queue has left for another shard
     TAKEN_OVER = "taken over"  # the sender no longer owns the MQTT session
     OTHER_USER = "other user"  # open_session: the MQTT session to resume is another user's
+    PRECEDED = "preceded"  # attach `in_turn`: the queue's consumers belong to one session of another node
 
 
 class Overflowed(NamedTuple):
@@ -160,6 +161,20 @@ class Rewound(NamedTuple):
     consumer: int
 
 
+class Challenged(NamedTuple):
+    """The consumer `newcomer` of the node `origin` waits until this node vouches for `consumer`, or ends it."""
+
+    consumer: int
+    origin: int
+    newcomer: int
+
+
+class Vouched(NamedTuple):
+    """The node that was challenged for a newcomer has answered. It may be meant for an earlier process."""
+
+    newcomer: int
+
+
 class SessionOpened(NamedTuple):
     """The reply to `open_session`.
 
@@ -229,4 +244,16 @@ class Announced(NamedTuple):
     payload: bytes
 
 
-QueueEffect = Reply | Deliver | Cancelled | Probed | Recall | Rewound | TakenOver | Inbound | Announced
+QueueEffect = (
+    Reply
+    | Deliver
+    | Cancelled
+    | Probed
+    | Recall
+    | Rewound
+    | Challenged
+    | Vouched
+    | TakenOver
+    | Inbound
+    | Announced
+)

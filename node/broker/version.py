@@ -29,7 +29,8 @@ class Behaviour(IntEnum):
     """Shards keep MQTT sessions, wills and retained messages, and the metadata their subscriptions. Transient groups
     have an inbox and carry announcements."""
     RELEASE_0_5 = 19
-    """A connection ends another user's MQTT session only if it names that session."""
+    """A connection ends another user's MQTT session only if it names that session. A consumer can wait for the
+    node of its predecessor."""
 
 
 NEWEST = max(Behaviour)

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from node.broker.effects import (
     Cancelled,
+    Challenged,
     Deliver,
     GetResult,
     Overflowed,
@@ -19,10 +20,11 @@ from node.broker.effects import (
     SessionOpened,
     Slice,
     TakenOver,
+    Vouched,
 )
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
-OPENED, TAKEN_OVER, BLOB = range(10, 13)
+OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED = range(10, 15)
 REJECTIONS: Final = tuple(Rejection)
 
 Next = Callable[[], int]
@@ -122,6 +124,8 @@ _PLAIN_TAGS: Final[dict[type, int]] = {
     Recall: RECALL,
     Rewound: REWOUND,
     TakenOver: TAKEN_OVER,
+    Challenged: CHALLENGED,
+    Vouched: VOUCHED,
 }
 _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     DONE: lambda take: Reply(take(), None),
@@ -136,4 +140,6 @@ _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     REWOUND: lambda take: Rewound(take()),
     OPENED: _opened,
     TAKEN_OVER: lambda take: TakenOver(take(), bool(take())),
+    CHALLENGED: lambda take: Challenged(take(), take(), take()),
+    VOUCHED: lambda take: Vouched(take()),
 }

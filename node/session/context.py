@@ -9,6 +9,7 @@ from node.limits import SUBMITTED_BYTES_MAX
 from node.session.counters import NodeCounters
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
+from node.session.delivery.succession import Successions
 from node.session.events import EventPublisher
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.consumer_lag import LagControl
@@ -65,8 +66,8 @@ class SessionContext:
     __slots__ = (
         "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
-        "output_budget", "outputs", "pressure", "queue_creator", "repair_waits", "requests", "stalled", "throttles",
-        "timers", "topics",
+        "output_budget", "outputs", "pressure", "queue_creator", "repair_waits", "requests", "stalled", "successions",
+        "throttles", "timers", "topics",
     )  # fmt: skip
 
     def __init__(
@@ -95,6 +96,7 @@ class SessionContext:
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
         self.consumers = Consumers(node, self.output_budget, self.stalled)
+        self.successions = Successions(self.consumers, self.requests, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)
         self.topics = TopicRoutes(node, self._clear_plans)

@@ -114,7 +114,11 @@ def _move_in(rng: random.Random) -> Parts:
 
 
 def _attach(rng: random.Random) -> Parts:
-    flags: Any = {"no_ack": rng.random() < 0.2, "exclusive": rng.random() < 0.1}
+    flags: Any = {
+        "no_ack": rng.random() < 0.2,
+        "exclusive": rng.random() < 0.1,
+        "in_turn": rng.random() < 0.5,
+    }
     queue, prefetch, priority = rng.choice(OFTEN), rng.choice((0, 1, 4)), rng.choice((0, 0, 3))
     session, consumer = rng.randint(1, 3), rng.randint(1, CONSUMERS)
     return commands.attach(1, session, consumer, queue, prefetch=prefetch, priority=priority, **flags)
@@ -216,6 +220,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     ),
     (2, lambda _: commands.tick()),
     (1, lambda _: commands.fence(1)),
+    (1, lambda rng: commands.vouch(rng.randint(1, 3), rng.randint(1, CONSUMERS))),
 )
 """How often each comes, relative to the others."""
 

@@ -4,6 +4,7 @@ import pytest
 
 from node.broker.effects import (
     Cancelled,
+    Challenged,
     Deliver,
     GetResult,
     Overflowed,
@@ -15,6 +16,7 @@ from node.broker.effects import (
     SessionOpened,
     Slice,
     TakenOver,
+    Vouched,
 )
 from node.relay import effect_codec, payload
 
@@ -32,6 +34,8 @@ EFFECTS = [
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),
+    Challenged(12, 2, 13),
+    Vouched(13),
     Reply(12, SessionOpened(1 << 59, True, 7, 9, ((3, 8), (1, 7)), (65535, 2), has_will_pending=False)),
     Reply(13, SessionOpened(1, False, 0, 1, (), (), has_will_pending=True, generation=9)),
     Reply(13, SessionOpened(1, True, 7, 1, (), (), False, 9, pinned_qos=((4, 2), (9, 0)), removed_qos=0)),

@@ -61,6 +61,7 @@ HANDLERS: Mapping[int, Handler] = {
     CommandKind.ENQUEUE: publishing.enqueue,
     CommandKind.ENQUEUE_WITH: publishing.enqueue_with,
     CommandKind.ATTACH: consuming.attach,
+    CommandKind.VOUCH: consuming.vouch,
     CommandKind.DETACH: consuming.detach,
     CommandKind.RESIZE: consuming.resize,
     CommandKind.SET_READ_AHEAD: consuming.set_read_ahead,

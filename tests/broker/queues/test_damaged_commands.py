@@ -95,6 +95,7 @@ VALID = [
     mqtt.announce(REQUEST_ID, b"news"),
     mqtt.expire_queue(7),
     mqtt.hand_over(1, [(1, 2)], 8),
+    commands.vouch(1, 5),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

@@ -36,6 +36,7 @@ from node.broker.queues.commands.consuming import (
     set_read_ahead,
     settle,
     unsent,
+    vouch,
 )
 from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, Range, request_ids
 from node.broker.queues.commands.internal import (
@@ -114,4 +115,5 @@ __all__ = [
     "tick",
     "unpack_keys",
     "unsent",
+    "vouch",
 ]

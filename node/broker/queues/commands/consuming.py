@@ -33,6 +33,7 @@ def attach(
     exclusive: bool,
     priority: int,
     timeout_ms: int = 0,
+    in_turn: bool = False,
 ) -> Parts:
     """Start a consumer. The reply is None or a `Rejection`.
 
@@ -44,8 +45,9 @@ def attach(
         exclusive: the queue may have no other consumer, now or later.
         priority: x-priority. Consumers with a higher one are served first.
         timeout_ms: how long the consumer may hold a message; 0: as the queue says.
+        in_turn: if it has a predecessor, refuse it and challenge that one's node (`Behaviour.RELEASE_0_5`).
     """
-    flags = no_ack | exclusive << 1
+    flags = no_ack | exclusive << 1 | in_turn << 2
     limit = min(prefetch, _PREFETCH_MAX)
     clamped = max(-(1 << 31), min(priority, (1 << 31) - 1))
     return frame(
@@ -54,11 +56,16 @@ def attach(
 
 
 def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
-    """Flags: 1 no_ack, 2 exclusive."""
+    """Flags: 1 no_ack, 2 exclusive, 4 in_turn."""
     if end - body != ATTACH.size:
         raise MalformedCommand
     request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = ATTACH.unpack_from(data, body)
-    return request_id, session, consumer, uid, prefetch, flags & 3, priority, timeout_ms
+    return request_id, session, consumer, uid, prefetch, flags & 7, priority, timeout_ms
+
+
+def vouch(origin: int, newcomer: int) -> Parts:
+    """Answer the effect `Challenged` (`Behaviour.RELEASE_0_5`)."""
+    return frame(CommandKind.VOUCH, U64_PAIR.pack(origin, newcomer))
 
 
 def detach(request_id: int, consumer: int) -> Parts:

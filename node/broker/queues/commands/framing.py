@@ -79,6 +79,7 @@ class CommandKind(IntEnum):
     EXPIRE_QUEUE = 51
     HAND_OVER = 52
     PIN_QOS = 53
+    VOUCH = 54
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -102,6 +103,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.DROP_VHOST,
         CommandKind.EXPIRE_QUEUE,
         CommandKind.HAND_OVER,
+        CommandKind.VOUCH,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )
@@ -169,7 +171,7 @@ def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
 
     - purge, probe: (request_id, uid); detach: (request_id, consumer); close_session: (request_id, session)
     - answer: (request_id, value); dead_letters_done: (uid, last)
-    - resize: (consumer, window); set_read_ahead: (consumer, count)
+    - resize: (consumer, window); set_read_ahead: (consumer, count); vouch: (origin, newcomer)
     """
     if end - body != U64_PAIR.size:
         raise MalformedCommand

@@ -1,7 +1,7 @@
 """Applies the commands that start, resize and end consumers and their sessions."""
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import Rejection
+from node.broker.effects import Challenged, Rejection, Vouched
 from node.broker.queues import commands, read_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.commands.consuming import decode_attach
@@ -22,6 +22,9 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
     elif key in engine.consumers.by_key:
         engine.effects.reply(meta, request_id, Rejection.DUPLICATE)
+    elif flags & 4 and (predecessor := _predecessor(engine, queue, meta.origin)):
+        engine.effects.reply(meta, request_id, Rejection.PRECEDED)
+        engine.effects.add(predecessor[0], Challenged(predecessor[1], meta.origin, number))
     elif queue.consumers.has_exclusive() or (exclusive and queue.consumers.attached_count):
         engine.effects.reply(meta, request_id, Rejection.EXCLUSIVE_USE)
     else:
@@ -43,6 +46,25 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
         engine.effects.reply(meta, request_id)
         queue.consumers.attach(consumer)
         engine.follow_up(queue)
+
+
+def _predecessor(engine: Engine, queue: Queue, origin: int) -> ConsumerKey | None:
+    """A consumer of the one session that uses a queue, if that is another node's; see session/delivery/succession.py.
+
+    A single active consumer waits for its predecessor anyway. An auto-delete queue would end during the wait.
+    """
+    consumers = queue.consumers.by_key
+    is_exempt = queue.settings.single_active or queue.config.auto_delete
+    if not consumers or is_exempt or engine.version < Behaviour.RELEASE_0_5:
+        return None
+    session = next(iter(consumers.values())).session
+    is_sole = session[0] != origin and all(each.session == session for each in consumers.values())
+    return min(consumers) if is_sole else None
+
+
+def vouch(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    origin, newcomer = decode_pair(data, body, end)
+    engine.effects.add(origin, Vouched(newcomer))
 
 
 def resize(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

@@ -1,0 +1,92 @@
+"""Succession: a consumer that reconnects through another node goes on in the order of its queue.
+
+Its former node may still hold older messages for it: that node is dead and not given up yet, or its requeue is on the
+way. Nothing tells a successor from a second consumer. So if all consumers of a queue belong to one session of another
+node, the group refuses a newcomer for now, and challenges that node. The node vouches through the log, behind all that
+it has submitted before. The newcomer attaches when the node has vouched, when the session has ended, or at a deadline.
+
+The group keeps no state for this. The newcomer's node repeats its attach, and so learns of the session's end.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from node.broker.queues import commands
+from node.broker.version import Behaviour
+
+if TYPE_CHECKING:
+    from node.broker.effects import Challenged, Vouched
+    from node.session.delivery.consumer import Consumers
+    from node.session.pending_requests import PendingRequests
+
+PAUSE_MS_MIN = 20
+PAUSE_MS_MAX = 500
+
+
+@dataclass(slots=True)
+class Newcomer:
+    """A consumer that is about to attach. `request_id`: that resumes it at `due_ms`; 0: it does not pause."""
+
+    since_ms: int
+    is_vouched_for: bool = False
+    request_id: int = 0
+    due_ms: int = 0
+
+
+class Successions:
+    """Both sides, on one node. `wait_ms_max` bounds the wait for a node that lives, and gets nothing committed."""
+
+    def __init__(self, consumers: "Consumers", requests: "PendingRequests", wait_ms_max: int) -> None:
+        self._consumers = consumers
+        self._node = consumers.node
+        self._requests = requests
+        self._wait_ms_max = wait_ms_max
+        self._newcomers: dict[int, Newcomer] = {}  # by consumer id
+
+    # The newcomer's node
+
+    @contextmanager
+    def arriving(self, consumer_id: int) -> Iterator[Newcomer]:
+        newcomer = self._newcomers[consumer_id] = Newcomer(self._node.now_ms())
+        try:
+            yield newcomer
+        finally:
+            del self._newcomers[consumer_id]
+
+    def must_wait(self, newcomer: Newcomer, group: int) -> bool:
+        """Whether its next attach is to be refused while it has a predecessor."""
+        is_overdue = self._node.now_ms() - newcomer.since_ms >= self._wait_ms_max
+        return not (newcomer.is_vouched_for or is_overdue) and self._node.has_version(
+            group, Behaviour.RELEASE_0_5
+        )
+
+    def pause(self, newcomer: Newcomer, request_id: int) -> None:
+        """Answer a request when the next attach is due. Each pause is about as long as all before it."""
+        now_ms = self._node.now_ms()
+        newcomer.request_id = request_id
+        newcomer.due_ms = now_ms + min(max(now_ms - newcomer.since_ms, PAUSE_MS_MIN), PAUSE_MS_MAX)
+
+    def vouched(self, effect: "Vouched") -> None:
+        if (newcomer := self._newcomers.get(effect.newcomer)) is not None:
+            newcomer.is_vouched_for = True
+            self._resume(newcomer)
+
+    def tick(self) -> None:
+        now_ms = self._node.now_ms()
+        for newcomer in [each for each in self._newcomers.values() if each.due_ms <= now_ms]:
+            self._resume(newcomer)
+
+    def _resume(self, newcomer: Newcomer) -> None:
+        request_id, newcomer.request_id = newcomer.request_id, 0
+        if request_id:
+            self._requests.answer(request_id, None)
+
+    # The predecessor's node
+
+    def challenged(self, group: int, effect: "Challenged") -> None:
+        """Vouch, unless the client has gone and its session has yet to submit its end."""
+        consumer = self._consumers.by_id.get(effect.consumer)
+        if consumer is None or consumer.writer is not None:
+            self._node.submit(group, commands.vouch(effect.origin, effect.newcomer))
