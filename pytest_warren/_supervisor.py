@@ -19,6 +19,7 @@ from http.client import HTTPConnection
 HOST = "127.0.0.1"
 READY_S_MAX = 60.0
 POLL_S = 0.02
+QUIET = ("--log-level=warning", "--guest-warning=false")
 SETTINGS = ("WARREN_", "RABBITMQ_")
 """Prefixes of the variables that a node reads."""
 
@@ -34,7 +35,7 @@ def main() -> None:
         data = stack.enter_context(tempfile.TemporaryDirectory(prefix="pytest-warren-"))
         flags = [f"--{name}={HOST}:{port}" for name, port in ports.items()]
         node = subprocess.Popen(  # noqa: S603 - our own command
-            [sys.executable, "-P", "-m", "node", "serve", f"--data={data}", "--log-level=warning", *flags],
+            [sys.executable, "-P", "-m", "node", "serve", f"--data={data}", *QUIET, *flags],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             # The project may have settings for its real broker in the environment.

@@ -27,7 +27,9 @@ def forwarded_host(request: web.BaseRequest) -> str | None:
 
 
 def _is_from_plain_nginx(request: web.BaseRequest) -> bool:
-    """By default, nginx adds no header. But it speaks HTTP/1.0, with a host and with `Connection: close`.
+    """By default, nginx adds no header. But before 1.29.7 it speaks HTTP/1.0, with a host and `Connection: close`.
+
+    A later one cannot be told from a local program: that is what the setting `trust_loopback` is for.
 
     Browsers and libraries speak HTTP/1.1. A script or a health check that speaks HTTP/1.0 leaves out one of the two
     headers, since that version needs neither.

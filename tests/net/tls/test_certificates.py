@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from node.cli.main import main
 from node.net.tls.ca import CertificateAuthority
-from node.net.tls.certificates import CertificateError, CertificateFiles, expiry, make_context
+from node.net.tls.certificates import CertificateError, CertificateFiles, Suites, expiry, make_context
 from node.net.tls.user_names import NameRule, certified_user
 
 DAY = dt.timedelta(days=1)
@@ -118,3 +118,13 @@ def test_commands_of_the_page_make_certificates(tmp_path: Path, monkeypatch: pyt
     user = x509.load_pem_x509_certificate(Path("certs/alice.pem").read_bytes())
     usage = user.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     assert list(usage) == [ExtendedKeyUsageOID.CLIENT_AUTH]
+
+
+def test_versions_and_ciphers_can_be_narrowed(tmp_path: Path) -> None:
+    files = CertificateFiles(*CertificateAuthority(tmp_path).make("node", ["localhost"]))
+    assert make_context(files, Suites("1.3")).minimum_version is ssl.TLSVersion.TLSv1_3
+    wanted = "ECDHE-ECDSA-AES256-GCM-SHA384"
+    suites = make_context(files, Suites(ciphers=wanted)).get_ciphers()
+    assert [each["name"] for each in suites if each["protocol"] != "TLSv1.3"] == [wanted]
+    with pytest.raises(CertificateError, match="tls_ciphers"):
+        make_context(files, Suites(ciphers="nonsense"))
