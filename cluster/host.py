@@ -78,7 +78,7 @@ class HostOptions:
         dead_node_ms: a member that is silent for longer is replaced, if others can take its votes. 0: never.
         copy_bytes_per_s_max: for all snapshots that this node sends, and for all that it receives. 0: no limit.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
-        processor_ms: the processor time that this process has used.
+        processor_ms: the processor time that this process has used, and that it has waited for.
     """
 
     node: int
@@ -91,7 +91,7 @@ class HostOptions:
     version: int = FIRST
     dead_node_ms: int = 600_000
     copy_bytes_per_s_max: int = 0
-    processor_ms: Callable[[], int] = lambda: 0
+    processor_ms: Callable[[], tuple[int, int]] = lambda: (0, 0)
 
 
 @dataclass(slots=True)
@@ -419,7 +419,8 @@ class Host:
 
     def _check_progress(self) -> None:
         stalls, detector = self.stalls, self.failure_detector
-        stalls.tick(self.now_ms, written=self._written, durable=self._durable)
+        backlog_ms = detector.backlog_ms(self.now_ms)
+        stalls.tick(self.now_ms, written=self._written, durable=self._durable, backlog_ms=backlog_ms)
         detector.write_ms, detector.pause_ms = stalls.disk.peak_ms, stalls.loop.peak_ms
         if stalls.wants_probe(is_compared=detector.longest_write_ms >= LATE_MS and not self._store.is_full):
             self._turn.writes.append(GroupWrite(METADATA_GROUP))

@@ -144,6 +144,18 @@ class FailureDetector:
         )
         return delays[len(voters) // 2] if len(delays) * 2 > len(voters) else None
 
+    def backlog_ms(self, now_ms: int) -> int:
+        """How old the envelopes of a peer are at most when this node reads them.
+
+        The peer's clock tells, unless it is wrong. The round trip is a bound that needs only the own clock.
+        """
+        ages = [
+            peer.heard_ms - max(peer.clock_ms, peer.contact_ms)
+            for peer in self._peers.values()
+            if peer.report is not None and now_ms - peer.heard_ms <= 2 * self.report_ms
+        ]
+        return max([0, *ages])
+
     @property
     def longest_write_ms(self) -> int:
         """Of the contacts."""

@@ -1,4 +1,4 @@
-"""Whether this node makes progress: how long its writes take, and for how long its event loop stands still.
+"""Whether this node makes progress: how long its writes take, and how far its event loop falls behind.
 
 A node that answers its peers may still hold up all that depends on it. It measures both delays itself, and compares
 them with those that a majority reports. If it is much slower for a while, it is `DEGRADED` and leads nothing. If its
@@ -32,7 +32,10 @@ only under load would get its load back, and lose it again, every few seconds.""
 PROBE_MS = 500
 """While a disk is in doubt, an idle node writes so often."""
 BUSY_SHARE = 4
-"""A process that had the processor for one part in so many of a pause was busy, not starved."""
+"""A process that has the processor for one part in so many of the time is busy, not starved."""
+SATURATED = 0.8
+"""A process that uses or awaits the processor for this share of the time is the cause of its own backlog."""
+SMOOTHING_MS = 1_000
 
 
 @dataclass(slots=True)
@@ -115,14 +118,18 @@ class StallDetector:
 
     Args:
         usual_ms: the delay within which a majority works without this node; None: there is no such majority.
-        processor_ms: the processor time that this process has used.
+        processor_ms: the processor time that this process has used, and that it has waited for.
 
     Attributes:
         waiting_ms: for how long a write has been in flight, without the pauses of this process.
     """
 
     def __init__(
-        self, grace_ms: int, *, usual_ms: Callable[[], int | None], processor_ms: Callable[[], int]
+        self,
+        grace_ms: int,
+        *,
+        usual_ms: Callable[[], int | None],
+        processor_ms: Callable[[], tuple[int, int]],
     ) -> None:
         self._usual_ms = usual_ms
         self._processor_ms = processor_ms
@@ -134,20 +141,34 @@ class StallDetector:
         self._durable = 0
         self._took_ms = 0  # of the last write
         self._idle_ms = 0
-        self._ticked: tuple[int, int] | None = None  # time and processor time
+        self._ticked: tuple[int, int, int] | None = None  # the time, and `processor_ms` then
+        self._used = self._waited = 0.0  # as shares of the recent time
 
-    def tick(self, now_ms: int, *, written: int, durable: int) -> None:
-        """`written`, `durable`: the last turn that had a write, and the last that is durable."""
-        used_ms = self._processor_ms()
-        before, self._ticked = self._ticked or (now_ms, used_ms), (now_ms, used_ms)
-        step_ms = now_ms - before[0]
-        is_busy = (used_ms - before[1]) * BUSY_SHARE >= step_ms
-        self.loop.observe(0 if is_busy else step_ms - TICK_MS, step_ms=step_ms, usual_ms=self._usual_ms)
+    def tick(self, now_ms: int, *, written: int, durable: int, backlog_ms: int) -> None:
+        """Args:
+        written, durable: the last turn that had a write, and the last that is durable.
+        backlog_ms: the age of the envelopes that this node reads.
+        """
+        ticked = (now_ms, *self._processor_ms())
+        before, self._ticked = self._ticked or ticked, ticked
+        step_ms, used_ms, waited_ms = (new - old for new, old in zip(ticked, before, strict=True))
+        self._time_loop(step_ms, used_ms=used_ms, waited_ms=waited_ms, backlog_ms=backlog_ms)
         # During a pause, the end of a write goes unnoticed. That is not the fault of the disk.
         step_ms = min(step_ms, 2 * TICK_MS)
         self._time_write(step_ms, written=written, durable=durable)
         self.disk.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms, usual_ms=self._usual_ms)
         self.health = self.disk.health | self.loop.health
+
+    def _time_loop(self, step_ms: int, *, used_ms: int, waited_ms: int, backlog_ms: int) -> None:
+        """A process that gets too little processor time has long pauses, or short ones and a growing backlog."""
+        span_ms = max(step_ms, SMOOTHING_MS)
+        self._used += (used_ms - self._used * step_ms) / span_ms
+        self._waited += (waited_ms - self._waited * step_ms) / span_ms
+        pause_ms = 0 if used_ms * BUSY_SHARE >= step_ms else step_ms - TICK_MS
+        delay_ms = max(pause_ms, backlog_ms if self._used + self._waited >= SATURATED else 0)
+        # The load of a busy node would overwhelm the next one, too.
+        may_yield = pause_ms >= LATE_MS or self._used * BUSY_SHARE < 1
+        self.loop.observe(delay_ms, step_ms=step_ms, usual_ms=self._usual_ms if may_yield else lambda: None)
 
     def _time_write(self, step_ms: int, *, written: int, durable: int) -> None:
         if self._sample > durable:

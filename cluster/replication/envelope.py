@@ -209,7 +209,7 @@ class Health(IntFlag):
     LEASED = 8  # it has its lease in every group (cluster/membership/leases.py)
     DRAINED = 16  # it is leaving, and its clients have gone
     SLOW_DISK = 32  # its writes have been late for a while (cluster/membership/stall_detector.py)
-    STARVED = 64  # its event loop has been standing still again and again
+    STARVED = 64  # its event loop has been behind for a while, for lack of processor time
     DEGRADED = 128  # for one of these two causes it is much slower than a majority, and wants no leadership
     STALLED = 256  # it is degraded, and so slow that it has closed its clients
     SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
@@ -222,7 +222,7 @@ class HealthReport(NamedTuple):
         echo_ms: the receiver's clock in the newest envelope that the sender has got from it.
         contacts: the peers that the sender is in contact with.
         shortages: (node, what it is low on) of these peers.
-        write_ms, pause_ms: the longest that a write has taken lately, and that the event loop has stood still.
+        write_ms, pause_ms: the longest that a write has taken lately, and that the event loop has been behind.
     """
 
     echo_ms: int

@@ -77,6 +77,7 @@ class Clients:
         self._services = itertools.cycle(service.split())
         self._mqtt = MqttClients(prefix, [url for url in urls if url.startswith("mqtt")], self._waiting)
         self._pods = pods
+        self._period_s = PUBLISH_EVERY_S * max(1, len(pods) - 2)  # more nodes share the same processors
         # One client for each pod begins there, so that whatever hits a pod hits clients. All others, and all
         # reconnects, go through the Service.
         self._first_urls = [*pods, *itertools.islice(self._services, len(pods))]
@@ -195,7 +196,7 @@ class Clients:
     async def _publish(self, name: str, queue: str, channel: AbstractChannel) -> None:
         while True:
             await self._publish_one(name, queue, queue, channel)
-            await asyncio.sleep(PUBLISH_EVERY_S)
+            await asyncio.sleep(self._period_s)
 
     async def _publish_one(self, name: str, lane: str, queue: str, channel: AbstractChannel) -> None:
         body = b"%d" % next(self._numbers)
@@ -205,7 +206,7 @@ class Clients:
         self._confirmed.add(body)
         self._flowing.add((name, lane))
         # The next message is due then, also if its publisher has no connection to send it on.
-        self._unconfirmed_since[name, lane] = time.monotonic() + PUBLISH_EVERY_S
+        self._unconfirmed_since[name, lane] = time.monotonic() + self._period_s
         self.figures.largest_gap_s = max(self.figures.largest_gap_s, round(time.monotonic() - since, 1))
 
     async def _consume(self, name: str, queue: str, channel: AbstractChannel) -> None:

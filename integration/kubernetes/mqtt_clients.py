@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from paho.mqtt import client as paho
 from paho.mqtt.enums import CallbackAPIVersion
 
-PUBLISH_EVERY_S = 0.25
+PUBLISH_EVERY_S = 1.0
 RECONNECT_S = 0.2
 KEEP_ALIVE_S = 120
 POLL_S = 0.1

@@ -42,7 +42,7 @@ class StallAlarms:
         return report is not None and Health.STARVED in report.health
 
     def stands_still(self, node: int) -> bool:
-        """Whether a node has paused lately. Then its links seem broken and its clock seems wrong, though neither is."""
+        """Whether a node has been behind lately. Then its links seem broken, and its clock seems wrong."""
         report = self._reports().get(node)
         return report is not None and (report.pause_ms >= LATE_MS or Health.STARVED in report.health)
 
@@ -65,7 +65,7 @@ class StallAlarms:
     def _alarm(self, node: int, cause: Health, report: HealthReport) -> AlarmStatus:
         is_own, since_ms = node == self._host.node, self._since_ms[node, cause]
         name = f"this node ({self._names[node]})" if is_own else self._names[node]
-        effect, drain = "no majority of the nodes is quicker, so it stays in service", ""
+        effect, drain = "no majority of the nodes would do better, so it stays in service", ""
         if Health.DEGRADED in report.health:
             effect = "it gives up its leaderships"
             effect += " and disconnects its clients" if Health.STALLED in report.health else ""
@@ -79,7 +79,7 @@ class StallAlarms:
                 if is_own
                 else AlarmStatus("peer_slow_disk", text, since_ms)
             )
-        fact = f"{name} is starved of processor time: it stands still for up to {_seconds(report.pause_ms)}"
+        fact = f"{name} is starved of processor time: it falls behind by up to {_seconds(report.pause_ms)}"
         text = f"{fact}; {effect}; {_PROCESSOR_ADVICE}{drain}"
         return (
             AlarmStatus("starved", text, since_ms) if is_own else AlarmStatus("peer_starved", text, since_ms)

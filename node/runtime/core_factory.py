@@ -2,7 +2,6 @@
 
 import random
 import secrets
-import time
 from collections.abc import Mapping
 
 from cluster.cluster_time import TICK_MS
@@ -16,6 +15,7 @@ from node.protocols.mqtt.options import MqttOptions
 from node.runtime.local_roster import LocalRoster
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes
+from node.system.processor import processor_ms
 
 
 def make_core(
@@ -33,7 +33,7 @@ def make_core(
         marks=dict(marks),
         version=NEWEST,
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
-        processor_ms=lambda: time.process_time_ns() // 1_000_000,
+        processor_ms=processor_ms,
     )
     rng = random.SystemRandom()
     core = NodeCore(

@@ -13,6 +13,7 @@ from tests.sim.cluster import SimClient
 from tests.sim.limits import Limits
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, close_reason, declare, leaders, publish
+from tests.sim.world import LinkRules
 
 QUICK = (0, 5)
 LONG = pytest.mark.long
@@ -56,6 +57,15 @@ def starve(watched: Watched, nodes: list[int], *, stop_ms: int, run_ms: int = 60
 
     stop()
     return is_on
+
+
+def share_processor(watched: Watched, *percents: int) -> None:
+    """From now on, n1 uses the processor and waits for it for these shares of the time."""
+    world = watched.cluster.world
+    begun_ms = world.now_ms
+    watched.cluster.cores[1].host.stalls._processor_ms = lambda: tuple(
+        (world.now_ms - begun_ms) * each // 100 for each in percents
+    )
 
 
 def test_leader_with_stalled_disk_stands_aside_and_comes_back() -> None:
@@ -241,10 +251,24 @@ def test_nodes_that_all_starve_keep_their_clients() -> None:
     assert watched.seen_alarms == {"starved", "peer_starved"}
 
 
-def test_node_that_is_busy_is_not_starved() -> None:
+@pytest.mark.parametrize(("used_percent", "is_stalled"), [(10, True), (95, False)])
+def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, is_stalled: bool) -> None:
+    """The node never pauses, but reads the envelopes of one peer late. It yields only if it is kept from running."""
     watched = watch(3)
     world, stalls = watched.cluster.world, watched.cluster.cores[1].host.stalls
-    stalls._processor_ms = lambda: world.now_ms // 2
+    share_processor(watched, used_percent, 100 - used_percent)
+    for delay_ms in range(500, 4_001, 500):
+        world.rules[2, 1] = LinkRules((delay_ms, delay_ms))
+        watched.run(1_500)
+    assert (Health.STALLED in stalls.health) is is_stalled
+    assert "n1 is starved" in watched.alarms(3)["peer_starved"]
+    assert watched.seen_alarms == {"starved", "peer_starved"}
+
+
+def test_node_that_is_busy_is_not_starved() -> None:
+    watched = watch(3)
+    stalls = watched.cluster.cores[1].host.stalls
+    share_processor(watched, 50, 0)
     starve(watched, [1], stop_ms=700)
     watched.run(6_000)
     assert stalls.health == Health(0)
