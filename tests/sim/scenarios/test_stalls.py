@@ -260,6 +260,7 @@ def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, i
     for delay_ms in range(500, 4_001, 500):
         world.rules[2, 1] = LinkRules((delay_ms, delay_ms))
         watched.run(1_500)
+    watched.run(4_000)
     assert (Health.STALLED in stalls.health) is is_stalled
     assert "n1 is starved" in watched.alarms(3)["peer_starved"]
     assert watched.seen_alarms == {"starved", "peer_starved"}
