@@ -141,3 +141,29 @@ def test_nothing_is_sent_before_connack_or_after_the_end() -> None:
         peer.core.send_unsuback(1, [0])
         peer.core.disconnect(Reason.SERVER_SHUTTING_DOWN, "")
         assert (peer.output(), peer.core.closing) == (b"", True)
+
+
+@pytest.mark.parametrize(
+    ("text", "escaped"),
+    [
+        ("a\n\tb", "a%0A%09b"),
+        ("é\x85\uffff", "é%C2%85%EF%BF%BF"),
+        ("é 100%", "é 100%"),
+        ("\n" * 21_844 + "ab€", "%0A" * 21_844 + "ab"),
+    ],
+    ids=["controls", "beyond ASCII", "allowed", "too long"],
+)
+def test_strings_that_a_client_may_refuse_are_escaped(text: str, escaped: str) -> None:
+    def properties(value: str) -> list[tuple[str, object]]:
+        return [
+            ("payload_format", 1),
+            ("content_type", value),
+            ("correlation_data", b"\n\xff"),
+            ("user_property", (value, value)),
+            ("response_topic", value),
+            ("user_property", ("", "last")),
+        ]
+
+    peer = opened()
+    peer.deliver(Header("t", properties=encode_properties(properties(text))), [b"x"])
+    assert peer.packets()[0].properties == properties(escaped)

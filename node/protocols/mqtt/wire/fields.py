@@ -2,6 +2,7 @@
 
 import re
 from typing import Final
+from urllib.parse import quote
 
 from node.limits import MQTT_TOPIC_LEVELS_MAX
 from node.protocols.mqtt.wire.reasons import malformed, protocol_error
@@ -11,7 +12,7 @@ VARINT_MAX: Final = (1 << 28) - 1
 
 _NONCHARACTERS = "".join(chr(plane << 16 | last) for plane in range(17) for last in (0xFFFE, 0xFFFF))
 _DISALLOWED = re.compile(f"[\x01-\x1f\x7f-\x9f\ufdd0-\ufdef{_NONCHARACTERS}]")
-"""What a receiver may refuse (1.5.4). Some clients do, so a topic with one of these would disconnect subscribers."""
+"""What a receiver may refuse (1.5.4). Some clients do, so a string with one of these would disconnect subscribers."""
 
 
 class Reader:
@@ -105,6 +106,12 @@ def decode_name(encoded: bytes, what: str) -> str:
     if not text.isprintable() and (found := _DISALLOWED.search(text)):
         raise malformed(f"{what} contains U+{ord(found[0]):04X}")
     return text
+
+
+def escape_string(encoded: bytes) -> bytes:
+    """Percent-encode what a client may refuse. A string that grows too long by it is cut at a character."""
+    escaped = _DISALLOWED.sub(lambda found: quote(found[0]), encoded.decode()).encode()
+    return escaped[:STRING_BYTES_MAX].decode(errors="ignore").encode()
 
 
 def check_topic(topic: str, what: str) -> None:

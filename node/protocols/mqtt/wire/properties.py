@@ -1,10 +1,11 @@
 """The properties of version 5 (2.2.2): their types, their values, and which packet of a client may have which."""
 
+import re
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from node.limits import MQTT_PROPERTIES_BYTES_MAX
-from node.protocols.mqtt.wire.fields import Reader
+from node.protocols.mqtt.wire.fields import Reader, encode_binary, escape_string
 from node.protocols.mqtt.wire.reasons import PacketError, Reason, malformed, protocol_error
 
 PAYLOAD_FORMAT: Final = 0x01
@@ -29,7 +30,7 @@ USER_PROPERTY: Final = 0x26
 MAXIMUM_PACKET_SIZE: Final = 0x27
 
 FORWARDED: Final = frozenset((PAYLOAD_FORMAT, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA, USER_PROPERTY))
-"""What subscribers get as it was published."""
+"""What subscribers get as it was published, but for `escape_forwarded`."""
 OF_PUBLISH: Final = FORWARDED | {MESSAGE_EXPIRY, TOPIC_ALIAS}
 OF_WILL: Final = FORWARDED | {MESSAGE_EXPIRY, WILL_DELAY}
 OF_CONNECT: Final = frozenset((
@@ -101,6 +102,7 @@ class Properties(NamedTuple):
 
 
 NO_PROPERTIES: Final = Properties({}, [], b"")
+_NOT_PLAIN: Final = re.compile(rb"[^ -~]")
 
 
 def read_properties(reader: Reader, allowed: frozenset[int], packet: str) -> Properties:
@@ -110,6 +112,27 @@ def read_properties(reader: Reader, allowed: frozenset[int], packet: str) -> Pro
         text = f"{packet} has {len(encoded)} bytes of properties; the limit is {MQTT_PROPERTIES_BYTES_MAX}"
         raise PacketError(Reason.PACKET_TOO_LARGE, text)
     return decode_properties(encoded, allowed, packet) if encoded else NO_PROPERTIES
+
+
+def escape_forwarded(forwarded: bytes) -> bytes:
+    """Valid properties of FORWARDED, with `escape_string` applied to their strings.
+
+    A client that refuses a string would get the same message after each reconnect, and never a later one.
+    """
+    escaped, copied, at = b"", 0, 0
+    size_bytes = len(forwarded)
+    while at < size_bytes:
+        identifier = forwarded[at]
+        at += 1
+        if identifier == PAYLOAD_FORMAT:
+            at += 1
+            continue
+        for _ in range(2 if identifier == USER_PROPERTY else 1):
+            start, at = at, at + 2 + (forwarded[at] << 8 | forwarded[at + 1])
+            if identifier != CORRELATION_DATA and _NOT_PLAIN.search(forwarded, start + 2, at):
+                escaped += forwarded[copied:start] + encode_binary(escape_string(forwarded[start + 2 : at]))
+                copied = at
+    return escaped + forwarded[copied:]
 
 
 def decode_properties(encoded: bytes, allowed: frozenset[int], packet: str) -> Properties:

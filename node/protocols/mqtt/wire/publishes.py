@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import encode_varint
-from node.protocols.mqtt.wire.properties import MESSAGE_EXPIRY, SUBSCRIPTION_ID, TOPIC_ALIAS
+from node.protocols.mqtt.wire.properties import MESSAGE_EXPIRY, SUBSCRIPTION_ID, TOPIC_ALIAS, escape_forwarded
 
 VARIANTS_MAX: Final = 16
 """Of the same messages, that are kept for the next subscriber."""
@@ -76,7 +76,7 @@ def with_packet_ids(pieces: list[bytes], packet_ids: Sequence[int]) -> bytes:
 
 
 def _properties(header: Header, subscription_ids: tuple[int, ...], expiry_s: int, alias: int) -> bytes:
-    encoded = header.properties
+    encoded = header.properties and escape_forwarded(header.properties)
     for subscription_id in subscription_ids:
         encoded += _SUBSCRIPTION_ID + encode_varint(subscription_id)
     if expiry_s >= 0:
