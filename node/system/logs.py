@@ -61,9 +61,14 @@ AREAS = {
 def configure(level: str, log_format: Literal["text", "json"], node: str, process: str = "") -> "Levels":
     """Log to stderr, with `level` as the default of all areas. `process`: its name, if the node has several."""
     handler = LogWriter(sys.stderr)
-    handler.setFormatter(_Lines(process) if log_format == "text" else _Json(node, process))
+    handler.setFormatter(formatter_of(log_format, node, process))
     logging.basicConfig(level=level.upper(), handlers=[handler])
     return Levels(level)
+
+
+def formatter_of(log_format: Literal["text", "json"], node: str, process: str = "") -> logging.Formatter:
+    """Both escape what is not printable, so that no name can forge a line or command a terminal."""
+    return _Lines(process) if log_format == "text" else _Json(node, process)
 
 
 class Levels:
@@ -118,6 +123,9 @@ class _Lines(logging.Formatter):
         record.area = area_of(record.name)
         return super().format(record)
 
+    def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - a traceback follows it, and keeps its lines
+        return _printable(super().formatMessage(record))
+
 
 class _Json(logging.Formatter):
     def __init__(self, node: str, process: str) -> None:
@@ -134,4 +142,11 @@ class _Json(logging.Formatter):
         }
         if record.exc_info:
             line["exception"] = self.formatException(record.exc_info)
-        return json.dumps(line, ensure_ascii=False)
+        return _printable(json.dumps(line, ensure_ascii=False))
+
+
+def _printable(text: str) -> str:
+    """With the escapes of JSON."""
+    if text.isprintable():
+        return text
+    return "".join(each if each.isprintable() else json.dumps(each)[1:-1] for each in text)

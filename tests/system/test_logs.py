@@ -52,6 +52,7 @@ LOGGERS = {
         "node.management.http.malformed_requests",
         "node.net.sockets",
         "node.runtime.bootstrap",
+        "node.runtime.guest_warning",
         "node.runtime.local_roster",
         "node.runtime.rabbitmq_compat.image",
         "node.runtime.startup",
@@ -138,3 +139,10 @@ def test_json_has_one_event_a_line(capsys: pytest.CaptureFixture[str]) -> None:
     assert event["exception"].endswith("ValueError: of ours")
     del event["time"], event["exception"]
     assert event == {"level": "error", "node": "n1", "area": "clients", "message": "client a\nb"}
+
+
+def test_name_cannot_forge_a_line_but_a_traceback_keeps_its_own() -> None:
+    error = ValueError("why")
+    record = logging.LogRecord("node", logging.ERROR, "", 0, "é %s", ("a\nb\x1b",), (ValueError, error, None))
+    first, second = logs.formatter_of("text", "n1").format(record).splitlines()
+    assert (first.partition(": ")[2], second) == ("é a\\nb\\u001b", "ValueError: why")
