@@ -111,7 +111,7 @@ class ClientSession(ClientConnection):
 
     def charge(self, size_bytes: int) -> None:
         """Count bytes that are no messages. An alarm blocks only a client that publishes: a consumer must go on."""
-        self.context.pressure.charge(self, size_bytes, may_block=False)
+        self.context.pressure.charge(self, size_bytes)
 
     def release(self, size_bytes: int) -> None:
         self.context.pressure.release(self, size_bytes)

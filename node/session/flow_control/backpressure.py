@@ -10,36 +10,67 @@ Open transactions are bounded in the same way, but a transaction over the bound 
 While any node has a disk or memory alarm (a shortage), this one blocks each client that publishes: it notifies
 the client, and does not read it until the alarm clears. Consumers that do not publish notice nothing. A vhost at its
 storage quota blocks its own publishers in the same way.
+
+A client shows that it publishes only by a message, so what the node has read by then passes. Clients that connect anew
+for each message would never be blocked. So those that have connected during a block share a bounded allowance, and
+beyond it their messages are refused.
 """
 
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
 
+from node.errors import ResourceError
 from node.session.ports import Output, PauseReading, ResumeReading
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Mapping
+    from collections.abc import Callable, Collection, Mapping
 
     from node.session.connection import ClientConnection
+
+
+LATE_BYTES_MAX: Final = 32 << 20
+"""What the clients that connect during one block may publish together: an eighth of the disk's default reserve."""
+
+
+@dataclass(slots=True)
+class _Block:
+    """An alarm, or a vhost at its quota. The connections after `last_conn` are late."""
+
+    reason: str
+    last_conn: int
+    late_bytes: int = 0
 
 
 class BackPressure:
     """Counts the bytes that clients have submitted and that are not applied yet, and pauses their sockets.
 
     Args:
-        connected: the connections whose sockets are open.
+        connected: the connections whose sockets are open. Later ones have higher numbers.
         outputs: gets PauseReading and ResumeReading.
     """
 
     __slots__ = (
-        "_connected", "_connection_bytes_max", "_full", "_full_vhosts", "_is_blocking", "_node_bytes_max", "_notified",
-        "_outputs", "awaiting_budget", "is_low_on_memory", "paused", "pending_bytes", "shortage", "transaction_bytes",
+        "_blocks",
+        "_connected",
+        "_connection_bytes_max",
+        "_full",
+        "_full_vhosts",
+        "_node_bytes_max",
+        "_notified",
+        "_outputs",
+        "awaiting_budget",
+        "is_low_on_memory",
+        "paused",
+        "pending_bytes",
+        "shortage",
+        "transaction_bytes",
     )  # fmt: skip
 
     def __init__(
         self,
         connection_bytes_max: int,
         node_bytes_max: int,
-        connected: "Container[int]",
+        connected: "Collection[int]",
         outputs: list[Output],
     ) -> None:
         self._connection_bytes_max = connection_bytes_max
@@ -52,24 +83,36 @@ class BackPressure:
         self.shortage: str | None = None
         self.is_low_on_memory = False  # on any node: each stores all queues and bindings
         self._full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
-        self._is_blocking = False  # there is an alarm, or a vhost at its quota
+        self._blocks: dict[str | None, _Block] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
         self.transaction_bytes = 0
         self.paused: dict[int, ClientConnection] = {}
 
-    def charge(self, session: "ClientConnection", size_bytes: int, *, may_block: bool = True) -> None:
-        """Args: may_block: False: the bytes count for the bounds only, and not as publishing during an alarm."""
+    def charge(self, session: "ClientConnection", size_bytes: int, *, published: int = 0) -> bool:
+        """Count bytes as they arrive. If they are `published` messages, alarms, quotas and the publish rate apply.
+
+        False: the messages are refused, nothing is charged, and the session has ended.
+        """
+        block = self._block_of(session) if published and self._blocks else None
+        if block is not None and session.conn > block.last_conn and not session.is_internal:
+            if size_bytes and block.late_bytes >= LATE_BYTES_MAX:
+                session.fail(
+                    ResourceError(f"{block.reason}: new connections may publish nothing until that ends")
+                )
+                return False
+            block.late_bytes += size_bytes
+        if published and session.throttle is not None:
+            session.throttle.spend(published, session.node.now_ms())
         session.submitted_bytes += size_bytes
         session.pending_bytes += size_bytes
         self.pending_bytes += size_bytes
         if self.pending_bytes > self._node_bytes_max:
             self._full = True
-        over = self._full or session.pending_bytes > self._connection_bytes_max
-        if self._is_blocking and may_block and (reason := self._block_reason(session)):
-            over = True
-            self.notify(session, reason)
-        if over:
+        if block is not None:
+            self.notify(session, block.reason)
+        if block is not None or self._full or session.pending_bytes > self._connection_bytes_max:
             self.stop(session)
+        return True
 
     def release(self, session: "ClientConnection", size_bytes: int) -> None:
         """Release bytes of a client that are applied or abandoned."""
@@ -104,19 +147,28 @@ class BackPressure:
         if reason == self.shortage:
             return
         self.shortage = reason
-        self._unblock()
+        self._update_blocks()
 
     def set_full(self, vhosts: "Mapping[str, int]") -> None:
         """Set the vhosts that are at their storage quota, with their quotas in bytes."""
         if vhosts != self._full_vhosts:
             self._full_vhosts = vhosts
-            self._unblock()
+            self._update_blocks()
 
-    def _unblock(self) -> None:
-        """Unblock the clients that no longer have a reason to be blocked."""
-        self._is_blocking = self.shortage is not None or bool(self._full_vhosts)
+    def _update_blocks(self) -> None:
+        """Begin and end blocks, and unblock the clients that no longer have a reason to be blocked."""
+        reasons: dict[str | None, str] = {
+            vhost: f"the virtual host stores the {limit} bytes that it may"
+            for vhost, limit in self._full_vhosts.items()
+        }
+        if self.shortage is not None:
+            reasons[None] = self.shortage
+        before, self._blocks = self._blocks, {}
+        for key, reason in reasons.items():
+            block = self._blocks[key] = before.get(key) or _Block(reason, max(self._connected, default=0))
+            block.reason = reason
         for session in list(self._notified.values()):
-            if not self._block_reason(session):
+            if not self.has_alarm(session):
                 del self._notified[session.conn]
                 session.notify_blocked(None)
         for session in list(self.paused.values()):
@@ -124,14 +176,10 @@ class BackPressure:
 
     def has_alarm(self, session: "ClientConnection") -> bool:
         """Whether this client may not publish now."""
-        return self._is_blocking and self._block_reason(session) != ""
+        return self._block_of(session) is not None if self._blocks else False
 
-    def _block_reason(self, session: "ClientConnection") -> str:
-        """Why this client may not publish; "": it may."""
-        if self.shortage is not None:
-            return self.shortage
-        limit = None if session.is_internal else self._full_vhosts.get(session.vhost)
-        return "" if limit is None else f"the virtual host stores the {limit} bytes that it may"
+    def _block_of(self, session: "ClientConnection") -> _Block | None:
+        return self._blocks.get(None) or (None if session.is_internal else self._blocks.get(session.vhost))
 
     def notify(self, session: "ClientConnection", reason: str) -> None:
         """Notify a client once that it is blocked, if it supports that."""

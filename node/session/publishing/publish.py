@@ -82,5 +82,3 @@ def _count(publisher: "Publisher", published: int, first_seq: int) -> None:
     session = publisher.session
     if first_seq:
         session.traffic.publish_confirm += published
-    if session.throttle is not None:
-        session.throttle.spend(published, session.node.now_ms())

@@ -109,7 +109,11 @@ class AmqpSession(ClientSession):
                 if channel is None:
                     continue
                 if kind is Publish:
-                    self.context.pressure.charge(self, charged_bytes(event.runs))  # type: ignore[union-attr]
+                    runs, published = event.runs, 0  # type: ignore[union-attr]
+                    for _, count, _ in runs:
+                        published += count
+                    if not self.context.pressure.charge(self, charged_bytes(runs), published=published):
+                        break
                 else:
                     self.bulk_detector = None
                 channel.handle(event)  # type: ignore[arg-type]

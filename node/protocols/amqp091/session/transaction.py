@@ -111,7 +111,7 @@ def submit(channel: "ChannelSession", transaction: Transaction) -> Commit | None
         resume_deliveries(channel, event.deliveries)
     if not by_group:
         return None
-    session.context.pressure.charge(session, size_bytes, may_block=bool(bundles))
+    session.charge(size_bytes)
     return committed
 
 

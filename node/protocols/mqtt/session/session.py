@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.metadata import changes
-from node.errors import AmqpError, InternalError
+from node.errors import AmqpError, InternalError, ResourceError
 from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.connection.connection import Connection
 from node.protocols.mqtt.connection.events import (
@@ -208,8 +208,9 @@ class MqttSession(ClientSession):
         self._submit(batch)
 
     def _submit(self, batch: Batch | None) -> None:
-        if batch is not None and not self.ended:
-            self.context.pressure.charge(self, batch.size_bytes)
+        if batch is None or self.ended:
+            return
+        if self.context.pressure.charge(self, batch.size_bytes, published=batch.count):
             if batch.has_retained:
                 self.context.memory.pace(self, charges.RETAINED.times(len(batch.runs), batch.size_bytes))
             self.script.handle(batch)
@@ -354,6 +355,8 @@ class MqttSession(ClientSession):
             error.add_note(f"MQTT client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
             self.context.outputs.append(Fault(self.conn, error))
             return Refusal(Reason.UNSPECIFIED_ERROR, error.text)
+        if isinstance(error, ResourceError):
+            return Refusal(Reason.QUOTA_EXCEEDED, error.text)
         return error if isinstance(error, Refusal) else Refusal(Reason.ADMINISTRATIVE_ACTION, error.text)
 
     def end(self) -> None:

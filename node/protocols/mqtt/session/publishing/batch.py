@@ -44,16 +44,17 @@ class Run:
 class Batch:
     """Publishes that came together. The client is charged `size_bytes` for those that are not submitted yet."""
 
-    __slots__ = ("has_qos2", "has_retained", "runs", "size_bytes")
+    __slots__ = ("count", "has_qos2", "has_retained", "runs", "size_bytes")
 
     def __init__(self) -> None:
         self.runs: list[Run] = []
-        self.size_bytes = 0
+        self.count = self.size_bytes = 0
         self.has_qos2 = self.has_retained = False
 
     def add(self, publish: "Publish") -> None:
         header, payloads, packet_ids = publish
         run = Run(header, payloads, packet_ids, size_of(header, payloads))
+        self.count += len(payloads)
         self.size_bytes += run.size_bytes
         self.has_qos2 = self.has_qos2 or header.qos == EXACTLY_ONCE
         self.has_retained = self.has_retained or header.retain
@@ -69,6 +70,7 @@ class Batch:
 
     def extend(self, other: "Batch") -> None:
         self.runs += other.runs
+        self.count += other.count
         self.size_bytes += other.size_bytes
         self.has_qos2 = self.has_qos2 or other.has_qos2
         self.has_retained = self.has_retained or other.has_retained

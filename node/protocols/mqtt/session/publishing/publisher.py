@@ -107,9 +107,10 @@ class Publishing:
             session.vhost, header, payloads, size_bytes, session
         ):
             return False
-        session.context.pressure.charge(session, 0)  # an alarm stops every publisher
-        entry.count += len(payloads)
-        self._count(header, len(payloads), size_bytes)
+        count = len(payloads)
+        session.context.pressure.charge(session, 0, published=count)  # nothing waits for a group
+        entry.count += count
+        self._count(header, count, size_bytes)
         if header.qos:
             self._ack_order.answer(header.qos, packet_ids, Reason.SUCCESS)
         return True
@@ -295,8 +296,6 @@ class Publishing:
         session.context.counters.sizes.add(size_bytes / count, count)
         if header.qos:
             self.traffic.publish_confirm += count
-        if session.throttle is not None:
-            session.throttle.spend(count, session.node.now_ms())
 
     # Acknowledgements
 
