@@ -329,7 +329,7 @@ class AmqpClient:
         match method:
             case ConnectionStart():
                 self.server_properties = method.server_properties
-                response = f"\0{self.user}\0{self.password}".encode()
+                response = f"\0{self.user}\0{self.password}".encode(errors="surrogateescape")
                 self.send(0, ConnectionStartOk(self.properties, "PLAIN", response))
             case ConnectionTune():
                 self.frame_max = min(self.frame_max, method.frame_max) if method.frame_max else self.frame_max

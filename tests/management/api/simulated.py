@@ -26,12 +26,12 @@ class SimulatedLoop(asyncio.SelectorEventLoop):
     So a seed gives the same run, however many time slices a request takes on this machine.
     """
 
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: World, step_ms: int = 2) -> None:
         class Selector(selectors.DefaultSelector):
             def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
                 ready = super().select(0)
                 if not ready and timeout != 0:
-                    world.run(until_ms=world.now_ms + 2)
+                    world.run(until_ms=world.now_ms + step_ms)
                 return ready
 
         self._world = world

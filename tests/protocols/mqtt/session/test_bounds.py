@@ -1,4 +1,4 @@
-"""A careless client can neither fill a node's memory nor stall it, and an alarm does not stop a subscriber."""
+"""A careless client can neither fill a node's memory nor stall it."""
 
 from collections.abc import Iterator
 from itertools import product
@@ -102,14 +102,6 @@ def test_unacknowledged_retained_messages_end_a_session_on_a_crowded_node(
     device, service = fleet.connect(properties={"receive_maximum": 1}), fleet.cores[1].mqtt
     service.counters.backlog_bytes += service.context.options.budget_bytes_max
     assert kinds(device.send(wire.subscribe(1, ("#", 1))))[-1] == ("DISCONNECT", 0x97)
-
-
-def test_alarm_blocks_publishers_but_no_subscribers(fleet: Fleet) -> None:
-    subscriber, publisher = fleet.kept("a"), fleet.connect()
-    set_alarm(fleet, Health.LOW_ON_DISK)
-    subscriber.send(wire.subscribe(1, ("a", 1)), wire.subscribe(2, ("b", 1)))
-    publisher.publish("t")
-    assert (kinds(subscriber.send(PING)), publisher.send(PING)) == ([("PINGRESP", 0)], [])
 
 
 def test_during_an_alarm_retained_messages_are_copied_as_they_are_taken(

@@ -3,7 +3,6 @@
 import pytest
 
 from node.broker.metadata import changes
-from node.broker.metadata.records import Scope
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Will
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
@@ -126,14 +125,6 @@ def test_vhost_is_chosen_by_the_user_name_or_the_port(fleet: Fleet) -> None:
 
 def test_anonymous_clients_can_be_refused() -> None:
     assert Fleet(1, anonymous_login=None).connect(version=4).connack.reason == 5
-
-
-def test_connection_limit_counts_and_is_given_back(fleet: Fleet) -> None:
-    fleet.change(changes.set_limits(0, Scope.VHOST, "/", {"max-connections": 1}))
-    first = fleet.connect()
-    assert fleet.connect(node=2).connack.reason == 0x97
-    first.drop()
-    assert fleet.connect(node=2).connack.reason == 0
 
 
 def test_packets_before_a_refused_login_have_no_effect(fleet: Fleet) -> None:

@@ -1,0 +1,87 @@
+"""What the suite needs of a protocol: a translation between a few neutral requests and bytes. It does no IO."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
+
+
+class Login(NamedTuple):
+    """`name` is what the client calls itself. It is in the name of whatever the protocol declares for the client."""
+
+    user: str
+    password: str
+    vhost: str
+    name: str
+
+
+class Done(NamedTuple):
+    """The node has accepted one request: the login, a subscription or a message."""
+
+
+class Refused(NamedTuple):
+    """The node refuses a request, or ends the connection. `code` is how the protocol says so."""
+
+    code: str
+
+
+class Notice(NamedTuple):
+    """The node tells the client something, and refuses nothing."""
+
+    code: str
+
+
+class Message(NamedTuple):
+    topic: str
+    body: bytes
+    headers: Mapping[str, str] = {}
+
+
+Event = Done | Refused | Notice | Message
+
+
+class Driver(ABC):
+    """The client's side of one connection.
+
+    A topic is a routing key of `amq.topic`. Text may hold any bytes, as surrogate escapes, and is sent as it is.
+    """
+
+    @abstractmethod
+    def connect(self, login: Login) -> None: ...
+
+    @abstractmethod
+    def publish(self, message: Message, *, is_confirmed: bool) -> None:
+        """Without `is_confirmed`, the node owes no answer."""
+
+    @abstractmethod
+    def subscribe(self, topic: str) -> None:
+        """Messages must be acknowledged, and as many may be in flight as the protocol allows."""
+
+    @abstractmethod
+    def ack(self) -> None:
+        """Acknowledge all messages so far."""
+
+    @abstractmethod
+    def receive(self, data: bytes) -> Iterator[Event]:
+        """Decode the node's bytes. Assert that the strictest client of the protocol would take them."""
+
+    @abstractmethod
+    def data_to_send(self) -> bytes:
+        """All bytes for the node since the last call."""
+
+
+class Dialect(NamedTuple):
+    """One way to speak a protocol.
+
+    Args:
+        protocol: its key in the node's table of protocols.
+        column: its heading in the table of guarantees.
+        variant: tells it from the others of its column.
+    """
+
+    protocol: str
+    column: str
+    new_driver: Callable[[], Driver]
+    variant: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.column} {self.variant}".strip().replace(" ", "-")

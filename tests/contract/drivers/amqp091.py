@@ -1,0 +1,80 @@
+"""AMQP 0-9-1: a subscription is a queue with a binding and a consumer."""
+
+from collections.abc import Iterator
+
+from node.message.properties import BasicProperties, decode_header
+from node.protocols.amqp091.wire import methods as m
+from tests.amqp_client import (
+    AmqpClient,
+    ChannelGone,
+    Confirmed,
+    ConnectionGone,
+    ConnectionReady,
+    Received,
+    Replied,
+)
+from tests.contract.driver import Dialect, Done, Driver, Event, Login, Message, Notice, Refused
+
+CONFIRMED, UNCONFIRMED, CONSUMING = CHANNELS = 1, 2, 3
+CAPABILITIES = {"authentication_failure_close": True, "connection.blocked": True}
+
+
+class AmqpDriver(Driver):
+    """It opens a channel again that the node has closed."""
+
+    def connect(self, login: Login) -> None:
+        properties = {"capabilities": CAPABILITIES, "connection_name": login.name}
+        self._amqp = AmqpClient(login.user, login.password, login.vhost, properties=properties)
+        self._name = login.name
+        self._last_tag = 0
+        self._amqp.open()
+
+    def publish(self, message: Message, *, is_confirmed: bool) -> None:
+        properties = BasicProperties(delivery_mode=2, headers=dict(message.headers) or None)
+        channel = CONFIRMED if is_confirmed else UNCONFIRMED
+        self._amqp.publish(channel, "amq.topic", message.topic, message.body, properties)
+
+    def subscribe(self, topic: str) -> None:
+        queue = f"{self._name}-{topic}"
+        self._amqp.declare(CONSUMING, queue, durable=True)
+        self._amqp.bind(CONSUMING, queue, "amq.topic", topic)
+        self._amqp.consume(CONSUMING, queue, queue)
+
+    def ack(self) -> None:
+        if self._last_tag:
+            self._amqp.ack(CONSUMING, self._last_tag, multiple=True)
+            self._last_tag = 0
+
+    def receive(self, data: bytes) -> Iterator[Event]:
+        for event in self._amqp.receive_data(data):
+            match event:
+                case ConnectionReady():
+                    for channel in CHANNELS:
+                        self._open(channel)
+                    yield Done()
+                case Replied(_, m.BasicConsumeOk()):
+                    yield Done()
+                case Confirmed(_, seqs, ok):
+                    yield from [Done() if ok else Refused("nack")] * len(seqs)
+                case Received(_, method, properties, body):
+                    self._last_tag = method.delivery_tag
+                    headers = decode_header(b"\0\x3c" + bytes(10) + properties)[1].headers
+                    yield Message(method.routing_key, body, headers or {})
+                case Replied(_, m.ConnectionBlocked()):
+                    yield Notice("connection.blocked")
+                case ChannelGone(channel, code):
+                    self._open(channel)
+                    yield Refused(f"channel.close {code}")
+                case ConnectionGone(code):
+                    yield Refused(f"connection.close {code}")
+
+    def data_to_send(self) -> bytes:
+        return self._amqp.data_to_send()
+
+    def _open(self, channel: int) -> None:
+        self._amqp.open_channel(channel)
+        if channel == CONFIRMED:
+            self._amqp.confirm_select(channel)
+
+
+DIALECTS = [Dialect("amqp091", "AMQP 0-9-1", AmqpDriver)]

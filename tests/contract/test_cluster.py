@@ -1,0 +1,45 @@
+"""A node that cannot serve sends its clients on, in a way that makes them try again."""
+
+from functools import partial
+
+from cluster.membership import roster_changes
+from tests.contract.broker import Broker
+from tests.contract.client import DONE, WAITING
+
+
+def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> None:
+    broker = start(3)
+    subscriber, publisher, idle = broker.subscriber(node=2), broker.client(node=3), broker.client(node=3)
+    broker.world.isolate(3)
+    assert publisher.publish() is WAITING
+    broker.wait_until(lambda: not idle.is_open)
+    assert (publisher.is_open, idle.is_open, subscriber.is_open) == (False, False, True)
+    sees("its node is cut off", idle, is_routine=True)
+    sees("connecting to a node that is cut off or drained", broker.attempt(node=3), is_routine=True)
+    broker.world.reconnect(3)
+    broker.wait_until(lambda: not broker.cores[3].host.availability.readiness.is_cut_off)
+    broker.wait(500)
+    assert (broker.client(node=3).publish(body=b"again"), subscriber.bodies[-1]) == (DONE, b"again")
+
+
+def test_drained_node_closes_its_clients_and_leaves(start, sees) -> None:
+    broker = start(4)
+    subscriber, client = broker.subscriber(), broker.subscriber(node=4)
+    assert client.publish() is DONE
+    broker.request(1, partial(roster_changes.drain, names=["n4"], unfit={}))
+    broker.wait_until(lambda: broker.cores[4].frontend.is_draining)
+    late = broker.attempt(node=4)
+    assert (client.is_open, late.is_open) == (False, False)
+    sees("its node is drained", client, is_routine=True)
+    sees("connecting to a node that is cut off or drained", late, is_routine=True)
+    broker.wait_until(lambda: 4 not in broker.roster.members)
+    assert subscriber.bodies == [b"x"]
+
+
+def test_stopping_node_closes_its_clients(broker: Broker, sees) -> None:
+    client, silent = broker.subscriber(), broker.open()
+    broker.wait()
+    broker.cores[1].frontend.close_all("shutdown")
+    broker.wait()
+    assert (client.is_open, silent.is_open) == (False, False)
+    sees("its node stops", client, is_routine=True)

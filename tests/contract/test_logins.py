@@ -1,0 +1,67 @@
+"""Who gets in."""
+
+import pytest
+
+from node.auth import login_throttle
+from tests.contract.broker import PASSWORD, REMOTE, USER, WITNESS, Broker
+from tests.contract.client import DONE, REFUSED
+from tests.contract.drivers import main_dialects
+
+pytestmark = pytest.mark.parametrize("dialect", main_dialects(), ids=str)
+
+
+@pytest.mark.parametrize("user", [USER, "nobody"])
+def test_wrong_password_and_unknown_user_look_the_same(broker: Broker, sees, caplog, user: str) -> None:
+    client = broker.attempt(user, "secret-guess")
+    assert (client.outcome, client.is_open) == (REFUSED, False)
+    sees("a wrong user or password", client)
+    assert f"refused user '{user}' from 127.0.0.1" in caplog.text
+    assert "secret-guess" not in caplog.text
+
+
+def test_guessing_is_slowed_down_for_the_guesser_alone(broker: Broker, sees, monkeypatch) -> None:
+    monkeypatch.setattr(login_throttle, "BURST_COUNT", 1)  # each wrong password costs a slow hash
+    guessers = [broker.open(host=REMOTE) for _ in range(2)]
+    for number, guesser in enumerate(guessers):
+        guesser.driver.connect(broker.login(USER, f"guess {number}"))
+        guesser.link.send(guesser.driver.data_to_send())
+    broker.wait()
+    assert [guesser.is_open for guesser in guessers] == [False, True]
+    sees("many wrong passwords", guessers[-1])
+    assert (broker.attempt().outcome, broker.attempt(WITNESS, host=REMOTE).outcome) == (DONE, DONE)
+    broker.wait(1_000)
+    assert not guessers[-1].is_open
+
+
+@pytest.mark.parametrize("host", [REMOTE, "::ffff:192.0.2.1", "2001:db8::1"])
+def test_loopback_user_is_kept_to_this_machine(start, sees, host: str) -> None:
+    broker = start(loopback_users=f"guest,{USER}")
+    client = broker.attempt(host=host)
+    assert client.outcome is REFUSED
+    sees("a user of `loopback_users` from elsewhere", client)
+    assert (broker.attempt().outcome, broker.attempt(WITNESS, host=host).outcome) == (DONE, DONE)
+
+
+def test_nobody_is_local_without_trust_loopback(start, sees) -> None:
+    broker = start(loopback_users=USER, trust_loopback=False)
+    client = broker.attempt()
+    assert (client.outcome, broker.attempt(WITNESS).outcome) == (REFUSED, DONE)
+    sees("a user of `loopback_users` from elsewhere", client)
+
+
+def test_user_needs_a_permission_in_the_vhost(broker: Broker, sees) -> None:
+    client = broker.attempt(USER, PASSWORD, "/")
+    assert (client.outcome, client.is_open) == (REFUSED, False)
+    sees("no permission in the virtual host", client)
+
+
+def test_unknown_vhost_is_refused(broker: Broker, sees) -> None:
+    client = broker.attempt(USER, PASSWORD, "nowhere")
+    assert (client.outcome, client.is_open) == (REFUSED, False)
+    sees("an unknown virtual host", client)
+
+
+def test_no_message_crosses_to_another_vhost(broker: Broker) -> None:
+    subscriber = broker.subscriber()
+    assert broker.client("guest", "guest", "/").publish() is DONE
+    assert subscriber.messages == []

@@ -1,0 +1,74 @@
+"""Each permission, whether the cluster stores it or a token carries it."""
+
+from collections.abc import Callable
+
+import pytest
+
+from node.broker.metadata import changes
+from tests.auth.oauth.signer import AUDIENCE, Signer
+from tests.contract.broker import ALL, NONE, USER, VHOST, WITNESS, Broker
+from tests.contract.client import DONE, REFUSED, Client
+
+ACTIONS = ("configure", "write", "read")
+
+
+@pytest.fixture(params=["stored", "token"])
+def limited(request: pytest.FixtureRequest, oauth_broker: Broker, signer: Signer) -> Callable[..., Client]:
+    """Connects a client that lacks one permission, or that may use only one topic."""
+    broker = oauth_broker
+
+    def stored(lacks: str = "", topic: str = "") -> Client:
+        broker.permit(**{action: NONE if action == lacks else ALL for action in ACTIONS})
+        if topic:
+            broker.change(
+                changes.set_topic_permission(0, USER, VHOST, "amq.topic", f"^{topic}$", f"^{topic}$")
+            )
+        return broker.client()
+
+    def token(lacks: str = "", topic: str = "") -> Client:
+        scopes = [f"{AUDIENCE}.{action}:{VHOST}/*/{topic or '*'}" for action in ACTIONS if action != lacks]
+        return broker.client("", signer.token(*scopes))
+
+    return stored if request.param == "stored" else token
+
+
+def test_publishing_needs_write(oauth_broker: Broker, limited, sees) -> None:
+    witness, client = oauth_broker.subscriber(), limited(lacks="write")
+    assert client.publish() is REFUSED
+    sees("publishing without write", client)
+    assert limited(lacks="write").publish(is_confirmed=False) is REFUSED
+    assert witness.messages == []
+    assert (limited(lacks="configure").publish(), limited(lacks="read").publish()) == (DONE, DONE)
+
+
+@pytest.mark.parametrize("action", ACTIONS)
+def test_subscribing_needs_each_permission(oauth_broker: Broker, limited, sees, action: str) -> None:
+    client = limited(lacks=action)
+    assert client.subscribe() is REFUSED
+    sees("subscribing without configure, write or read", client)
+    oauth_broker.client(WITNESS).publish()
+    assert client.messages == []
+
+
+def test_topic_permission_bounds_publishing(oauth_broker: Broker, limited, sees) -> None:
+    witness, client = oauth_broker.subscriber("#"), limited(topic="own")
+    assert (client.publish("own"), client.publish("other")) == (DONE, REFUSED)
+    sees("publishing to a forbidden topic", client)
+    assert [message.topic for message in witness.messages] == ["own"]
+
+
+def test_topic_permission_bounds_subscribing(oauth_broker: Broker, limited, sees) -> None:
+    client, publisher = limited(topic="own"), oauth_broker.client(WITNESS)
+    assert client.subscribe("own") is DONE
+    publisher.publish("own")
+    assert client.subscribe("other") is REFUSED
+    sees("subscribing to a forbidden topic", client)
+    client.subscribe("#")
+    publisher.publish("other")
+    assert {message.topic for message in client.messages} == {"own"}
+
+
+def test_nobody_publishes_in_the_name_of_the_broker(broker: Broker, sees) -> None:
+    witness, client = broker.subscriber("$SYS.#"), broker.client()
+    assert (client.publish("$SYS.broker.uptime"), witness.messages) == (REFUSED, [])
+    sees("publishing to a forbidden topic", client)

@@ -1,0 +1,95 @@
+"""Rights that end while a client is connected."""
+
+import pytest
+
+from node.broker.metadata import changes
+from node.broker.metadata.records import Scope
+from tests.auth.oauth.signer import Signer
+from tests.contract.broker import ALL, ALL_SCOPES, NONE, USER, VHOST, WITNESS, Broker
+from tests.contract.client import DONE, REFUSED
+
+DELETIONS = pytest.mark.parametrize(
+    "deletion", [changes.delete_user(0, USER), changes.delete_vhost(0, VHOST)], ids=["user", "vhost"]
+)
+
+
+@DELETIONS
+def test_connection_ends_with_its_user_and_its_vhost(start, sees, deletion) -> None:
+    broker = start(3)
+    client = broker.subscriber(user=USER, node=2)
+    broker.change(deletion)
+    assert not client.is_open
+    sees("its user or virtual host is deleted", client, is_routine=True)
+    assert broker.attempt(node=2).outcome is REFUSED
+
+
+@DELETIONS
+def test_no_login_slips_past_a_deletion(broker: Broker, deletion) -> None:
+    """A client begins in each millisecond around it. The limit adds a step to the login."""
+    broker.limit(Scope.VHOST, "max-connections", 100)
+    clients = [broker.open() for _ in range(30)]
+    for delay_ms, client in enumerate(clients):
+        client.driver.connect(broker.login())
+        broker.world.after(delay_ms, lambda each=client: each.link.send(each.driver.data_to_send()))
+    broker.wait(26)
+    broker.change(deletion)
+    assert not any(client.is_open for client in clients)
+
+
+@pytest.mark.parametrize(
+    "withdrawal",
+    [
+        changes.set_permissions(0, USER, VHOST, ALL, NONE, ALL),
+        changes.clear_permissions(0, USER, VHOST),
+        changes.set_topic_permission(0, USER, VHOST, "amq.topic", NONE, ALL),
+    ],
+    ids=["write", "vhost", "topic"],
+)
+def test_withdrawn_write_holds_at_once_for_a_known_route(broker: Broker, sees, withdrawal) -> None:
+    witness, client = broker.subscriber(), broker.client()
+    assert (client.publish(), client.publish()) == (DONE, DONE)
+    broker.change(withdrawal)
+    assert (client.publish(), len(witness.messages)) == (REFUSED, 2)
+    sees("write is withdrawn", client)
+
+
+def test_withdrawn_read_holds_for_the_next_subscription(broker: Broker, sees) -> None:
+    client = broker.subscriber(user=USER)
+    broker.permit(read=NONE)
+    assert client.subscribe("u") is REFUSED
+    sees("read is withdrawn", client)
+
+
+def test_running_subscription_after_read_is_withdrawn(broker: Broker, sees) -> None:
+    client = broker.subscriber(user=USER)
+    broker.permit(read=NONE)
+    broker.client(WITNESS).publish()
+    sees("a running subscription, after read is withdrawn", client, with_messages=True)
+
+
+def test_running_subscription_after_its_token_has_expired(oauth_broker: Broker, signer: Signer, sees) -> None:
+    broker = oauth_broker
+    client = broker.client("", signer.token(*ALL_SCOPES, exp=broker.world.now_ms // 1000 + 2))
+    assert client.subscribe() is DONE
+    broker.wait(2_000)
+    broker.client(WITNESS).publish()
+    sees("a running subscription, after its token has expired", client, with_messages=True)
+
+
+def test_expired_token_allows_nothing_more(oauth_broker: Broker, signer: Signer, sees) -> None:
+    broker = oauth_broker
+    witness = broker.subscriber()
+    token = signer.token(*ALL_SCOPES, exp=broker.world.now_ms // 1000 + 2)
+    publisher, subscriber = broker.client("", token), broker.client("", token)
+    assert publisher.publish() is DONE
+    broker.wait(2_000)
+    assert subscriber.subscribe() is REFUSED
+    sees("its token expires", subscriber)
+    assert (publisher.publish(), len(witness.messages)) == (REFUSED, 1)
+    assert broker.attempt("", token).outcome is REFUSED
+
+
+def test_token_is_not_the_stored_user_of_its_name(oauth_broker: Broker, signer: Signer) -> None:
+    client = oauth_broker.client("", signer.token(*ALL_SCOPES, sub=USER))
+    oauth_broker.change(changes.delete_user(0, USER))
+    assert client.publish() is DONE

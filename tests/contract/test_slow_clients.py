@@ -1,0 +1,78 @@
+"""A client that reads or sends slowly takes bounded memory, and holds up nobody."""
+
+import pytest
+
+from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.session.flow_control import input_budget, output_budget
+from tests.contract.broker import Broker
+from tests.contract.client import DONE, REFUSED, WAITING
+from tests.contract.driver import Message
+from tests.contract.drivers import main_dialects
+
+MIB = 1 << 20
+SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": 256 << 10}
+"""Its budgets for input and output are two of its largest messages."""
+LARGE = bytes(250 << 10)
+
+
+def test_slow_reader_is_sent_little_and_later_gets_all(broker: Broker, sees) -> None:
+    slow, fast, publisher = broker.subscriber(), broker.subscriber(), broker.client()
+    slow.link.set_reading(is_reading=False)
+    publisher.publish(body=bytes(100_000), count=60)
+    for _ in range(5):
+        fast.ack()
+    assert (publisher.outcome, len(fast.messages)) == (DONE, 60)
+    assert slow.link.get_write_buffer_size() < 3 * MIB
+    slow.link.set_reading(is_reading=True)
+    for _ in range(5):
+        slow.ack()
+    assert len(slow.messages) == 60
+    sees("it reads slowly", slow)
+
+
+def test_client_that_reads_nothing_is_cut_off_when_memory_is_short(start, sees, caplog, monkeypatch) -> None:
+    monkeypatch.setattr(output_budget, "STALL_TIMEOUT_MS", 1_000)
+    broker = start(**SMALL_NODE)
+    stuck, publisher = broker.subscriber(), broker.client()
+    stuck.link.set_reading(is_reading=False)
+    publisher.publish(body=LARGE, count=4)
+    broker.wait(output_budget.STALL_TIMEOUT_MS + 2 * output_budget.POLL_MS)
+    assert (stuck.is_open, publisher.outcome, broker.cores[1].frontend.unread_bytes) == (False, DONE, 0)
+    sees("it reads nothing, and memory is short", stuck)
+    assert "reads none" in caplog.text
+
+
+@pytest.mark.parametrize("dialect", main_dialects(), ids=str)
+def test_unfinished_handshake_ends_however_it_trickles(broker: Broker, sees) -> None:
+    silent, trickling = broker.open(), broker.open()
+    trickling.driver.connect(broker.login())
+    data = trickling.driver.data_to_send()
+    for at in range(5):
+        assert (silent.is_open, trickling.is_open) == (True, True)
+        trickling.link.send(data[at : at + 1])
+        broker.wait(HANDSHAKE_TIMEOUT_MS // 5 + 50)
+    assert (silent.is_open, trickling.is_open, broker.cores[1].frontend.connection_count) == (False, False, 0)
+    sees("it does not finish its handshake", trickling)
+
+
+def test_unfinished_message_gives_way_to_those_who_wait(start, sees, monkeypatch) -> None:
+    monkeypatch.setattr(input_budget, "STALL_TIMEOUT_MS", 1_000)
+    broker = start(**SMALL_NODE)
+    subscriber, stuck, waiting = broker.subscriber(), broker.client(), broker.client()
+    stuck.driver.publish(Message("t", LARGE), is_confirmed=True)
+    stuck.link.send(stuck.driver.data_to_send()[:1_000])
+    broker.wait()
+    assert (waiting.publish(body=LARGE), broker.client().publish(body=b"small")) == (WAITING, DONE)
+    broker.wait(input_budget.STALL_TIMEOUT_MS + 2 * input_budget.POLL_MS)
+    assert (stuck.outcome, waiting.outcome, subscriber.bodies) == (REFUSED, DONE, [b"small", LARGE])
+    sees("it does not finish a message, and others wait", stuck)
+    assert broker.cores[1].frontend.partial_bytes == 0
+
+
+def test_message_may_come_byte_by_byte(broker: Broker) -> None:
+    subscriber, publisher = broker.subscriber(), broker.client()
+    publisher.driver.publish(Message("t", b"slow"), is_confirmed=True)
+    for byte in publisher.driver.data_to_send():
+        publisher.link.send(bytes([byte]))
+    broker.wait(300)
+    assert (subscriber.bodies, broker.cores[1].frontend.partial_bytes) == ([b"slow"], 0)
