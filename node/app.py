@@ -211,7 +211,7 @@ class Node:
             config, self._listener, self._resources.tls, partial(sessions_of, config, core)
         )
         self._writer = Writer(store, loop, driver.persisted, self._fail)
-        self._alarms = ResourceAlarms(config, core, environment, self._writer)
+        self._alarms = ResourceAlarms(config, core, store, self._writer)
         core.usage_reports.stored_bytes = store.log_bytes
         core.usage_reports.free_bytes = self._alarms.spare_bytes
         local_stats = self._build_local_stats()

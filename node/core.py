@@ -114,7 +114,7 @@ class NodeCore:
             host, self.metadata, self.queues, self.frontend.lag_control, relay=self.relay, postbox=postbox
         )
         self.usage_reports = UsageReports(host, self.shards, postbox)
-        self.memory_reports = MemoryReports(host, self.frontend.context.memory, postbox)
+        self.memory_reports = MemoryReports(host, self.frontend, postbox)
         handlers[NoteKind.MEMORY] = self.memory_reports.receive
         handlers[NoteKind.USAGE] = self.usage_reports.receive
         handlers[NoteKind.STORED_BYTES] = self._quotas.receive

@@ -7,15 +7,16 @@ from cluster.replication import version
 from cluster.types import METADATA_GROUP
 from node.relay.endpoint import NoteKind
 from node.relay.postbox import Postbox
-from node.session.flow_control.memory_guard import MemoryGuard, Room
+from node.session.flow_control.memory_guard import Room
+from node.session.frontend import Frontend
 
 
 class MemoryReports:
     """A peer of an older release reports nothing. It is taken to have as much room as this node."""
 
-    def __init__(self, host: Host, guard: MemoryGuard, postbox: Postbox) -> None:
+    def __init__(self, host: Host, frontend: Frontend, postbox: Postbox) -> None:
         self._host = host
-        self._guard = guard
+        self._frontend = frontend
         self._postbox = postbox
         self._rooms: dict[int, Room] = {}
 
@@ -24,7 +25,7 @@ class MemoryReports:
         host, own = self._host, Room(free_bytes, reserve_bytes)
         contacts = [node for node in host.failure_detector.contacts if node in host.peers]
         self._rooms = {node: self._rooms[node] for node in contacts if node in self._rooms}
-        self._guard.set_rooms(
+        self._frontend.set_rooms(
             own, [self._rooms.get(node, own) for node in contacts if host.peers[node].is_active]
         )
         if host.groups[METADATA_GROUP].version >= version.RELAY:

@@ -1,4 +1,4 @@
-"""The disk and memory alarms of a node, and how it frees disk space while any node is low on it."""
+"""The disk and memory alarms of a node, and how it frees disk space and memory during them."""
 
 import asyncio
 from collections.abc import Iterable
@@ -10,6 +10,7 @@ from node.config.settings import Config
 from node.control.alarms import blocking_shortages
 from node.core import NodeCore
 from node.storage.environment import Environment
+from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
 from node.system.memory import MemoryAlarm, usable_bytes
@@ -25,11 +26,12 @@ class ResourceAlarms:
         disk, memory: the text of the alarm; None while it is off.
     """
 
-    def __init__(self, config: Config, core: NodeCore, environment: Environment, writer: Writer) -> None:
+    def __init__(self, config: Config, core: NodeCore, store: LmdbStore, writer: Writer) -> None:
+        self._store = store
         self._memory_reports = core.memory_reports
         self._free_bytes_min = config.disk_free_bytes_min
         self._host = core.host
-        self._environment = environment
+        self._environment = store.environment
         self._writer = writer
         self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
         self._timer: asyncio.TimerHandle | None = None
@@ -82,6 +84,8 @@ class ResourceAlarms:
         A full peer may wait for a snapshot of this node that omits the removed messages.
         """
         self._writer.flush_deletions()
+        if self.memory is not None:
+            reclaim_memory(self._store, self._writer)
         blocking = blocking_shortages(self._host).values()
         if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
@@ -100,6 +104,16 @@ def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
         text += "; this node does not catch up until queues are emptied or its disk has space"
     text += "".join(f"; {directory} takes space, too" for directory in quarantined(environment.path))
     return f"{text}; consume or purge the longest queues, delete other files, or grow the disk"
+
+
+def reclaim_memory(store: LmdbStore, writer: Writer) -> None:
+    """Free the cached entries, and the rows of checkpoints that wait for a WAL flush. Call this about once a second.
+
+    Only new messages would displace them. So they could keep up the alarm that blocks those messages.
+    """
+    store.drop_caches()
+    if not store.environment.space.stalled:
+        writer.flush_soon()
 
 
 def reclaim_disk_space(groups: Iterable[Group], environment: Environment, writer: Writer) -> None:

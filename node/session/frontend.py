@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
     from node.session.connection import ClientConnection
     from node.session.counters import NodeCounters
+    from node.session.flow_control.memory_guard import Room
     from node.session.metadata_sync import MetadataSync
     from node.session.pending_requests import Waiter
 
@@ -49,7 +50,8 @@ class Frontend:
     """
 
     __slots__ = (
-        "_context", "_is_cut_off", "_node", "_sessions", "_unlimited_windows", "dead_lettering", "effect_handlers",
+        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_sessions",
+        "_unlimited_windows", "dead_lettering", "effect_handlers",
         "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
@@ -63,6 +65,7 @@ class Frontend:
         self._unlimited_windows = UnlimitedWindows(self._context.consumers, self._context.pressure)
         self.effect_handlers: dict[type, Callable[[Any], None]] = {}
         self._is_cut_off = False
+        self._pending_bytes_max = options.node_bytes_max
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
     # The shell's side: sockets and time
@@ -213,6 +216,13 @@ class Frontend:
         self._context.pressure.is_low_on_memory = is_low_on_memory
         self._context.pressure.set_shortage(reason)
 
+    def set_rooms(self, own: "Room", of_peers: "list[Room]") -> None:
+        """Follow a measurement of memory. The budgets shrink with the room: they are shares of the whole limit."""
+        context, options = self._context, self._context.options
+        context.memory.set_rooms(own, of_peers)
+        context.output_budget.resize(min(options.budget_bytes_max, own.budget_bytes))
+        self._pending_bytes_max = min(options.node_bytes_max, own.budget_bytes)
+
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record this node's own alarms. Each change is published as an event."""
         self._context.memory.set_alarm(is_low_here=memory)
@@ -311,8 +321,8 @@ class Frontend:
 
     @property
     def is_overfull(self) -> bool:
-        """Whether more waits for the groups than the node's bound allows."""
-        return self._context.pressure.pending_bytes > self._context.options.node_bytes_max
+        """Whether more waits for the groups than the node's bound or its free memory allows."""
+        return self._context.pressure.pending_bytes > self._pending_bytes_max
 
     @property
     def unread_bytes(self) -> int:

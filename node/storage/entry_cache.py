@@ -31,7 +31,7 @@ class EntryCache:
         self._order.append((write, key))
         self.bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
         if self.bytes > self.bytes_max:
-            self._evict()
+            self._evict(self.bytes_max)
 
     def get(self, group: int, index: int) -> Entry | None:
         cached = self._entries.get((group, index))
@@ -51,12 +51,15 @@ class EntryCache:
         """All writes up to this one are durable."""
         self._durable = write
         if self.bytes > self.bytes_max:
-            self._evict()
+            self._evict(self.bytes_max)
 
-    def _evict(self) -> None:
+    def drop_durable(self) -> None:
+        self._evict(0)
+
+    def _evict(self, bytes_max: int) -> None:
         order = self._order
         entries = self._entries
-        while order and self.bytes > self.bytes_max:
+        while order and self.bytes > bytes_max:
             write, key = order[0]
             if write > self._durable:
                 return

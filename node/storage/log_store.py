@@ -113,6 +113,12 @@ class LmdbStore:
         for group in groups:
             self._logs[group].flushed(self._flushed)
 
+    def drop_caches(self) -> None:
+        """Free what can be read from the disk again."""
+        self._cache.drop_durable()
+        self._warm.drop_durable()
+        self._times.clear()
+
     def log_bytes(self, group: int) -> int:
         """Bytes that the entries of a group take in LMDB and in the journal, with those below the snapshot."""
         return self.environment.log_bytes(group) + self._logs[group].journal_bytes()

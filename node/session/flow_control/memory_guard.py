@@ -45,6 +45,11 @@ class Room(NamedTuple):
     free_bytes: int
     reserve_bytes: int
 
+    @property
+    def budget_bytes(self) -> int:
+        """For messages on their way in, and the same for those on their way out. They take up to twice as much."""
+        return max(self.free_bytes // 4, self.reserve_bytes)
+
 
 UNMEASURED: Final = Room(1 << 50, 8 << 20)
 

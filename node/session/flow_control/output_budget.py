@@ -57,6 +57,13 @@ class OutputBudget:
         self.size_bytes = 0
         self.built_bytes = 0
 
+    def resize(self, bytes_max: int) -> None:
+        is_more, self._bytes_max = bytes_max > self._bytes_max, bytes_max
+        if self.size_bytes > bytes_max:
+            self._timers.after(POLL_MS, self)
+        if is_more:
+            self._retry_waiting()
+
     def set(self, session: "ClientConnection", size_bytes: int, now_ms: int) -> None:
         is_less = size_bytes < session.unread_bytes
         if is_less or not session.unread_bytes:

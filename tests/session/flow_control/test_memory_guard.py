@@ -35,7 +35,7 @@ def raise_alarm(fleet: Fleet, node: int) -> None:
 
 
 def under_alarm(broker: Loopback) -> Loopback:
-    broker.frontend.context.memory.set_rooms(Room(0, RESERVE_BYTES), [])
+    broker.frontend.set_rooms(Room(0, RESERVE_BYTES), [])
     broker.frontend.set_shortage("low on memory", is_low_on_memory=True)
     broker.frontend.set_alarms(disk=False, memory=True)
     return broker
@@ -192,3 +192,18 @@ def test_long_filters_are_announced_in_pages(monkeypatch: pytest.MonkeyPatch) ->
         publisher.publish(each)
     assert [topic for topic, _ in watcher.messages()] == filters
     assert max(sizes) < 2_000
+
+
+def test_budgets_for_output_and_input_shrink_with_the_room() -> None:
+    """A fan-out takes its whole budget within one turn."""
+    fleet = Fleet(1)
+    subscribers, frontend = [fleet.subscriber("t") for _ in range(2)], fleet.cores[1].frontend
+    publisher = fleet.connect()
+    measure(fleet, 1, Room(100_000, 1_000))
+    frontend.unread(subscribers[0].socket.conn, 60_000)
+    publisher.publish("t")
+    assert [each.messages() for each in subscribers] == [[], []]
+    frontend.receive(publisher.socket.conn, wire.subscribe(1, ("a", 0)) + wire.publish("u", LARGE))
+    assert frontend.is_overfull
+    measure(fleet, 1, UNMEASURED)
+    assert [each.messages() for each in subscribers] == [[("t", b"x")]] * 2

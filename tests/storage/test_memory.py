@@ -1,4 +1,4 @@
-"""A node starts with the memory in which it ran: it never holds the rows of a group beside the state that they make."""
+"""What the store holds in memory neither keeps a node from starting, nor a memory alarm from ending."""
 
 import tracemalloc
 from collections.abc import Callable
@@ -11,7 +11,8 @@ from cluster.replication.checkpoint import GroupState
 from cluster.types import HardState, SnapshotMeta
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt.retained import RetainedMessage
-from tests.storage.conftest import FIRST, Harness
+from node.runtime.resource_alarms import reclaim_memory
+from tests.storage.conftest import FIRST, Harness, entries
 
 COUNT, SIZE_BYTES = 100, 65_000
 
@@ -46,3 +47,19 @@ def test_large_rows_are_freed_as_they_are_decoded(
         tracemalloc.stop()
     assert restored.state_bytes() == machine.state_bytes()
     assert peak_bytes < 1.25 * COUNT * SIZE_BYTES
+
+
+def test_memory_alarm_frees_cached_entries_and_unflushed_rows(harness: Harness) -> None:
+    log, row = entries(1, 5, bytes(SIZE_BYTES), 1), (b"key", bytes(SIZE_BYTES))
+    write = GroupWrite(
+        1, entries=log, hard_state=HardState(1, 1, 4), checkpoint=SnapshotMeta(4, 1, 0, FIRST, 1)
+    )
+    write.checkpoint_rows = [row]
+    harness.write(write)
+    store = harness.store
+    assert (store.entry(1, 1) is log[0], next(store.rows(1))[1] is row[1]) == (True, True)
+    reclaim_memory(store, harness.writer)
+    while store.view(1).journal_bytes():
+        harness.run()
+    assert (store.entry(1, 1) is log[0], next(store.rows(1))[1] is row[1]) == (False, False)
+    assert (store.entry(1, 1), list(store.rows(1))) == (log[0], [row])
