@@ -22,7 +22,7 @@ from node.storage.data_directory import DataDirectory, claim, open_claimed
 from node.system import logs
 from node.system.file_descriptors import raise_limit
 from node.system.log_buffer import LogBuffer, install_log_buffer
-from node.system.memory import set_mmap_threshold
+from node.system.memory import set_mmap_threshold, set_stack_size
 
 logger = logging.getLogger(__name__)
 
@@ -58,6 +58,7 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     for note in config.notes if is_first else ():
         logger.warning("%s", note)
     set_mmap_threshold()
+    set_stack_size()
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
     gc.disable()  # until `tune_gc`: restoring the checkpoints creates many objects and no garbage

@@ -26,6 +26,8 @@ FULL_GC_ALLOCATIONS = 500_000_000
 """Allocations between two full collections. One takes 0.2 s with 5,000 connections."""
 LARGE_BYTES = 16 << 20
 """A password check takes a little more than this at once; a message does only where the settings allow it."""
+STACK_BYTES = 2 << 20
+"""Enough for Python's recursion limit. The threads of a node use some 16 KiB."""
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # malloc.h
 
 ALARM_SHARE = 0.8
@@ -213,6 +215,20 @@ def set_mmap_threshold() -> None:
         library.mallopt(_MMAP_THRESHOLD, LARGE_BYTES)
         # What the C library would have set by itself after the first large block.
         library.mallopt(_TRIM_THRESHOLD, 2 * LARGE_BYTES)
+
+
+def set_stack_size() -> None:
+    """Give each thread that starts from now on `STACK_BYTES`, also those of gRPC.
+
+    RLIMIT_DATA counts whole stacks. At the default of 8 MiB, those of a node would be nearly half of a small limit.
+    """
+    with contextlib.suppress(AttributeError):  # not every C library has such a setting
+        library = ctypes.CDLL(None)
+        attributes = (ctypes.c_uint64 * 16)()  # more than `pthread_attr_t` takes on any machine
+        library.pthread_attr_init(attributes)
+        library.pthread_attr_setstacksize(attributes, ctypes.c_size_t(STACK_BYTES))
+        library.pthread_setattr_default_np(attributes)
+        library.pthread_attr_destroy(attributes)
 
 
 class HeapTrimmer:

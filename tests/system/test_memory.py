@@ -105,3 +105,26 @@ def test_gc_scans_few_objects_at_once() -> None:
     """The clients of the node wait for it."""
     done = subprocess.run([sys.executable, "-c", GARBAGE], capture_output=True, text=True, check=True)
     assert done.stdout == "True True\n"
+
+
+THREAD = """
+import json, threading
+from node.system.memory import set_stack_size, usage
+
+def recurse():
+    print(usage().data - before)
+    try:
+        json.loads("[" * 100_000)
+    except RecursionError:
+        print("survived")
+
+set_stack_size()
+before = usage().data
+threading.Thread(target=recurse).start()
+"""
+
+
+def test_thread_takes_little_of_the_data_limit_and_reaches_the_recursion_limit() -> None:
+    output = subprocess.run([sys.executable, "-c", THREAD], capture_output=True, text=True, check=True).stdout
+    taken_bytes, outcome = output.split()
+    assert (int(taken_bytes) < 4 << 20, outcome) == (True, "survived")
