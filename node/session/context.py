@@ -88,7 +88,9 @@ class SessionContext:
         self.throttles = Throttles(node, sessions, self.pressure, self.timers)
         self.metadata_sync = MetadataSync(node, self.timers, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
-        self.input_budget = InputBudget(options.budget_bytes_max, sessions, self.pressure, self.timers)
+        self.input_budget = InputBudget(
+            options.budget_bytes_max, sessions, self.pressure, self.timers, self.memory
+        )
         self.lag_control = LagControl(self.pressure, node.now_ms())
         self.locator = Locator(node)
         self.repair_waits: list[int] = []  # request ids of basic.get whose entry must come from another node

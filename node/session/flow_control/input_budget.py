@@ -12,12 +12,14 @@ from typing import TYPE_CHECKING, Final
 
 from node.errors import ResourceError
 from node.limits import NEVER_MS
+from node.session.flow_control.charges import WAITING_MESSAGE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from node.session.connection import ClientConnection
     from node.session.flow_control.backpressure import BackPressure
+    from node.session.flow_control.memory_guard import MemoryGuard
     from node.session.timers import Timers
 
 POLL_MS: Final = 1_000
@@ -41,8 +43,8 @@ class InputBudget:
     """
 
     __slots__ = (
-        "_bytes_max", "_checked_ms", "_holders", "_pressure", "_sessions", "_timers", "taken_bytes", "timer_due_ms",
-        "waiting",
+        "_bytes_max", "_checked_ms", "_holders", "_memory", "_pressure", "_sessions", "_timers", "taken_bytes",
+        "timer_due_ms", "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -51,11 +53,13 @@ class InputBudget:
         sessions: "Mapping[int, ClientConnection]",
         pressure: "BackPressure",
         timers: "Timers",
+        memory: "MemoryGuard",
     ) -> None:
         self._bytes_max = bytes_max
         self._sessions = sessions
         self._pressure = pressure
         self._timers = timers
+        self._memory = memory
         self._holders: dict[int, ClientConnection] = {}  # clients with an unfinished message
         self.timer_due_ms = NEVER_MS
         self._checked_ms = 0  # time of the last check; 0: nobody waited then
@@ -69,6 +73,9 @@ class InputBudget:
         if size_bytes > max(session.partial_bytes, self._share_bytes) and (
             self.waiting or not self._fits(session, size_bytes)
         ):
+            if refusal := self._memory.take(session, WAITING_MESSAGE):
+                session.fail(ResourceError(refusal))
+                return
             self.waiting[session.conn] = session
             self._pressure.stop(session)
             self._timers.after(POLL_MS, self)
@@ -145,6 +152,7 @@ class InputBudget:
             if size_bytes > self._share_bytes and not self._fits(session, size_bytes):
                 return
             del self.waiting[session.conn]
+            self._memory.release(session, WAITING_MESSAGE)
             session.received_bytes = size_bytes + SENT_BYTES_MIN
             self._set(session, size_bytes)
             self._pressure.resume(session)

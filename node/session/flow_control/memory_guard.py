@@ -5,18 +5,21 @@ can fill a node. So each node reports its room, and the charges of the last seco
 A request that finds the room used up in this way waits for the next measurement, or is refused if it cannot wait.
 
 During an alarm nothing grows, but for small reserves: consumers must be able to connect and to empty their queues.
-What a connection has taken of them returns when it ends.
+What a connection has taken of them returns when it ends. One that does not consume must leave when others need that.
 
 Messages in queues are not charged. They are on disk, and back-pressure bounds those on their way.
 """
 
 from collections import deque
 from collections.abc import Callable, Generator
+from dataclasses import dataclass
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from cluster.cluster_time import TICK_MS
 from cluster.membership.failure_detector import REPORT_MS_MAX
 from cluster.types import METADATA_GROUP
+from node.errors import ResourceError
 from node.session.flow_control.charges import Charge, Need
 
 if TYPE_CHECKING:
@@ -31,6 +34,10 @@ NEEDS: Final = 2
 """Essential charges and the others each have half of a room, and a reserve."""
 RESERVE_PARTS: Final = 4
 """One connection gets at most one of so many parts of a reserve."""
+IDLE_MS: Final = 2_000
+"""A connection has so long to begin consuming before another may take its place in a reserve."""
+SEARCHED_MAX: Final = 32
+"""Connections that one request examines for that."""
 REMEDY: Final = "consume or purge messages, delete queues or bindings, or close connections"
 
 
@@ -54,6 +61,12 @@ class Room(NamedTuple):
 UNMEASURED: Final = Room(1 << 50, 8 << 20)
 
 
+@dataclass(slots=True)
+class _Share:
+    since_ms: int
+    size_bytes: int = 0
+
+
 class _Account:
     """The charges of one kind against one room, which so many `nodes` spend at the same time."""
 
@@ -66,7 +79,7 @@ class _Account:
         self.unmeasured_bytes = 0
         self._ticks = deque([0] * UNMEASURED_TICKS)  # its share of each tick, newest last
         self.reserved_bytes = 0
-        self.held: dict[int, int] = {}  # the share of each connection in `reserved_bytes`
+        self.held: dict[ClientConnection, _Share] = {}  # of `reserved_bytes`
         self.waiting: deque[Callable[[], None]] = deque()
 
     @property
@@ -78,19 +91,34 @@ class _Account:
         self.unmeasured_bytes += size_bytes
         self._ticks[-1] += size_bytes
 
-    def reserve(self, conn: int, size_bytes: int) -> bool:
-        held_bytes, reserve_bytes = self.held.get(conn, 0) + size_bytes, self.room.reserve_bytes
-        is_used_up = (self.reserved_bytes + size_bytes) * self.nodes > reserve_bytes
-        if is_used_up or held_bytes * RESERVE_PARTS > reserve_bytes:
+    def reserve(self, session: "ClientConnection", charge: Charge) -> bool:
+        now_ms, reserve_bytes = session.node.now_ms(), self.room.reserve_bytes
+        share = self.held.get(session) or _Share(now_ms)
+        if (share.size_bytes + charge.size_bytes) * RESERVE_PARTS > reserve_bytes:
             return False
-        self.held[conn] = held_bytes
-        self.reserved_bytes += size_bytes
+        bytes_max = reserve_bytes // self.nodes - charge.size_bytes
+        if self.reserved_bytes > bytes_max and charge.need is Need.ESSENTIAL:
+            self._evict_idle(session, bytes_max, now_ms)
+        if self.reserved_bytes > bytes_max:
+            return False
+        self.held[session] = share
+        share.size_bytes += charge.size_bytes
+        self.reserved_bytes += charge.size_bytes
         return True
 
-    def release(self, conn: int, size_bytes: int) -> None:
-        if conn in self.held:
-            size_bytes = min(size_bytes, self.held[conn])
-            self.held[conn] -= size_bytes
+    def _evict_idle(self, asking: "ClientConnection", bytes_max: int, now_ms: int) -> None:
+        for session, share in list(islice(self.held.items(), SEARCHED_MAX)):
+            if self.reserved_bytes <= bytes_max:
+                return
+            if session is asking or session.consumes:
+                self.held[session] = self.held.pop(session)  # the next search begins with others
+            elif now_ms - share.since_ms >= IDLE_MS:
+                session.fail(ResourceError(f"low on memory: consumers go first; {REMEDY}"))
+
+    def release(self, session: "ClientConnection", size_bytes: int) -> None:
+        if (share := self.held.get(session)) is not None:
+            size_bytes = min(size_bytes, share.size_bytes)
+            share.size_bytes -= size_bytes
             self.reserved_bytes -= size_bytes
 
     def tick(self, *, is_low: bool) -> None:
@@ -148,7 +176,7 @@ class MemoryGuard:
             account.spend(charge.size_bytes)
             return ""
         has_reserve = charge.need is not Need.GROWTH
-        if has_reserve and session and not session.ended and account.reserve(session.conn, charge.size_bytes):
+        if has_reserve and session and not session.ended and account.reserve(session, charge):
             return ""
         return f"low on memory: no new {charge.what} until the memory alarm ends; {REMEDY}"
 
@@ -179,11 +207,12 @@ class MemoryGuard:
 
     def release(self, session: "ClientConnection", charge: Charge) -> None:
         """The connection has given up what it was charged for."""
-        self._account(charge).release(session.conn, charge.size_bytes)
+        self._account(charge).release(session, charge.size_bytes)
 
     def remove(self, session: "ClientConnection") -> None:
         for account in self._accounts.values():
-            account.reserved_bytes -= account.held.pop(session.conn, 0)
+            if (share := account.held.pop(session, None)) is not None:
+                account.reserved_bytes -= share.size_bytes
 
     def _account(self, charge: Charge) -> _Account:
         account = self._accounts[charge.is_shared, charge.need is Need.ESSENTIAL]

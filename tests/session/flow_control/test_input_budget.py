@@ -5,7 +5,9 @@ import struct
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
+from node.session.flow_control.charges import WAITING_MESSAGE
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
+from node.session.flow_control.memory_guard import Room
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -155,3 +157,16 @@ def test_budget_is_free_again_when_those_who_held_it_are_gone() -> None:
     for client in clients:
         broker.lose(client)
     assert (broker.frontend.partial_bytes, broker.frontend.waiting_count) == (0, 0)
+
+
+def test_beginnings_of_messages_that_wait_are_charged() -> None:
+    """Each has been read as far as one read goes, so thousands of them would fill the node."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    clients = [ready(broker) for _ in range(4)]
+    broker.frontend.context.memory.set_rooms(Room(3 * WAITING_MESSAGE.size_bytes, 0), [])
+    for client in clients:
+        _begin(client)
+    assert [[close.reply_code for close in _closes(client)] for client in clients] == [[], [], [], [506]]
+    for client in clients[:3]:
+        _finish(client)
+    assert ready_count(watched(broker)) == 3

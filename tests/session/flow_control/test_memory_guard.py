@@ -9,7 +9,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.subscribing import interest
 from node.session.flow_control import charges
-from node.session.flow_control.memory_guard import RESERVE_PARTS, UNMEASURED, Room
+from node.session.flow_control.memory_guard import IDLE_MS, RESERVE_PARTS, UNMEASURED, Room
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.session.loopback import Loopback
@@ -106,13 +106,20 @@ def test_publisher_that_uses_up_the_room_is_not_read_until_that_is_measured(
     assert not paused
 
 
-def test_reserve_for_connections_is_bounded_and_returns() -> None:
-    fleet = Fleet(1)
-    raise_alarm(fleet, 1)
-    devices = [fleet.connect() for _ in range(RESERVE_BYTES // charges.CONNECTION.size_bytes + 1)]
-    assert [device.connack is None for device in devices[-2:]] == [False, True]
-    devices[0].drop()
-    assert fleet.connect().connack is not None
+def test_reserve_for_connections_is_bounded_and_goes_to_consumers() -> None:
+    broker = Loopback()
+    ready(broker).call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
+    frontend = under_alarm(broker).frontend
+    consumer = broker.connect().login().open()
+    consumer.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+    idle = [broker.connect().login()]
+    while frontend.is_connected((client := broker.connect()).conn):
+        idle.append(client)
+    assert 1 < len(idle) < RESERVE_BYTES // charges.CONNECTION.size_bytes
+    broker.tick(IDLE_MS)
+    broker.connect().login().open().call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+    assert [frontend.is_connected(each.conn) for each in (consumer, idle[0], idle[-1])] == [True, False, True]
+    assert idle[0].take_methods()[-1].reply_code == 506
 
 
 def test_one_connection_cannot_take_the_reserve_by_its_channels() -> None:
