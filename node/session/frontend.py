@@ -50,9 +50,8 @@ class Frontend:
     """
 
     __slots__ = (
-        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_sessions",
-        "_unlimited_windows", "dead_lettering", "effect_handlers",
-        "is_draining", "lag_control", "moves",
+        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_sessions", "_unlimited_windows", "dead_lettering",
+        "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodePort) -> None:
@@ -225,7 +224,9 @@ class Frontend:
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record this node's own alarms. Each change is published as an event."""
-        self._context.memory.set_alarm(is_low_here=memory)
+        if memory and not self._context.memory.is_low_here:
+            self._context.topics.evict_all()  # only new messages would displace the routes of old topics
+        self._context.memory.is_low_here = memory
         self._context.events.set_alarms(disk=disk, memory=memory)
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:

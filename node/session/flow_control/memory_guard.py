@@ -136,14 +136,17 @@ class MemoryGuard:
     """Each method that may refuse a charge returns the reason for the client; "": it is admitted.
 
     Essential charges have accounts of their own, so that a client that declares in bulk keeps nobody from connecting.
+
+    Attributes:
+        is_low_here: this node's own alarm. `BackPressure` knows whether any node has one.
     """
 
-    __slots__ = ("_accounts", "_is_low_here", "_pressure", "_requests")
+    __slots__ = ("_accounts", "_pressure", "_requests", "is_low_here")
 
     def __init__(self, pressure: "BackPressure", requests: "PendingRequests") -> None:
         self._pressure = pressure
         self._requests = requests
-        self._is_low_here = False
+        self.is_low_here = False
         # By `is_shared`, and by whether the need is essential.
         self._accounts = {(a, b): _Account() for a in (False, True) for b in (False, True)}
 
@@ -154,10 +157,6 @@ class MemoryGuard:
         least = Room(min(room.free_bytes for room in rooms), min(room.reserve_bytes for room in rooms))
         for (is_shared, _), account in self._accounts.items():
             account.room, account.nodes = (least, len(rooms)) if is_shared else (own, 1)
-
-    def set_alarm(self, *, is_low_here: bool) -> None:
-        """Set this node's own alarm. `BackPressure` knows whether any node has one."""
-        self._is_low_here = is_low_here
 
     def tick(self) -> None:
         for (is_shared, _), account in self._accounts.items():
@@ -220,4 +219,4 @@ class MemoryGuard:
         return account
 
     def _is_low(self, *, is_shared: bool) -> bool:
-        return self._pressure.is_low_on_memory if is_shared else self._is_low_here
+        return self._pressure.is_low_on_memory if is_shared else self.is_low_here

@@ -214,3 +214,12 @@ def test_budgets_for_output_and_input_shrink_with_the_room() -> None:
     assert frontend.is_overfull
     measure(fleet, 1, UNMEASURED)
     assert [each.messages() for each in subscribers] == [[("t", b"x")]] * 2
+
+
+def test_alarm_frees_the_cached_routes_of_topics() -> None:
+    fleet = Fleet(1)
+    topics = fleet.cores[1].frontend.context.topics
+    fleet.connect().publish("never/again")
+    assert topics._watched
+    raise_alarm(fleet, 1)
+    assert not topics._watched
