@@ -10,7 +10,17 @@ turn depends on its runs and effects, and not on the number of connections.
 from typing import TYPE_CHECKING, Any
 
 from cluster.types import METADATA_GROUP, transient_group_of
-from node.broker.effects import Cancelled, Deliver, Overflowed, Probed, Recall, Reply, Rewound
+from node.broker.effects import (
+    Cancelled,
+    Challenged,
+    Deliver,
+    Overflowed,
+    Probed,
+    Recall,
+    Reply,
+    Rewound,
+    Vouched,
+)
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.records import Scope
@@ -193,6 +203,7 @@ class Frontend:
         self._context.memory.tick()
         self._unlimited_windows.tick()
         self._context.consumers.tick()
+        self._context.successions.tick()
         self._context.locator.tick()
         self._resume_gets()
         self._context.timers.tick()
@@ -361,6 +372,8 @@ class Frontend:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
                 if consumer is not None and consumer.writer is not None:
                     consumer.writer.cancelled(consumer)
+            elif kind is Challenged or kind is Vouched:
+                self._context.successions.receive(group, effect)  # type: ignore[arg-type]
             elif group == METADATA_GROUP:
                 self._on_metadata_effect(effect)
             elif kind in self.effect_handlers:

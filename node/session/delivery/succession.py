@@ -13,11 +13,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from node.broker.effects import Challenged, Vouched
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 
 if TYPE_CHECKING:
-    from node.broker.effects import Challenged, Vouched
     from node.session.delivery.consumer import Consumers
     from node.session.pending_requests import PendingRequests
 
@@ -45,6 +45,12 @@ class Successions:
         self._wait_ms_max = wait_ms_max
         self._newcomers: dict[int, Newcomer] = {}  # by consumer id
 
+    def receive(self, group: int, effect: Challenged | Vouched) -> None:
+        if isinstance(effect, Challenged):
+            self.challenged(group, effect)
+        else:
+            self._vouched(effect)
+
     # The newcomer's node
 
     @contextmanager
@@ -68,7 +74,7 @@ class Successions:
         newcomer.request_id = request_id
         newcomer.due_ms = now_ms + min(max(now_ms - newcomer.since_ms, PAUSE_MS_MIN), PAUSE_MS_MAX)
 
-    def vouched(self, effect: "Vouched") -> None:
+    def _vouched(self, effect: Vouched) -> None:
         if (newcomer := self._newcomers.get(effect.newcomer)) is not None:
             newcomer.is_vouched_for = True
             self._resume(newcomer)
@@ -85,7 +91,7 @@ class Successions:
 
     # The predecessor's node
 
-    def challenged(self, group: int, effect: "Challenged") -> None:
+    def challenged(self, group: int, effect: Challenged) -> None:
         """Vouch, unless the client has gone and its session has yet to submit its end."""
         consumer = self._consumers.by_id.get(effect.consumer)
         if consumer is None or consumer.writer is not None:

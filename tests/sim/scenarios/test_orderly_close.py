@@ -1,10 +1,12 @@
-"""A consumer whose connection the broker closes reconnects to another node at once, and sees the queue's order."""
+"""A consumer whose connection ends reconnects to another node at once, and sees the queue's order."""
 
 from collections.abc import Callable
 
 import pytest
 
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
+from node.protocols.amqp091.wire.methods import BasicAck
+from node.session.delivery.succession import Successions
 from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
@@ -103,6 +105,94 @@ def test_consumer_goes_on_in_order_while_its_queue_moves(after_ms: int) -> None:
     until(cluster, lambda: len(bodies(scene.spare)) == 10)
     assert record_of(cluster).group == target
     assert bodies(scene.spare) == list(range(10))
+
+
+def by_lost_socket(scene: Scene) -> None:
+    slow_down(scene.cluster, scene.node)
+    scene.consumer.drop()
+
+
+def by_channel_error(scene: Scene) -> None:
+    slow_down(scene.cluster, scene.node)
+    scene.consumer.amqp.send(1, BasicAck(delivery_tag=99))
+    step(scene.cluster, scene.consumer, 10)
+
+
+def by_crash(scene: Scene) -> None:
+    scene.cluster.crash(scene.node)
+
+
+def by_crash_of_two(scene: Scene) -> None:
+    """The attach waits for the next leader, and reaches it before that has ended the dead node's sessions."""
+    cluster = scene.cluster
+    scene.spare = client_of(
+        cluster, next(node for node in cluster.replicas(scene.gid) if node != scene.leader)
+    )
+    cluster.crash(scene.node)
+    cluster.crash(scene.leader)
+    cluster.world.after(500, lambda: cluster.world.start(scene.leader))
+
+
+def by_silence(scene: Scene) -> None:
+    scene.cluster.world.isolate(scene.node)
+
+
+@pytest.mark.parametrize("lose", [by_lost_socket, by_channel_error, by_crash, by_crash_of_two, by_silence])
+def test_consumer_goes_on_in_order_although_nothing_awaited_its_requeue(
+    lose: Callable[[Scene], None],
+) -> None:
+    scene = Scene()
+    scene.fill()
+    lose(scene)
+    scene.resume()
+    until(scene.cluster, lambda: len(bodies(scene.spare)) == 10)
+    assert bodies(scene.spare) == list(range(10))
+
+
+def test_successor_of_a_consumer_that_held_nothing_gets_later_messages_in_order() -> None:
+    scene = Scene()
+    publisher = client_of(scene.cluster, scene.leader)
+    by_silence(scene)
+    scene.resume()
+    for number in range(10):
+        publisher.amqp.publish(1, "", "q", b"%d" % number)
+        step(scene.cluster, publisher, 50)
+    until(scene.cluster, lambda: len(bodies(scene.spare)) == 10)
+    assert bodies(scene.spare) == list(range(10))
+
+
+def test_second_consumer_of_a_healthy_node_begins_at_once() -> None:
+    scene = Scene()
+    scene.fill()
+    scene.resume()
+    wait(scene.cluster, 200)
+    assert (bodies(scene.consumer), bodies(scene.spare)) == ([0, 1, 2], list(range(3, 10)))
+
+
+def test_consumer_begins_although_the_other_node_lives_and_never_answers(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    scene = Scene()
+    scene.fill()
+    monkeypatch.setattr(Successions, "challenged", lambda *_: None)
+    scene.resume()
+    wait(scene.cluster, scene.cluster.limits.request_timeout_ms - 100)
+    assert bodies(scene.spare) == []
+    wait(scene.cluster, 800)
+    assert bodies(scene.spare) == list(range(3, 10))
+
+
+def test_successor_keeps_an_auto_delete_queue_alive() -> None:
+    cluster = started()
+    first, second = client_of(cluster, 1), client_of(cluster, 2)
+    declare(cluster, first, "q", durable=True, auto_delete=True)
+    first.amqp.consume(1, "q")
+    step(cluster, first, 100)
+    cluster.world.isolate(1)
+    second.amqp.consume(1, "q")
+    step(cluster, second, 9_000)
+    assert publish(cluster, second, "q") == [True]
+    assert len([event for event in second.events if isinstance(event, Received)]) == 1
 
 
 def test_exclusive_queue_can_be_declared_again_at_once() -> None:

@@ -1,7 +1,9 @@
 """The requests about deliveries: basic.qos, consume, cancel, get and recover."""
 
 import struct
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from cluster.ports import LostEntry, RepairPending
 from node.broker.effects import GetResult, Rejection
@@ -91,22 +93,18 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         priority = _int_argument(channel, method, name, "x-priority")
         timeout_ms = _int_argument(channel, method, name, "x-consumer-timeout")
     consumer = _consumer(channel, method, tag, group, uid)
-    channel.groups[group] = None
-    command = commands.attach(
-        channel.request(group),
-        channel.id,
-        consumer.id,
-        uid,
+    command = partial(
+        commands.attach,
+        session=channel.id,
+        consumer=consumer.id,
         prefetch=consumer.window,
         no_ack=method.no_ack,
         exclusive=method.exclusive,
         priority=priority,
         timeout_ms=timeout_ms,
     )
-    session.node.submit(group, command)
-    channel.attaching = consumer
-    value = yield
-    channel.attaching = None
+    value = yield from _attach_in_turn(channel, consumer, name, command)
+    group, uid = consumer.group, consumer.uid
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     # The first delivery comes after the reply of the group. So none of them was missed.
@@ -120,6 +118,31 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
         consumer.suspend()
     if not method.no_wait:
         channel.send(methods.BasicConsumeOk(consumer_tag=tag))
+
+
+def _attach_in_turn(
+    channel: "ChannelSession", consumer: ClientConsumer, name: str, command: Callable[..., commands.Parts]
+) -> Generator[None, Any, object]:
+    """Attach a consumer once it can overtake no predecessor; see succession.py. Returns the group's reply."""
+    successions = channel.session.context.successions
+    with successions.arriving(consumer.id) as newcomer:
+        while True:
+            group = consumer.group
+            in_turn = not channel.is_silenced and successions.must_wait(newcomer, group)
+            channel.groups[group] = None
+            channel.session.node.submit(
+                group, command(channel.request(group), uid=consumer.uid, in_turn=in_turn)
+            )
+            channel.attaching = consumer
+            value = yield
+            channel.attaching = None
+            if value is not Rejection.PRECEDED:
+                return value
+            if not newcomer.is_vouched_for:
+                successions.pause(newcomer, channel.request(group, has_deadline=False))
+                yield
+            record = yield from find_queue(channel, name)  # it may have moved meanwhile
+            consumer.group, consumer.uid = record.group, record.uid
 
 
 def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
