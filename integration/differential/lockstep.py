@@ -6,6 +6,7 @@ that an ack changes, dead letters) has so long to come; a difference is what is 
 
 import select
 import time
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from integration.differential import known_deviations
@@ -38,18 +39,18 @@ class Difference:
     """Where the brokers part. `row`: the row of docs/reference/compatibility.md that says so, if one does."""
 
     step: int
-    rabbitmq: Outcome
+    reference: Outcome
     warren: Outcome
     row: str | None = None
 
     def __str__(self) -> str:
         lines = []
-        for place in sorted({*self.rabbitmq, *self.warren}):
-            left, right = self.rabbitmq.get(place, []), self.warren.get(place, [])
+        for place in sorted({*self.reference, *self.warren}):
+            left, right = self.reference.get(place, []), self.warren.get(place, [])
             if left != right:
                 lines += [f"  on {place}"]
-                lines += [f"    RabbitMQ: {each}" for each in left or ["nothing"]]
-                lines += [f"    Warren:   {each}" for each in right or ["nothing"]]
+                lines += [f"    reference: {each}" for each in left or ["nothing"]]
+                lines += [f"    Warren:    {each}" for each in right or ["nothing"]]
         return "\n".join(lines)
 
 
@@ -65,8 +66,16 @@ class Result:
 class Lockstep:
     """Two brokers, for any number of sequences one after the other."""
 
-    def __init__(self, rabbitmq: tuple[str, int], warren: tuple[str, int]) -> None:
-        self.sides = (Side(*rabbitmq), Side(*warren))
+    def __init__(
+        self,
+        reference: tuple[str, int],
+        warren: tuple[str, int],
+        *,
+        explain: Callable[..., known_deviations.Known | None] | None = known_deviations.explain,
+    ) -> None:
+        """Args: reference: RabbitMQ, or a release; explain: None if no difference is known."""
+        self.sides = (Side(*reference), Side(*warren))
+        self._known = explain
         self._queues: dict[str, int] = {}
         """Queues that are or were, and a connection that may inspect them."""
         self._probes: dict[str, int] = {}
@@ -88,7 +97,7 @@ class Lockstep:
         try:
             for number, step in enumerate(steps):
                 for difference in self._play(number, step):
-                    found = self._explain(step, difference.rabbitmq, difference.warren)
+                    found = self._explain(step, difference.reference, difference.warren)
                     if found is None or found.is_end:
                         result.difference = difference
                         difference.row = found.row if found else None
@@ -116,8 +125,8 @@ class Lockstep:
             found.append(Difference(number, *counts))
         return found
 
-    def _explain(self, step: Step, rabbitmq: Outcome, warren: Outcome) -> known_deviations.Known | None:
-        return known_deviations.explain(step, rabbitmq, warren, is_quorum=self._is_quorum)
+    def _explain(self, step: Step, reference: Outcome, warren: Outcome) -> known_deviations.Known | None:
+        return self._known(step, reference, warren, is_quorum=self._is_quorum) if self._known else None
 
     def _delivery_to_settle(self, step: Step) -> tuple[bytes, str] | None:
         if step.unacked_index is None or not isinstance(step.method, BasicAck | BasicNack | BasicReject):

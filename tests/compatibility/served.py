@@ -6,6 +6,7 @@ The node gets one thing of each kind first, so that no list is empty.
 import contextlib
 import json
 import re
+import tomllib
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -65,11 +66,6 @@ class Served:
         self._alarmed = alarmed
         self._routes: dict[str, Any] = json.loads(_ask(node, "/api/openapi.json") or "{}").get("paths", {})
 
-    def furnish(self) -> None:
-        """Make what only the API can make."""
-        for path, body in THINGS.items() if self._routes else ():
-            self._node.api("PUT", path, body)
-
     def lines(self) -> set[str]:
         """All that is seen at this moment."""
         found = {*self._described(), *self._answered()}
@@ -114,27 +110,33 @@ def serving(sources: Path, directory: Path) -> Iterator[Served]:
         Cluster(directory / "alarmed", 1, alone | short),
     )
     usual["n1"].program = alarmed["n1"].program = program(sources)
-    with (
-        contextlib.closing(alarmed),
-        usual,
-        alarmed,
-        connected(usual["n1"]) as channel,
-        Device(usual["n1"], "device", is_kept=True, will=("wills/device", b"gone")) as device,
-    ):
-        device.subscribe("lamps/#")
-        device.publish("lamps/hall", b"on", retain=True)
+    with contextlib.closing(alarmed), usual, alarmed, furnished(usual["n1"]):
+        assert wait_for(lambda: alarmed["n1"].status()["alarms"], WAIT_S_MAX)
+        yield Served(usual["n1"], alarmed["n1"])
+
+
+@contextlib.contextmanager
+def furnished(node: Node) -> Iterator[None]:
+    """Within the block, the node has the things of `NAMES` and `THINGS`."""
+    with connected(node) as channel, contextlib.ExitStack() as stack:
+        if "mqtt" in tomllib.loads(node.file.read_text()):
+            stack.callback(node.api, "DELETE", "mqtt/sessions/%2F/device")
+            device = stack.enter_context(Device(node, "device", is_kept=True, will=("wills/device", b"gone")))
+            device.subscribe("lamps/#")
+            device.publish("lamps/hall", b"on", retain=True)
         channel.confirm_delivery()
         channel.exchange_declare("x", "topic", durable=True)
         channel.queue_declare("q", durable=True)
         channel.queue_bind("q", "x", "k")
-        served = Served(usual["n1"], alarmed["n1"])
-        served.furnish()
+        for path, body in THINGS.items():
+            node.api("PUT", path, body)
         channel.basic_qos(prefetch_count=1)
         channel.basic_consume("q", lambda *_: None)
         for _ in range(10):
             channel.basic_publish("x", "k", b"text", pika.BasicProperties(delivery_mode=2))
-        assert wait_for(lambda: alarmed["n1"].status()["alarms"], WAIT_S_MAX)
-        yield served
+        yield
+        for path in (*THINGS, "queues/%2F/q", "exchanges/%2F/x"):
+            node.api("DELETE", path)
 
 
 def _outside_the_api(node: Node) -> Iterator[str]:

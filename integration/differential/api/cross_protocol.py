@@ -84,7 +84,9 @@ def cross(title: str, crossing: Crossing, rabbitmq: Broker, warren: Broker) -> P
         for each in crossing:
             if isinstance(each, Step):
                 for difference in lockstep.differences(each):
-                    if _LONG.sub(r"\1", f"{difference.rabbitmq}") == _LONG.sub(r"\1", f"{difference.warren}"):
+                    if _LONG.sub(r"\1", f"{difference.reference}") == _LONG.sub(
+                        r"\1", f"{difference.warren}"
+                    ):
                         played.known[INTEGERS] += 1
                     else:
                         unexplained.append(f"  {each}\n{difference}")

@@ -26,7 +26,7 @@ class Request(NamedTuple):
     """One request.
 
     Args:
-        body: is sent as JSON.
+        body: is sent as JSON; bytes as they are.
         user: who asks.
         is_spoilt: the body is wrong on purpose.
     """
@@ -38,7 +38,7 @@ class Request(NamedTuple):
     is_spoilt: bool = False
 
     def __str__(self) -> str:
-        body = "" if self.body is None else f" {json.dumps(self.body)}"
+        body = "" if self.body is None else f" {json.dumps(self.body, default=repr)}"
         return f"{self.user}: {self.method} /api/{self.path}{body}"
 
 

@@ -72,10 +72,10 @@ class Broker:
         return Answer(status, _HASH.sub("~", location), _settled(body) if status < 400 else None)
 
     def ask_whole(self, request: Request) -> Answer:
-        """The answer as it came. A body that is no JSON is left out."""
+        """The answer as it came. A body that is neither JSON nor CSV is left out."""
         password = "guest" if request.user == "guest" else PASSWORD
         login = b64encode(f"{request.user}:{password}".encode()).decode()
-        body = None if request.body is None else json.dumps(request.body)
+        body = request.body if isinstance(request.body, bytes | None) else json.dumps(request.body)
         headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
         try:
             self._connection.request(request.method, f"/api/{request.path}", body, headers)
@@ -83,8 +83,9 @@ class Broker:
         except http.client.RemoteDisconnected:
             return Answer(500, "", None)
         raw = answer.read()
-        is_json = bool(raw) and "json" in answer.getheader("Content-Type", "")
-        return Answer(answer.status, answer.getheader("Location", ""), json.loads(raw) if is_json else None)
+        kind = answer.getheader("Content-Type", "") if raw else ""
+        content = json.loads(raw) if "json" in kind else raw.decode() if "csv" in kind else None
+        return Answer(answer.status, answer.getheader("Location", ""), content)
 
 
 class Mismatch(NamedTuple):

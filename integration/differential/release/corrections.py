@@ -1,0 +1,36 @@
+"""Answers that differ from those of a release on purpose, each with its reason. Only a wrong answer may change."""
+
+import re
+from typing import NamedTuple
+
+from integration.differential.release.changes import Change
+
+
+class Correction(NamedTuple):
+    """The first three are patterns, each searched for in that part of a `Change`."""
+
+    where: str
+    release: str
+    present: str
+    reason: str
+
+
+CORRECTIONS: dict[str, list[Correction]] = {
+    "0.4.0": [
+        Correction(
+            r"_age=\d+&\w+_incr=\d+ status",
+            "^400 .*Invalid range",
+            "^200",
+            "too fine a range of samples gets a multiple of its increment; 0.3.0 answered it, too",
+        ),
+    ],
+}
+"""By the release whose answer was wrong."""
+
+
+def reason_for(change: Change, release: str) -> str | None:
+    """None: the change breaks a promise."""
+    for *patterns, reason in CORRECTIONS.get(release, ()):
+        if all(map(re.search, patterns, change)):
+            return reason
+    return None
