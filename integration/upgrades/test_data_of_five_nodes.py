@@ -24,10 +24,15 @@ NUMBERS = range(12)
 """With ten kept sessions for each, every shard and every node has some."""
 
 
+@pytest.fixture(scope="module")
+def program(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
+    sources = releases.check_out_or_skip(releases.NEWEST, tmp_path_factory.mktemp("release"))
+    return releases.program(sources)
+
+
 @pytest.fixture
-def old(tmp_path: Path) -> Iterator[MqttCluster]:
+def old(tmp_path: Path, program: tuple[str, ...]) -> Iterator[MqttCluster]:
     """Five nodes of the release, filled, with clients that are connected."""
-    program = releases.program(releases.check_out_or_skip(releases.NEWEST, tmp_path / "release"))
     with contextlib.closing(MqttCluster(tmp_path / "old", released_mqtt.SETTINGS, nodes=5)) as cluster:
         for node in cluster.nodes:
             node.program = program

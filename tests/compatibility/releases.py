@@ -1,9 +1,10 @@
 """The real programs of earlier releases, taken from the history of this repository.
 
-A release runs from its sources with the packages of the present environment. Nothing is compiled, so it uses its
-reference codec, which makes the same bytes.
+A release runs from its sources with the packages of the present environment. Its extensions are not built, so it uses
+its reference codec, which makes the same bytes.
 """
 
+import compileall
 import os
 import subprocess
 import sys
@@ -37,6 +38,7 @@ def check_out(release: str, directory: Path) -> Path:
         ) from error
     directory.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
+    compileall.compile_dir(directory, quiet=1)  # with PYTHONDONTWRITEBYTECODE, each start would do it again
     return directory
 
 
