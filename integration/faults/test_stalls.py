@@ -73,6 +73,9 @@ class Five:
     def alarms(self, number: int) -> set[str]:
         return {alarm["name"] for alarm in self.status(number)["alarms"]}
 
+    def log(self, number: int) -> str:
+        return (self.dev.home / f"n{number}" / "warren.log").read_text()
+
     def wait_healthy(self) -> None:
         def is_healthy() -> bool:
             statuses = [self.status(number) for number in range(1, NODES + 1)]
@@ -84,9 +87,9 @@ class Five:
         assert wait_for(is_healthy, 3 * READY_S_MAX, every_s=1), self.status(1)
 
     def watch(self, sick: int, cause: str) -> None:
-        """Let the fault last, and see that every node names its cause."""
+        """Let the fault last, and see that all others name its cause. The sick node may be too slow to ask."""
         begun_s, others = time.monotonic(), [number for number in range(1, NODES + 1) if number != sick]
-        seen: dict[int, set[str]] = {number: set() for number in (*others, sick)}
+        seen: dict[int, set[str]] = {number: set() for number in others}
         named_s = 0.0
         while time.monotonic() < begun_s + FAULT_S:
             for number in others:
@@ -94,9 +97,8 @@ class Five:
             if not named_s and all(f"peer_{cause}" in seen[number] for number in others):
                 named_s = time.monotonic() - begun_s
             time.sleep(1)
-        seen[sick] = wait_for(lambda: self.alarms(sick), READY_S_MAX) or set()
         print(f"\n{cause} of n{sick}: named everywhere after {named_s:.0f} s; {seen}")
-        assert named_s and cause in seen[sick]
+        assert named_s
 
 
 @pytest.fixture
@@ -127,8 +129,9 @@ def test_no_client_waits_for_a_stalled_disk_or_a_starved_node(five: Five, way: s
             with fault:
                 five.watch(sick, cause)
             five.wait_healthy()
+        assert f"alarm {cause}:" in five.log(sick)
         assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)
         assert figures.longest_wait_s <= SILENCE_S_MAX, figures.longest_wait
     for number in range(1, NODES + 1):
-        log = (five.dev.home / f"n{number}" / "warren.log").read_text()
+        log = five.log(number)
         assert [name for name in WRONG_CAUSES if f"alarm {name}:" in log] == [], log
