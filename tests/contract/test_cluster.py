@@ -22,6 +22,25 @@ def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> No
     assert (broker.client(node=3).publish(body=b"again"), subscriber.bodies[-1]) == (DONE, b"again")
 
 
+def test_stalled_disk_keeps_no_publisher_waiting(start, sees) -> None:
+    broker = start(3)
+    sick = broker.cores[1].host.handles[1].leader
+    healthy = sick % 3 + 1
+    subscriber, far, near = (
+        broker.subscriber(node=healthy),
+        broker.client(node=healthy),
+        broker.client(node=sick),
+    )
+    broker.world.stall_disk(sick)
+    far.publish(body=b"far")
+    near.publish(body=b"near")
+    broker.wait_until(lambda: WAITING not in (far.outcome, near.outcome))
+    broker.wait(8_000)
+    assert (far.publish(body=b"later"), {b"far", b"later"} <= set(subscriber.bodies)) == (DONE, True)
+    assert near.publish() is not WAITING
+    sees("the disk of its node stalls", near, is_routine=True)
+
+
 def test_drained_node_closes_its_clients_and_leaves(start, sees) -> None:
     broker = start(4)
     subscriber, client = broker.subscriber(), broker.subscriber(node=4)
