@@ -1,4 +1,4 @@
-"""A backup and a restore outlast two minutes in which their store refuses all connections."""
+"""A backup and a restore outlast two minutes in which their store ends all connections."""
 
 import contextlib
 import os
@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from integration.backup.commands import FEW_SHARDS, api_url, channel_of, take_all
+from integration.backup.commands import FEW_SHARDS, api_url, channel_of, succeed, take_all
 from integration.harness import HOST, Cluster
 from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
 
@@ -33,14 +33,20 @@ MESSAGES = 96
 
 
 class Relay:
-    """Passes connections to the store. Once `outage_at` bytes have passed, it resets them all for OUTAGE_S."""
+    """Passes connections to a port. Once `outage_at` bytes have passed, it ends them all for `outage_s`.
 
-    def __init__(self, listener: socket.socket, store_port: int) -> None:
+    As a reverse proxy does, it also ends one whose client reads nothing for `send_s_max`.
+    """
+
+    outage_s = OUTAGE_S
+    send_s_max: float | None = None
+
+    def __init__(self, listener: socket.socket, port: int) -> None:
         self.url = f"http://{HOST}:{listener.getsockname()[1]}"
         self.passed_bytes = 0
         self.outage_at: int | None = None
         self._down_until = 0.0
-        self._store_port = store_port
+        self._port = port
         threading.Thread(target=self._accept, args=(listener,), daemon=True).start()
 
     def _accept(self, listener: socket.socket) -> None:
@@ -51,13 +57,14 @@ class Relay:
     def _pass(self, client: socket.socket) -> None:
         with (
             client,
-            socket.create_connection((HOST, self._store_port)) as store,
+            socket.create_connection((HOST, self._port)) as store,
             contextlib.suppress(OSError),
         ):
+            client.settimeout(self.send_s_max)
             other = {client: store, store: client}
             while data := (source := select.select(other, [], [])[0][0]).recv(1 << 16):
                 if self.outage_at is not None and self.passed_bytes >= self.outage_at:
-                    self.outage_at, self._down_until = None, time.monotonic() + OUTAGE_S
+                    self.outage_at, self._down_until = None, time.monotonic() + self.outage_s
                 if time.monotonic() < self._down_until:
                     return
                 self.passed_bytes += len(data)
@@ -104,3 +111,26 @@ def test_backup_and_restore_go_on_where_they_stopped(
     assert relay.passed_bytes < (2 * MESSAGES + 2) * MESSAGE_BYTES  # it verifies first
     with cluster, channel_of(cluster.nodes[0].url) as channel:
         assert take_all(channel, "orders") == bodies
+
+
+def test_backup_goes_on_after_a_proxy_has_ended_its_stream(
+    store: tuple[Relay, dict[str, str]], tmp_path: Path
+) -> None:
+    relay, variables = store
+    relay.outage_s, target = 20, f"s3://{BUCKET}/shop"
+    with (
+        Cluster(tmp_path / "source", nodes=1, settings=FEW_SHARDS) as source,
+        socket.create_server((HOST, 0)) as listener,
+    ):
+        proxy = Relay(listener, source.nodes[0].http)
+        proxy.send_s_max = 10
+        with channel_of(source.nodes[0].url) as channel:
+            channel.queue_declare("orders", durable=True)
+            for _ in range(MESSAGES):
+                channel.basic_publish("", "orders", os.urandom(MESSAGE_BYTES))
+        url = proxy.url.replace("//", "//guest:guest@")
+        notes = run_through_outage(relay, variables, "backup", target, "--url", url)
+        listener.shutdown(socket.SHUT_RDWR)
+    assert "going on with a new cut" in notes
+    assert relay.passed_bytes < (MESSAGES + 10) * MESSAGE_BYTES
+    assert f"can be restored: {MESSAGES} messages" in succeed("backup", "verify", target, variables=variables)

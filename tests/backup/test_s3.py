@@ -98,6 +98,17 @@ def test_a_writer_whose_lease_has_expired_writes_no_manifest(
     assert Catalog(target).ids == taken
 
 
+def test_a_bucket_with_object_lock_takes_backups_and_hides_old_ones(s3_address: str) -> None:
+    client, _ = s3.connect()
+    client.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+    rule = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}}
+    client.put_object_lock_configuration(Bucket="locked", ObjectLockConfiguration=rule)
+    cluster, target = FakeCluster(), open_target("s3://locked")
+    cluster.publish(10)
+    ids = [cluster.backup(target, keep=1).id for _ in range(2)]
+    assert Catalog(target).ids == ids[1:]
+
+
 def test_a_lease_is_renewed(s3_address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(s3_lease, "RENEW_S", 0.01)
     target, renewed = open_target(s3_address), threading.Event()

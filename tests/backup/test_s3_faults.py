@@ -98,7 +98,11 @@ def test_a_backup_goes_on_after_minutes(
     assert [each.method for each in store.requests if "-rows-" in each.key] == ["PUT"]
     assert len(store.requests) < 100
     assert "SlowDown for PutObject: no; trying again (waited 0 of at most 600 s)" in notes[0]
-    assert 15 < len(notes) < 40 and "answers again" in notes[-1]
+    assert 15 < len(notes) < 40
+    assert [note for note in notes if "answers again after 3" in note or "waited 0 " in note] == [
+        notes[0],
+        notes[-1],
+    ]
 
 
 def test_a_store_that_stays_down_is_waited_for_once(
@@ -107,7 +111,7 @@ def test_a_store_that_stays_down_is_waited_for_once(
     begin_outage(store, clock, at="-entries-", duration_s=FOR_EVER)
     with pytest.raises(BackupError, match="gave up after"):
         cluster.backup(target)
-    assert retries.OUTAGE_S_MAX <= clock.now_s < retries.OUTAGE_S_MAX + s3_lease.LEASE_S
+    assert retries.OUTAGE_S_MAX <= clock.now_s < retries.OUTAGE_S_MAX + 2 * retries.DELAY_S_MAX
 
 
 def test_a_writer_that_was_replaced_during_an_outage_changes_nothing_more(

@@ -28,21 +28,38 @@ class UnknownHost(Transient):
 
 
 class Retries:
-    """`attempts_max` bounds the attempts of each request. Without it, `OUTAGE_S_MAX` bounds the time."""
+    """`attempts_max` bounds the attempts of each request. Without it, `OUTAGE_S_MAX` bounds the time.
+
+    One thread at a time may use it.
+    """
 
     def __init__(self, note: Callable[[str], None], attempts_max: int | None) -> None:
         self._note = note
         self._attempts_max = attempts_max
         self._has_answered = False
+        self._began: float | None = None
+        self._noted_at: float | None = None
 
     def brief(self) -> "Retries":
         """For tidying up, which is not worth a wait."""
         return Retries(lambda _: None, min(BRIEF_ATTEMPTS, self._attempts_max or BRIEF_ATTEMPTS))
 
     def run(self, attempt: Callable[[], T]) -> T:
-        """Raises BackupError, but never Transient."""
-        began = time.monotonic()
-        attempts, delay_s, noted_at = 0, DELAY_S_FIRST, None
+        """Raises BackupError, but never Transient. A request that an attempt makes shares the attempt's time."""
+        if self._began is not None:
+            return self._repeat(attempt, self._began)
+        began = self._began = time.monotonic()
+        try:
+            result = self._repeat(attempt, began)
+        finally:
+            self._began = None
+        waited_s = time.monotonic() - began
+        if self._noted_at is not None and self._noted_at >= began and waited_s >= NOTE_INTERVAL_S:
+            self._note(f"the store answers again after {waited_s:.0f} s: going on")
+        return result
+
+    def _repeat(self, attempt: Callable[[], T], began: float) -> T:
+        attempts, delay_s = 0, DELAY_S_FIRST
         while True:
             attempts += 1
             try:
@@ -52,13 +69,11 @@ class Retries:
                 if error.has_advanced:
                     began, delay_s = now, DELAY_S_FIRST
                 self._require_patience(error, attempts, now - began)
-                if noted_at is None or now - noted_at >= NOTE_INTERVAL_S:
-                    noted_at = now
+                if self._noted_at is None or now - self._noted_at >= NOTE_INTERVAL_S:
+                    self._noted_at = now
                     self._note(f"{error}; trying again ({self._spent(attempts, now - began)})")
             else:
                 self._has_answered = True
-                if noted_at is not None and (waited_s := time.monotonic() - began) >= NOTE_INTERVAL_S:
-                    self._note(f"the store answers again after {waited_s:.0f} s: going on")
                 return result
             time.sleep(delay_s * random.uniform(0.5, 1))  # noqa: S311  # jitter
             delay_s = min(2 * delay_s, DELAY_S_MAX)
