@@ -2,6 +2,7 @@
 
 import ssl
 import time
+from urllib.error import HTTPError
 
 import pytest
 
@@ -108,6 +109,19 @@ def test_topic_permissions_confine_each_device_to_its_client_id(node: Node) -> N
         old.publish("cars/car1/speed", b"5")
     with pytest.raises(Refused, match="Not authorized"):
         Device(node, "car4", login=login, will=("cars/car1/state", b"gone"))
+
+
+def test_http_and_tokens_keep_to_whole_levels(node: Node, signer: Signer) -> None:
+    for topic in ("phones/ann.lee/x", "phones/ann/x"):
+        node.api("POST", "mqtt/publish/%2F", {"topic": topic, "payload": topic, "retain": True})
+    with pytest.raises(HTTPError, match=r"40[13]"):
+        node.api("POST", "mqtt/publish/%2F", {"topic": "$SYS/broker/uptime", "payload": "1"})
+    scopes = [f"rabbitmq.{action}:*/*/phones.{{sub}}.*" for action in ("configure", "write", "read")]
+    with Device(node, login=("ann", signer.token(*scopes, sub="ann"))) as device:
+        assert device.subscribe("#") == "Granted QoS 1"
+        assert device.publish("phones/ann.lee/x", b"", retain=True) == "Not authorized"
+        device.publish("phones/ann/y", b"last")
+        assert device.payloads(2) == [b"phones/ann/x", b"last"]
 
 
 def test_nobody_inherits_the_session_of_another_user(node: Node) -> None:

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import pika
 import pytest
 
 from integration.harness import HOST, Cluster, Node, claim_ports, wait_for
@@ -22,6 +23,9 @@ PAGE = Path(__file__).parents[2] / "docs/operations/reverse-proxy.md"
 NAME = "broker.example.com"
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 BARE = "server { listen 80; location / { proxy_pass http://127.0.0.1:15672; } }"
+BARE_SINCE_1_29_7 = BARE.replace(
+    "proxy_pass", 'proxy_http_version 1.1; proxy_set_header Connection ""; proxy_pass'
+)
 
 pytestmark = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
 
@@ -136,3 +140,26 @@ def test_documented_proxy_passes_large_bodies_and_streams(documented: Proxy) -> 
     assert documented.status("POST", "/api/exchanges/%2F/amq.default/publish", "anna", message) == 200
     with documented.open("GET", "/api/news?ask=%5B%22whoami%22%5D", "anna") as stream:
         assert any(b"anna" in line for line in stream)
+
+
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+def test_only_the_setting_closes_a_node_behind_a_proxy_without_signs(tmp_path: Path) -> None:
+    with (
+        Cluster(tmp_path / "node", nodes=1) as cluster,
+        nginx(BARE_SINCE_1_29_7, cluster["n1"], tmp_path) as proxy,
+    ):
+        one = cluster["n1"]
+        one.api("PUT", "users/anna", {"password": "anna", "tags": "administrator"})
+        assert proxy.status("GET", "/api/whoami", "guest") == 200
+        assert wait_for(lambda: "a proxy, tunnel or sidecar" in one.log(), 30)
+        assert one.status()["alarms"] == [] and "guest: user 'guest' has" in one.command("status").stdout
+        one.stop()
+        one.file.write_text(f"trust_loopback = false\n{one.file.read_text()}")
+        one.start()
+        assert wait_for(lambda: proxy.status("GET", "/health/ready") == 200, 60)
+        assert [proxy.status("GET", "/api/whoami", "guest"), proxy.status("GET", "/status")] == [401, 401]
+        with pytest.raises(pika.exceptions.ProbableAuthenticationError):
+            pika.BlockingConnection(pika.ConnectionParameters(HOST, one.amqp))
+        assert proxy.status("DELETE", "/api/users/guest", "anna") == 204
+        with proxy.open("GET", "/status", "anna") as answer:
+            assert json.load(answer)["warnings"] == []
