@@ -20,7 +20,9 @@ from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects
 
 
-@pytest.fixture(params=dialects(), ids=str)
+@pytest.fixture(
+    params=[pytest.param(each, marks=[pytest.mark.long] * each.is_long) for each in dialects()], ids=str
+)
 def dialect(request: pytest.FixtureRequest) -> Dialect:
     return request.param
 

@@ -76,12 +76,14 @@ class Dialect(NamedTuple):
         protocol: its key in the node's table of protocols.
         column: its heading in the table of guarantees.
         variant: tells it from the others of its column.
+        is_long: its tests have the mark `long`. Each column has one dialect without it.
     """
 
     protocol: str
     column: str
     new_driver: Callable[[], Driver]
     variant: str = ""
+    is_long: bool = False
 
     def __str__(self) -> str:
         return f"{self.column} {self.variant}".strip().replace(" ", "-")

@@ -13,4 +13,4 @@ def dialects() -> list[Dialect]:
 
 def main_dialects() -> list[Dialect]:
     """One for each column of the table of guarantees."""
-    return list({dialect.column: dialect for dialect in dialects()}.values())
+    return [dialect for dialect in dialects() if not dialect.is_long]

@@ -86,9 +86,9 @@ def _check_text(value: object) -> None:
 
 
 DIALECTS = [
-    Dialect("mqtt", "MQTT 3.1.1", partial(MqttDriver, 4), "clean"),
+    Dialect("mqtt", "MQTT 3.1.1", partial(MqttDriver, 4), "clean", is_long=True),
     Dialect("mqtt", "MQTT 3.1.1", partial(MqttDriver, 4, qos=2, is_kept=True), "kept"),
     Dialect("mqtt", "MQTT 5", partial(MqttDriver, 5), "clean"),
-    Dialect("mqtt", "MQTT 5", partial(MqttDriver, 5, is_kept=True), "kept"),
-    Dialect("mqtt", "MQTT 5", partial(MqttDriver, 5, is_shared=True), "shared"),
+    Dialect("mqtt", "MQTT 5", partial(MqttDriver, 5, is_kept=True), "kept", is_long=True),
+    Dialect("mqtt", "MQTT 5", partial(MqttDriver, 5, is_shared=True), "shared", is_long=True),
 ]
