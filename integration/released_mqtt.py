@@ -121,12 +121,14 @@ def _leave_waiting(devices: Devices, number: int) -> None:
 
 
 def _check_waiting(devices: Devices, number: int) -> None:
+    late = (f"mail/{number}/late", b"before the client is back", 2)
+    devices.publish(*late)
     for version in (4, 5):
         away = devices.kept(f"away-{number}-{version}", is_present=True, version=version)
         found = _receive_all(devices, away, f"mail/{number}/new")
-        assert [(each.topic, each.payload, each.qos) for each in found] == _mail(number)
+        assert [(each.topic, each.payload, each.qos) for each in found] == [*_mail(number), late]
         expected = dict([*PROPERTIES, ("subscription_id", 9)] if version == 5 else [])
-        assert [dict(each.properties) for each in found] == [expected] * WAITING
+        assert [dict(each.properties) for each in found] == [expected] * (WAITING + 1)
 
 
 # Each step of QoS 1 and 2 that a connection can end in

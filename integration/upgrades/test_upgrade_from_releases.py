@@ -33,8 +33,14 @@ class RollingUpgrade(nothing_lost.Run):
             assert await asyncio.to_thread(node.stop) == 0, node.log()
             node.program = wanted
             await asyncio.to_thread(self.cluster.restart, node)
+            assert await asyncio.to_thread(wait_for, self._is_shown_whole, READY_S_MAX)
         await self._confirm_more()
         self.result.kills = len(self._steps)
+
+    def _is_shown_whole(self) -> bool:
+        """Whether each node, of either program, has the counts of all queues."""
+        listed = [node.api("GET", "queues") for node in self.cluster.nodes]
+        return all(rows and all("messages" in row for row in rows) for rows in listed)
 
     async def _confirm_more(self) -> None:
         wanted = self.history.confirmed + STEP_MESSAGES
