@@ -1,5 +1,6 @@
 """The present program answers as the newest release does, but for additions and the listed corrections."""
 
+import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,20 +16,16 @@ from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip, pr
 
 SHORT, LONG = Size(range(1, 3), every=29), Size(range(1, 301))
 PLANTED = {
-    "sequences": (
-        "node/protocols/amqp091/session/declare.py",
-        "state.ready, state.consumers",
-        "state.ready, 7",
-    ),
-    "grid": ("node/broker/metadata/declare_checks.py", "inequivalent arg", "unequal argument"),
-    "frames": ("node/errors.py", 'reply_name="FRAME_ERROR"', 'reply_name="BAD_FRAME"'),
-    "requests": ("node/management/api/resources/topology/queues.py", '"internal": False', '"internal": 0'),
-    "crossings": ("node/management/api/resources/messages/browse.py", '"payload_bytes"', '"size"'),
-    "queries": ("node/management/api/responses/csv_export.py", "list(keys), drain", "sorted(keys), drain"),
-    "commands": ("node/cli/commands/queues.py", '"READY":', '"NEW": "name", "READY":'),
-    "mqtt": ("node/limits.py", "MQTT_RECEIVE_MAX: Final = 1024", "MQTT_RECEIVE_MAX: Final = 1000"),
-}
-"""For each generator, a file of release 0.4.0, a text in it, and what takes its place."""
+    "sequences": ("protocols/amqp091/session/declare.py", "message_count=value)", "message_count=77)", "=77"),
+    "grid": ("broker/metadata/declare_checks.py", "inequivalent arg", "unequal arg", "unequal"),
+    "frames": ("errors.py", 'reply_name="FRAME_ERROR"', 'reply_name="BAD_FRAME"', "BAD_FRAME"),
+    "requests": ("management/api/resources/topology/queues.py", '"internal": False', '"internal": 0', ".internal"),
+    "crossings": ("management/api/resources/messages/browse.py", '"payload_bytes"', '"size"', ".payload_bytes"),
+    "queries": ("management/api/responses/csv_export.py", "list(keys), drain", "sorted(keys), drain", " columns"),
+    "commands": ("cli/commands/queues.py", '"READY":', '"NEW": "name", "READY":', "NEW READY"),
+    "mqtt": ("limits.py", "MQTT_RECEIVE_MAX: Final = 1024", "MQTT_RECEIVE_MAX: Final = 1000", "1000"),
+}  # fmt: skip
+"""For each generator: a file in `node/` of release 0.4.0, a text in it, what takes its place, and how that shows."""
 
 
 @pytest.fixture(scope="module")
@@ -56,14 +53,17 @@ def test_no_answer_has_changed(pair: Pair, generator: str, size: Size) -> None:
 @pytest.mark.timeout(900)
 def test_each_generator_finds_a_planted_change(tmp_path: Path) -> None:
     release, changed = (check_out_or_skip("0.4.0", tmp_path / name) for name in ("sources", "changed"))
-    for name, old, new in PLANTED.values():
-        text = (changed / name).read_text()
-        assert old in text, name
-        (changed / name).write_text(text.replace(old, new))
+    for name, old, new, _ in PLANTED.values():
+        file = changed / "node" / name
+        assert old in file.read_text(), name
+        file.write_text(file.read_text().replace(old, new))
     with running(tmp_path, program(release), program(changed)) as planted:
-        found = {name: compare(name, planted, SHORT, "").broken for name in GENERATORS}
-    print(*(f"{name}: {changes[0]}" for name, changes in found.items() if changes), sep="\n")
-    assert [name for name, changes in found.items() if not changes] == []
+        for name, generator in GENERATORS.items():
+            with contextlib.closing(generator(planted, Size(range(1, 41), every=7))) as cases:
+                changes = (f"{change}" for changes in cases for change in changes)
+                found = next((change for change in changes if PLANTED[name][-1] in change), None)
+            assert found, name
+            print(f"{name}: {found[:200]}")
 
 
 def test_an_added_field_or_last_column_is_no_change() -> None:
