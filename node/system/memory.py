@@ -224,7 +224,7 @@ def set_stack_size() -> None:
     """
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
         library = ctypes.CDLL(None)
-        attributes = (ctypes.c_uint64 * 16)()  # more than `pthread_attr_t` takes on any machine
+        attributes = (ctypes.c_uint64 * 16)()  # more than a pthread_attr_t takes on any machine
         library.pthread_attr_init(attributes)
         library.pthread_attr_setstacksize(attributes, ctypes.c_size_t(STACK_BYTES))
         library.pthread_setattr_default_np(attributes)

@@ -1,6 +1,6 @@
 """The proxy through which the OAuth 2 server is reached, as HTTPS_PROXY and NO_PROXY name it.
 
-aiohttp's `trust_env` would also send the passwords of `~/.netrc`, and takes no proxy without a scheme.
+aiohttp's option trust_env would also send the passwords of `~/.netrc`, and takes no proxy without a scheme.
 """
 
 import contextlib
