@@ -46,7 +46,7 @@ OTHERS = (
         "unheard-of",
     ),
 )
-_HEADER = re.compile(r"[A-Z][A-Z0-9_. ]+")
+_HEADER = re.compile(r"[A-Z][A-Z0-9_./ ]+")
 _MANY_COMMANDS = """
 import contextlib, io, json, sys
 results = []
