@@ -45,7 +45,10 @@ def may_match_longer(template: str, client_id: str | None, head: str) -> bool:
 @lru_cache(KEYS_KEPT_MAX)
 def _compile(template: str, client_id: str | None) -> re.Pattern[str]:
     """Each part has a fixed length, so its first occurrence will do, and nothing backtracks."""
-    first, *rest = ["".join([piece.source for piece in part]) for part in _parts(template, client_id)]
+    parts = _parts(template, client_id)
+    if len(parts) == 1 and sum([piece.is_variable for piece in parts[0]]) == 1:  # it is for one key
+        parts = [[_Piece(piece.text) for piece in parts[0]]]
+    first, *rest = ["".join([piece.source for piece in part]) for part in parts]
     inner = "".join([f"(?>.*?{part})" for part in rest[:-1]])
     return re.compile(f"{first}{inner}.*{rest[-1]}" if rest else first, re.DOTALL)
 

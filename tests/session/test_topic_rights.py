@@ -60,6 +60,34 @@ def test_dots_within_levels(pattern: str, allowed: str, refused: str) -> None:
     assert (rights(pattern).allows(allowed), rights(pattern).allows(refused)) == (True, False)
 
 
+@pytest.mark.parametrize(
+    "pattern",
+    ["^dev[.]{client_id}[.]json$", r"^dev\.{username}\.json$", "dev.{client_id}.json", "dev.{sub}.json"],
+)
+def test_a_pattern_for_one_key_allows_a_suffix_within_the_level(pattern: str) -> None:
+    names = ["ann", "ann.lee", "ann.json", "ann.", "lee.ann"]
+    for name in names:
+        assert [each for each in names if rights(pattern, name).allows(f"dev/{each}.json")] == [name]
+        assert [each for each in names if rights(pattern, name).allows(f"dev/{each}/json")] == [name]
+    assert rights(pattern).may_allow_some("dev/+")
+    assert not rights(pattern).allows("dev.ann/json")
+    assert not rights(pattern, "ann.lee").allows("dev/ann/lee.json")
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "^dev[.]{username}[.]json",
+        r"^dev\.{username}\.json\$",
+        "^dev[.]{username}[.]json$|^x$",
+        "dev.{sub}.json*",
+    ],
+)
+def test_a_pattern_for_more_keys_allows_no_such_suffix(pattern: str) -> None:
+    """The level may be the name of another user."""
+    assert not any(map(rights(pattern).allows, ["dev/ann.json", "dev/ann.json$"]))
+
+
 @pytest.mark.parametrize("pattern", [*OWN[:2], r"^(phones|pads)\.{username}\.", OWN[2]])
 def test_a_filter_is_refused_if_it_would_deliver_nothing(pattern: str) -> None:
     granted = ["#", "+/+/x", "phones/#", "phones/+/x", "phones/ann/#", "phones/ann/x"]

@@ -4,7 +4,8 @@ Patterns are written for routing keys, where a dot stands both for the slash bet
 level. A *level key* keeps the two apart: it has dots between the levels, and `INNER_DOT` within one. Two rules say
 where a pattern matches an inner dot:
 
-- A variable never begins or ends at one, and the dots of its value are inner dots.
+- A variable never begins or ends at one, and the dots of its value are inner dots. But it may end at one if the pattern
+  spells out all the rest of the key (`^dev[.]{client_id}[.]json$`): then no two values have a topic in common.
 - A dot of the pattern does if the pattern spells out what follows (`spBv1[.]0`), or has left open what precedes
   (`.*[.]json`). Otherwise it ends a level: `^phones[.]ann[.]` is not for `phones/ann.lee`.
 """
@@ -35,6 +36,8 @@ _DOT: Final = re.compile(r"\\\.|\[\\?\.\]")
 _WILDCARD: Final = re.compile(r"\.|\\[dDwWsS]|\[(?!\\?.\]).*", re.DOTALL)
 _SPELLED_OUT: Final = re.compile(r"[^.|^$]|\\[\Wd]|\[(\\?.|\d-\d|\\d)\]", re.DOTALL)
 """One character, or a digit: `v1[.][0-9]` is a version."""
+_TEXT: Final = rf"(?:[\w:@=-]|\\\W|{_DOT.pattern})*+"
+_ONE_KEY: Final = re.compile(rf"\^{_TEXT}{_VARIABLE}{_TEXT}\$")
 _QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
 
 
@@ -61,7 +64,7 @@ def level_pattern(pattern: str) -> str:
     for at, before, atom, after in zip(places, atoms, atoms[1:], atoms[2:], strict=False):
         if _DOT.fullmatch(atom):
             tokens[at] = ANY_DOT if _WILDCARD.fullmatch(before) or _SPELLED_OUT.fullmatch(after) else atom
-        elif re.fullmatch(_VARIABLE, atom):
+        elif re.fullmatch(_VARIABLE, atom) and not _ONE_KEY.fullmatch(pattern):
             tokens[at] = whole_variable(atom)
         elif atom.startswith("[") and not atom.startswith("[^") and allows(atom, "."):
             tokens[at] = f"(?:{atom}|{INNER_DOT})"
