@@ -8,6 +8,7 @@ import pytest
 from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import ExchangeBind
+from node.protocols.mqtt.session.session import MqttSession
 from node.session.token_scopes import Identity, read_scopes
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
@@ -98,6 +99,19 @@ def test_a_revoked_right_to_read_holds_at_once_and_for_what_waits(fleet: Fleet) 
     confine_guest(fleet, "^open$")
     publisher.send(wire.publish("secret"), wire.publish("open"))
     assert (topics(live), topics(fleet.kept("a"))) == (["open"], ["open", "open"])
+
+
+def test_a_session_that_drops_what_it_may_not_read_says_so_once(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lines: list[str] = []
+    monkeypatch.setattr(MqttSession, "log", lambda _, line: lines.append(line))
+    publisher, device = fleet.connect(**add_user(fleet, "p")), fleet.kept("a")
+    device.subscribe(("orders", 1))
+    confine_guest(fleet, "^other$")
+    for _ in range(2):
+        publisher.publish("orders", qos=1)
+    assert (topics(device), ["'orders'" in line for line in lines]) == ([], [True])
 
 
 def test_messages_wait_while_a_user_is_locked_out(fleet: Fleet) -> None:

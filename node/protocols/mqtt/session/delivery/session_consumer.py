@@ -37,7 +37,9 @@ class SessionConsumer(QueueConsumer):
         pinned_qos, removed_qos: see `SessionOpened`.
     """
 
-    __slots__ = ("_live", "_reads", "copies", "filters", "first_new_id", "pinned_qos", "removed_qos")
+    __slots__ = (
+        "_has_dropped", "_live", "_reads", "copies", "filters", "first_new_id", "pinned_qos", "removed_qos",
+    )  # fmt: skip
     _repeats_ids = True
 
     def __init__(
@@ -49,6 +51,7 @@ class SessionConsumer(QueueConsumer):
         self.removed_qos = -1
         self.filters: FilterTrie[int, Subscription] = FilterTrie()  # each under the key 0
         self.copies = 0
+        self._has_dropped = False  # a forbidden message that one of its filters matches
         # While there are any: the log indexes after which they were read, and by topic the index and a checksum of the
         # last live retained value.
         self._reads: tuple[int, ...] = ()
@@ -141,8 +144,10 @@ class SessionConsumer(QueueConsumer):
         return is_overtaken
 
     def _withhold(self, topic: str, first: int, last: int) -> None:
-        """What a wildcard has matched beside the client's topics is not worth a line in the log."""
-        if not self.filters.matching(topic):
+        """A wildcard may match forbidden topics all the time, so of those that a filter matches only one is logged."""
+        is_matched = bool(self.filters.matching(topic))
+        if not (is_matched and self._has_dropped):
+            self._has_dropped |= is_matched
             self.session.log(f"its session drops a message of topic {topic[:100]!r}, which it may not read")
         self.ack(first, last)
 
