@@ -149,6 +149,19 @@ def test_consumers_come_and_go_during_an_alarm_but_none_with_large_arguments() -
     assert client.call(large, m.ConnectionClose).reply_code == 506
 
 
+def test_refused_consumers_give_their_reserve_back() -> None:
+    """A standby asks for an exclusive consumer again and again, on the connection of other consumers."""
+    broker = Loopback()
+    client = ready(broker)
+    client.call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
+    client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+    under_alarm(broker)
+    for _ in range(RESERVE_BYTES // charges.CONSUMER.size_bytes):
+        client.send(2, m.ChannelOpen(), m.BasicConsume(queue="q", exclusive=True))
+        assert client.take_methods()[-1].reply_code == 403
+        client.send(2, m.ChannelCloseOk())
+
+
 def test_waiting_requests_count_for_their_arguments_and_block_no_consumer() -> None:
     broker = Loopback()
     client = ready(broker)

@@ -9,7 +9,14 @@ from cluster.ports import LostEntry, RepairPending
 from node.broker.effects import GetResult, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues import commands
-from node.errors import AmqpNotImplemented, NotAllowed, PreconditionFailed, ResourceError, ResourceLocked
+from node.errors import (
+    AmqpError,
+    AmqpNotImplemented,
+    NotAllowed,
+    PreconditionFailed,
+    ResourceError,
+    ResourceLocked,
+)
 from node.message.field_types import type_name
 from node.protocols.amqp091.connection.events import Disposition
 from node.protocols.amqp091.session import reply_queue
@@ -78,6 +85,15 @@ def consume(channel: "ChannelSession", method: methods.BasicConsume) -> Script:
     charge = charges.CONSUMER.with_table(method.arguments)
     if refusal := (yield from session.context.memory.admit(channel, charge)):
         raise ResourceError(refusal)
+    try:
+        yield from _start_consumer(channel, method, name, tag)
+    except AmqpError:
+        session.context.memory.release(session, charge)
+        raise
+
+
+def _start_consumer(channel: "ChannelSession", method: methods.BasicConsume, name: str, tag: str) -> Script:
+    session = channel.session
     if name == REPLY_QUEUE:
         group, uid = reply_queue.open_queue(channel, method, tag)
         priority = 0
