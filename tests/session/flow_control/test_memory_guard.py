@@ -62,6 +62,16 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
 
 
+def test_wills_add_no_retained_topic_during_an_alarm() -> None:
+    """A reserve returns when its connection ends, which is just when the will is stored."""
+    fleet = Fleet()
+    fleet.connect().publish("state/old", b"online", retain=True)
+    raise_alarm(fleet, 2)
+    for topic in ("state/new", "state/old"):
+        fleet.connect(will=wire.Will(topic, b"offline", retain=True)).drop()
+    assert fleet.subscriber("state/#").messages() == [("state/old", b"offline")]
+
+
 def test_shared_subscription_can_be_joined_but_not_begun_during_an_alarm() -> None:
     fleet = Fleet(1)
     fleet.subscriber("$share/g/old", 1)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
+from node.broker.metadata.subscriptions import Subscription
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.commands.pages import decode_sessions
 from node.broker.version import Behaviour
@@ -18,6 +19,7 @@ from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.ownership import may_replace
 from node.protocols.mqtt.session.permissions import publish_error
 from node.protocols.mqtt.session.refusal import Refusal
+from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.stats import protocol_of
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events
@@ -28,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
     from typing import Any
 
-    from node.protocols.mqtt.connection.events import Connect
+    from node.protocols.mqtt.connection.events import Connect, Will
     from node.protocols.mqtt.session.session import MqttSession
     from node.session.sequencer import Script
 
@@ -49,6 +51,8 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
     login.check_vhost(session, vhost)
     if packet.will is not None and (error := publish_error(session, vhost, packet.will.header.topic)):
         raise Refusal(Reason.NOT_AUTHORIZED, f"its will: {error}")
+    if packet.will is not None and (yield from _would_retain_more(session, vhost, packet.will)):
+        yield from session.admit(charges.RETAINED.times(1, size_bytes))
     charge = charges.SESSION if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SESSION
     yield from session.admit(charge.times(1, size_bytes))
     _open_session(session, vhost, packet)
@@ -80,6 +84,18 @@ def _size_of(packet: "Connect") -> int:
     will = packet.will
     will_bytes = len(will.header.topic) + len(will.header.properties) + len(will.payload) if will else 0
     return len(packet.client_id) + will_bytes
+
+
+def _would_retain_more(session: "MqttSession", vhost: str, will: "Will") -> "Generator[None, Any, bool]":
+    """Whether the will would add a retained topic during a memory alarm. That outlasts the session's reserve."""
+    if not (will.header.retain and will.payload and session.context.pressure.is_low_on_memory):
+        return False
+    replay = Replay(session.service, vhost, [(will.header.topic, Subscription(0))])
+    while not replay.is_done:
+        replay.request(session.request(replay.shard))
+        if any(replay.take((yield))):
+            return False
+    return True
 
 
 def _admit_kept(session: "MqttSession") -> "Script":
