@@ -243,6 +243,12 @@ class Administration:
     async def catch_up(self) -> None:
         await self._request(METADATA_GROUP, lambda request_id: changes.close_session(request_id, NO_SESSION))
 
+    async def catch_up_eventually(self) -> None:
+        """`catch_up`, however long a majority of the nodes takes to respond."""
+        while True:
+            with suppress(UnansweredError):
+                return await self.catch_up()
+
     async def await_moves(self, uids: Collection[int]) -> None:
         while self._core.frontend.moves.holds_any(uids):
             waiter = _Waiter()

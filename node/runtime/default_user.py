@@ -69,7 +69,7 @@ class DefaultUser:
         """Warn if the configured password differs from the stored one, or reset the stored one."""
         self.close_to_guest()
         if "default_password" in self._config.model_fields_set or self._config.reset_default_user:
-            await self._catch_up()
+            await self._administration.catch_up_eventually()  # until then, the stored password is unknown
             await self._compare()
 
     def close_to_guest(self) -> None:
@@ -86,15 +86,6 @@ class DefaultUser:
     @property
     def _is_open_to_guest(self) -> bool:
         return self._core.host.roster.is_one_node and "guest" not in self._config.loopback_users
-
-    async def _catch_up(self) -> None:
-        """Wait for a majority of the nodes, however long that takes: without one, nobody knows the stored password."""
-        while True:
-            try:
-                await self._administration.catch_up()
-            except UnansweredError:
-                continue
-            return
 
     async def _compare(self) -> None:
         name, metadata = self._config.default_user, self._core.metadata

@@ -13,7 +13,7 @@ from typing import Final
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.records import UserRecord
 from node.management.administration import Administration
-from node.management.ports import UnansweredError, WarningStatus
+from node.management.ports import WarningStatus
 
 logger = logging.getLogger(__name__)
 
@@ -51,12 +51,7 @@ class GuestWarning:
 
     async def run(self, administration: Administration, *, is_logged: bool) -> None:
         """A replica that is behind may still have a guest that the cluster has deleted, so it catches up first."""
-        while True:
-            try:
-                await administration.catch_up()
-            except UnansweredError:
-                continue
-            break
+        await administration.catch_up_eventually()
         while True:
             await self.check()
             if is_logged:
