@@ -32,7 +32,7 @@ class _NextRecord(NamedTuple):
 
 
 class Writer:
-    """Takes numbered turns, in order, and reports when they are durable. Only the flusher has a thread of its own.
+    """Takes numbered turns, in order, and reports when they are durable. All its methods run on the event loop.
 
     Args:
         store: the writes go into its journal. The store learns what is durable before `on_durable` is called.

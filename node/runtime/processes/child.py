@@ -62,7 +62,7 @@ class Child:
                 stdin=subprocess.DEVNULL,
                 env=os.environ | {ORDERS_VARIABLE: str(orders)},
                 pass_fds=(orders, channel, lock),
-                # The supervisor has one thread, so running code between fork and exec is safe.
+                # Safe between fork and exec: it needs no lock that the only other thread, the log's, can hold.
                 preexec_fn=partial(die_with_parent, os.getpid(), signal.SIGKILL),  # noqa: PLW1509
             )
         finally:
