@@ -401,7 +401,9 @@ class Config(BaseSettings):
         description="largest size of the data on the disk; the node does not reserve this space",
     )
     disk_free_bytes_min: SizeField = Field(
-        256 << 20, ge=0, description="free disk space that must remain; below it, publishers are blocked"
+        256 << 20,
+        ge=0,
+        description="free disk space that must remain; below it, replicas move away or publishers are blocked",
     )
     cache_bytes_max: SizeField = Field(
         16 << 20, ge=1 << 20, description="size of the cache of recent log entries"
