@@ -124,10 +124,8 @@ def test_splitting_and_merging_lose_nothing() -> None:
     assert split.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
     merge(split.bulk, split.control)
     whole = full_envelope()
-    large = [
-        *[rare for rare in RARE if isinstance(rare, BackupReply)],
-        *RARE[-6:-1],
-    ]  # these go with the bulk
+    bulky = BackupReply | RelayFrame | RelayNote | SnapshotPart | RepairReply
+    large = [rare for rare in RARE if isinstance(rare, bulky)]
     whole.rare = [*large, *[rare for rare in RARE if rare not in large]]
     assert split.bulk == whole
     assert split_by_lane(Envelope(1, 77, 78)).bulk is None
