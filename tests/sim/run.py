@@ -381,6 +381,9 @@ class Run:
     def _stays(self, node: int) -> bool:
         return node in self.model.roster.ids(State.ACTIVE)
 
+    def _has_shards(self, node: int) -> bool:
+        return self._stays(node) and any(node in shard.voters for shard in self.model.roster.placements[1:])
+
     def _demand_closing(self, topology: BadTopology, node: int) -> None:
         """A node that is cut off lets no client wait."""
         if node not in self.world.nodes:
@@ -393,15 +396,16 @@ class Run:
         )
 
     def _demand_blocking(self, topology: BadTopology, node: int) -> None:
-        """While any node is low on disk, a publisher gets no more in than what the node has read at once."""
-        was_active = self._stays(topology.node) and self._stays(node)
+        """While a shard is placed on a node that is low on disk, a publisher gets in only what is read at once."""
+        was_needed = self._has_shards(topology.node) and self._stays(node)
         self.world.run(until_ms=self.world.now_ms + 300)
         probe = Publisher(self, f"probe{node}", self.routes()[:1], (node,))
         self.actors.append(probe)
         self.world.run(until_ms=self.world.now_ms + 1_000)
         probe.stop()
-        # It may have resynced meanwhile. The cluster does not wait for a node that joins or leaves.
-        is_low = was_active and self._stays(topology.node) and self.cluster.cores[topology.node].host.shortage
+        # It may have resynced meanwhile. The cluster does not wait for a node that joins, leaves or is evacuated.
+        is_needed = was_needed and self._has_shards(topology.node)
+        is_low = is_needed and self.cluster.cores[topology.node].host.shortage
         if is_low and probe.confirms > BURST_MAX * probe.connections:
             raise Violation(
                 "not blocked", f"n{node} confirmed {probe.confirms} while n{topology.node} was low"
