@@ -132,17 +132,20 @@ class FailureDetector:
         return report is not None and health in report.health
 
     def usual_ms(self, voters: tuple[int, ...], now_ms: int) -> int | None:
-        """The delay within which a majority of these nodes works without this one; None: too few are heard.
+        """The delay within which a majority of these nodes works without this one; None: none could take over.
 
+        That is so if too few are heard, or if all of those are stalled: they are quick only for lack of clients.
         It goes by their last reports, because a starved node is too slow to stay in contact.
         """
-        delays = sorted(
-            max(peer.report.write_ms, peer.report.pause_ms)
+        reports = [
+            peer.report
             for node, peer in self._peers.items()
             if node in voters and peer.report is not None
             if not peer.ended and now_ms - peer.heard_ms <= self.grace_ms
-        )
-        return delays[len(voters) // 2] if len(delays) * 2 > len(voters) else None
+        ]
+        if len(reports) * 2 <= len(voters) or all(Health.STALLED in report.health for report in reports):
+            return None
+        return sorted([max(report.write_ms, report.pause_ms) for report in reports])[len(voters) // 2]
 
     def backlog_ms(self, now_ms: int) -> int:
         """How old the envelopes of a peer are at most when this node reads them.

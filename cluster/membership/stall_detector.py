@@ -3,7 +3,7 @@
 A node that answers its peers may still hold up all that depends on it. It measures both delays itself, and compares
 them with those that a majority reports. If it is much slower for a while, it is `DEGRADED` and leads nothing. If its
 delays are also too long for clients, it is `STALLED` and has none. Where a majority is as slow, no other node would do
-better, so there is only an alarm.
+better, so there is only an alarm. The same holds for the last node that is not stalled.
 
 Invariant: a state ends only when the delay has been short for a while. Neither one quick write nor the trouble of
 another node ends it, so it does not flap.

@@ -183,6 +183,19 @@ def test_node_that_relapses_stays_aside_for_longer() -> None:
     assert [ms // 5_000 for ms in recoveries_ms] == [1, 2]
 
 
+def test_load_that_starves_one_node_after_the_other_leaves_one_in_service() -> None:
+    """The clients take their load to the next node. Those that they have left are quick, but stay aside ever longer."""
+    watched = watch(3)
+    stalls = {node: core.host.stalls for node, core in watched.cluster.cores.items()}
+    most_stalled = 0
+    for node in [1, 2, 3] * 3:
+        is_on = starve(watched, [node], stop_ms=1_500)
+        watched.run(10_000)
+        is_on.clear()
+        most_stalled = max(most_stalled, sum([Health.STALLED in each.health for each in stalls.values()]))
+    assert most_stalled == 2
+
+
 def test_sessions_of_a_stalled_node_end_once_in_each_group() -> None:
     """Its gateway needs no disk, and begins a new epoch at once."""
     watched = watch(4)
