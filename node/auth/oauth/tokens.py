@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
 import jwt
+from jwt.utils import base64url_decode
 
 from node.auth.oauth.claims import ResourceServer
 from node.auth.oauth.key_ring import KeyRing
@@ -20,6 +21,8 @@ logger = logging.getLogger(__name__)
 
 TOKEN_CHARS_MAX: Final = 16 << 10
 """More than any client can log in with; connection.update-secret could bring more."""
+HEADER_CONTAINERS_MAX: Final = 100
+"""Arrays and objects in a header. It is parsed before any signature is checked, on a thread with a small stack."""
 NAME_CHARS_MAX: Final = 255
 """As for the users whom the cluster knows."""
 UNKNOWN_KEY: Final = "no known key has signed its token"
@@ -133,7 +136,7 @@ class TokenVerifier:
     def _claims(self, token: str, keys: Sequence[Key]) -> dict[str, Any] | str:
         """The claims of a token that one of the keys has signed, or the reason for its rejection."""
         # The header alone is enough to choose a key. The library would also decode the rest, which may be long.
-        header = jwt.get_unverified_header(f"{token.partition('.')[0]}.e30.")
+        header = _header(token.partition(".")[0])
         name, algorithm = header.get("kid"), header.get("alg")
         for key in keys:
             if (name is not None and key.id not in (None, name)) or algorithm not in key.algorithms:
@@ -175,3 +178,10 @@ class TokenVerifier:
             logger.warning(
                 "the token of user %r gives no rights: %s", user, self._server.explain_no_rights(claims)
             )
+
+
+def _header(encoded: str) -> dict[str, Any]:
+    text = base64url_decode(encoded)
+    if text.count(b"[") + text.count(b"{") > HEADER_CONTAINERS_MAX:
+        raise ValueError("the header is nested too deeply")
+    return jwt.get_unverified_header(f"{encoded}.e30.")

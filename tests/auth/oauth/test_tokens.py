@@ -145,6 +145,10 @@ def refused() -> dict[str, tuple[str, str]]:
             UNKNOWN_KEY,
         ),
         "a deeply nested header": (f"{encode(NESTED)}.e30.c2ln", "its token is malformed"),
+        "a header that is valid, but nested beyond the limit": (
+            forged({"alg": "RS256", "x": json.loads("[" * 100 + "]" * 100)}),
+            "its token is malformed",
+        ),
         "garbage": ("eyJh.b.c", "its token is malformed"),
         "enormous": (SIGNER.token(x="x" * TOKEN_CHARS_MAX), "its token is too long"),
     }
