@@ -227,7 +227,7 @@ MUTANTS = [
     (a_proposal_need_not_follow_the_newest_roster, 17),
     (every_replica_counts_as_caught_up, 5),
     (a_move_demotes_before_it_promotes, 1),
-    (the_planner_prefers_shared_hosts_and_zones, 23),
+    (the_planner_prefers_shared_hosts_and_zones, 14),
     (a_node_that_loses_its_vote_loses_its_sessions, 7),
     (the_plan_is_no_fixed_point, 1),
 ]
