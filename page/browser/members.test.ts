@@ -22,7 +22,7 @@ test("a drain says what it waits for, and can be cancelled", async () => {
   await drain("n4");
   await row("n4").getByText("leaving").waitFor();
   await moves().getByText("n4 is being drained").waitFor();
-  await moves().getByText("Waiting because group 2 has no leader.").first().waitFor();
+  await moves().getByText(/^Waiting because group 2 has no majority: start n3,/).first().waitFor();
   await checkPage("drain-waits");
   await page.getByRole("button", { name: "Cancel drain of n4" }).click();
   await page.getByRole("button", { name: "Drain n4" }).waitFor();
