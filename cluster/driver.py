@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.raft.lazy_followers import COMMIT_MS_MAX
 from cluster.replication.checksums import Divergence
 from cluster.replication.envelope import Envelope, PeerProtocolError

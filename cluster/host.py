@@ -12,6 +12,7 @@ from typing import Any
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS, Clock, LogTime
 from cluster.gateways import Gateways
+from cluster.interfaces import AnyGroup, DamagedRow, GroupWrite, LogStore, Stream
 from cluster.membership.availability import Availability
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leader_balancer import LeaderBalancer
@@ -22,7 +23,6 @@ from cluster.membership.peer_validation import PeerValidator, check_shard
 from cluster.membership.session_expiry import SessionExpiry
 from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
 from cluster.membership.upgrade import Upgrade
-from cluster.ports import AnyGroup, DamagedRow, GroupWrite, LogStore, Stream
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import AppendEntries, Heartbeat, HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck

@@ -10,8 +10,8 @@ configuration without this node that is newer than the whole local log. So any n
 
 from collections.abc import Callable, Mapping
 
+from cluster.interfaces import MARK_MAX, GroupWrite, LogStore
 from cluster.membership.placement import first_configuration_of
-from cluster.ports import MARK_MAX, GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.raft.membership import is_voter, members
 from cluster.replication.envelope import RelayStatus

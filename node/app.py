@@ -12,7 +12,7 @@ import uvloop
 
 from cluster.cluster_time import TICK_MS
 from cluster.driver import Driver, ProcessClock
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.replication.envelope import Envelope
 from cluster.replication.version import UnsupportedVersion
 from cluster.roster import Departure, Roster
@@ -57,7 +57,7 @@ from node.runtime.recovery import restart, resync
 from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.roster_follower import RosterFollower, admit
 from node.runtime.startup import Resources, claim_resources
-from node.session.ports import CheckLogin, Output
+from node.session.interfaces import CheckLogin, Output
 from node.session.token_scopes import Identity
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError

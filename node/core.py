@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from cluster.cluster_time import TICK_MS
 from cluster.host import Host, HostOptions
-from cluster.ports import LogStore
+from cluster.interfaces import LogStore
 from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
@@ -42,7 +42,7 @@ from node.relay.endpoint import NoteKind, RelayEndpoint
 from node.relay.postbox import Postbox
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
-from node.session.ports import Output
+from node.session.interfaces import Output
 
 RECONCILE_TICKS = 20
 """About once a second."""
@@ -51,7 +51,7 @@ QUOTA_CHECK_TICKS = 5
 
 
 class NodeCore:
-    """Implements `node.session.ports.NodePort` for the sessions, and the interface that `cluster/driver.py` drives.
+    """Implements `node.session.interfaces.NodeInterface` for the sessions, and the interface that `cluster/driver.py` drives.
 
     Attributes:
         names: of the nodes, by id, for texts. It follows the roster.
@@ -128,7 +128,7 @@ class NodeCore:
         elif isinstance(machine := self.host.groups[gid].machine, QueueMachine):
             self.shards[gid] = self.queues[gid] = machine
 
-    # -- NodePort --------------------------------------------------------------------------------------
+    # -- NodeInterface --------------------------------------------------------------------------------------
 
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Append one command, or several that belong together, to this node's origin stream of a group."""
@@ -210,7 +210,7 @@ class NodeCore:
     def random_bytes(self, size_bytes: int) -> bytes:
         return self._draw_bytes(size_bytes)
 
-    # -- MqttPort --------------------------------------------------------------------------------------
+    # -- MqttInterface --------------------------------------------------------------------------------------
 
     @property
     def shard_count(self) -> int:

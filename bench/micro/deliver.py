@@ -9,7 +9,7 @@ from typing import Any
 
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.methods import method_frame
-from node.session.ports import PauseReading, ResumeReading
+from node.session.interfaces import PauseReading, ResumeReading
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from itertools import count
 
 from bench.clusters import SCRATCH
+from cluster.interfaces import GroupWrite
 from cluster.membership.placement import first_configuration
-from cluster.ports import GroupWrite
 from cluster.types import Entry, EntryKind, HardState
 from node.storage.environment import Environment
 from node.storage.journal import record

@@ -11,7 +11,7 @@ from itertools import islice
 
 from cluster.backup.stream import BackupFailed, End, Entries, Header, Live, Lost, Position, Record, Rows
 from cluster.cluster_time import Clock
-from cluster.ports import DamagedRow, LogStore, RepairPending
+from cluster.interfaces import DamagedRow, LogStore, RepairPending
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication.group import Group
 from cluster.types import Entry

@@ -12,7 +12,7 @@ from typing import Protocol
 from cluster.backup.export import Export, Pause, position_of
 from cluster.backup.stream import BackupFailed, End, Header, Position, Record
 from cluster.cluster_time import Clock
-from cluster.ports import LogStore
+from cluster.interfaces import LogStore
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication.group import Group
 from cluster.replication.read_barriers import Barrier

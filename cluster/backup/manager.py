@@ -13,8 +13,8 @@ from cluster.backup.merge import Base
 from cluster.backup.remote import HoldServer, RemoteHold
 from cluster.backup.stream import BackupFailed, Header, Position, Record
 from cluster.cluster_time import Clock
+from cluster.interfaces import LogStore
 from cluster.membership.peer import Peer
-from cluster.ports import LogStore
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication import version
 from cluster.replication.envelope import BackupReply, BackupRequest, Envelope, Freeze, Handler

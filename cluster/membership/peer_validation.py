@@ -12,7 +12,7 @@ import struct
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from cluster.ports import MARK_MAX
+from cluster.interfaces import MARK_MAX
 from cluster.raft.membership import decode_change, members
 from cluster.raft.rpc import (
     AppendEntries,

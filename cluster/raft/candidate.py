@@ -11,7 +11,7 @@ recovering member may have lost its votes (recovering.py).
 
 from typing import TYPE_CHECKING
 
-from cluster.ports import RepairPending
+from cluster.interfaces import RepairPending
 from cluster.raft import follower, leader
 from cluster.raft.membership import is_voter
 from cluster.raft.quorum import Election, vote_outcome

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from cluster.cluster_time import Clock, LogTime
-from cluster.ports import LogView
+from cluster.interfaces import LogView
 from cluster.raft import candidate, follower, leader, membership
 from cluster.raft.commit_offers import commit_offered
 from cluster.raft.leader import Leadership

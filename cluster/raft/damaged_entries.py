@@ -16,7 +16,7 @@ damaged.
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from cluster.ports import RepairPending
+from cluster.interfaces import RepairPending
 from cluster.types import Entry
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from cluster.ports import Compacted, RepairPending
+from cluster.interfaces import Compacted, RepairPending
 from cluster.raft import membership, recovering
 from cluster.raft.commit_offers import offer_for
 from cluster.raft.damaged_entries import blocks_followers, step_down

@@ -17,7 +17,7 @@ begins to show a write.
 
 from collections import deque
 
-from cluster.ports import Compacted, DamagedRow, LogView, RepairPending, Unavailable
+from cluster.interfaces import Compacted, DamagedRow, LogView, RepairPending, Unavailable
 from cluster.types import Entry, SnapshotMeta
 
 TAIL_BYTES_MAX = 4 << 20

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from cluster.cluster_time import Clock
+from cluster.interfaces import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
 from cluster.membership.peer import Peer
-from cluster.ports import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
 from cluster.raft import damaged_entries
 from cluster.raft.membership import members
 from cluster.replication import roster_register

@@ -16,7 +16,7 @@ from array import array
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
-from cluster.ports import LogStore, RepairPending
+from cluster.interfaces import LogStore, RepairPending
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.types import Entry, SnapshotMeta
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from cluster.cluster_time import Clock
-from cluster.ports import DamagedRow, GroupWrite, LogStore
+from cluster.interfaces import DamagedRow, GroupWrite, LogStore
 from cluster.raft import catch_up_throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.repair.rate_limit import RateLimit

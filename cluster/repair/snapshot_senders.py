@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from cluster.cluster_time import Clock
-from cluster.ports import LogStore
+from cluster.interfaces import LogStore
 from cluster.raft import damaged_entries
 from cluster.repair.rate_limit import RateLimit
 from cluster.repair.snapshot import SnapshotSender, part_bytes

@@ -9,7 +9,7 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Mapping
 
-from cluster.ports import GroupWrite, LogStore
+from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.replication import checkpoint
 from cluster.replication.checkpoint import GroupState

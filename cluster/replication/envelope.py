@@ -155,7 +155,7 @@ class RelayFrame(NamedTuple):
     Args:
         seq: the receiver's last batch that is applied.
         is_over: there are no effects, because the epoch has ended, or the leader no longer has all of them.
-        payload: see `RelayPort`; empty if there are no effects.
+        payload: see `RelayInterface`; empty if there are no effects.
     """
 
     group: int
@@ -168,7 +168,7 @@ class RelayFrame(NamedTuple):
 
 
 class RelayNote(NamedTuple):
-    """For the receiver's `RelayPort`."""
+    """For the receiver's `RelayInterface`."""
 
     group: int
     payload: bytes

@@ -27,7 +27,7 @@ ROLLBACK_MS = 10_000
 """If only statuses of an older log come for so long, they are not of a deposed leader: the voters have older stores."""
 
 Unpack = Callable[[int, bytes, int], list[Any]]
-"""`RelayPort.unpack`."""
+"""`RelayInterface.unpack`."""
 
 
 class Gateway:

@@ -9,7 +9,7 @@ A new replica is mute: a gateway goes on serving the node's sessions until the r
 
 from typing import Any
 
-from cluster.ports import LogStore
+from cluster.interfaces import LogStore
 from cluster.raft import membership, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft

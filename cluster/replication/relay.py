@@ -15,7 +15,7 @@ from cluster.replication.outbox import Item
 from cluster.types import SnapshotMeta
 
 
-class RelayPort(Protocol):
+class RelayInterface(Protocol):
     """To the cluster, effects are opaque. The owner of the state machines converts them."""
 
     def pack(self, group: int, items: list[Item], *, with_data: bool) -> bytes:
@@ -39,7 +39,7 @@ class _Subscription:
 class Relay:
     """The relaying of all groups that one node leads. The owner of the state machines sets `port`."""
 
-    port: RelayPort
+    port: RelayInterface
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class Relay:
         return subscribers
 
     def send_note(self, node: int, group: int, content: bytes) -> None:
-        """Send something to the `RelayPort` of a peer. It may get lost."""
+        """Send something to the `RelayInterface` of a peer. It may get lost."""
         self._envelope(node).rare.append(RelayNote(group, content))
 
     def handlers(self) -> Mapping[type, Handler]:

@@ -15,7 +15,7 @@ goes through its groups twice, and `NodeCore.flush` calls it again for what the 
 from dataclasses import dataclass, field
 from typing import Any
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.raft.rpc import RaftMessage
 from cluster.replication.checksums import ChecksumReport, Divergence
 from cluster.replication.envelope import Batch, Envelope, Expect, RelayRequest

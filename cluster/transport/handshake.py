@@ -6,7 +6,7 @@ from typing import TypeAlias
 
 import grpc
 
-from cluster.ports import MARK_MAX
+from cluster.interfaces import MARK_MAX
 from cluster.replication.origin import BOOT_MAX
 from cluster.replication.version import incompatibility
 from cluster.transport.address_hints import HINTS_KEY, decode_hints

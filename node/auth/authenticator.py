@@ -21,7 +21,7 @@ from node.auth.oauth.tokens import TokenVerifier
 from node.auth.password_checks import PasswordChecks
 from node.broker.metadata.machine import MetadataMachine
 from node.protocols.amqp091.connection.handshake import UNCHECKED, describe_login_failure
-from node.session.ports import BAD_CREDENTIALS, CheckLogin
+from node.session.interfaces import BAD_CREDENTIALS, CheckLogin
 from node.session.token_scopes import Identity, TryLater, is_token
 
 logger = logging.getLogger(__name__)

@@ -7,7 +7,7 @@ resumes from what was applied.
 from collections.abc import Callable
 from typing import NamedTuple
 
-from cluster.ports import RepairPending
+from cluster.interfaces import RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.commands import EntryTraits

@@ -1,7 +1,7 @@
 """Behaviour versions of the queue and metadata machines. docs/internals/versioning.md says when and how to add one.
 
 `apply` checks `self.version >= Behaviour.X` wherever behaviour has changed. The sender of a new command checks
-`NodePort.has_version` first. The numbers are stored in logs, so they are never changed or reused.
+`NodeInterface.has_version` first. The numbers are stored in logs, so they are never changed or reused.
 """
 
 from enum import IntEnum

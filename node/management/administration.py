@@ -22,7 +22,7 @@ from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.management.drain_watch import DrainWatch
-from node.management.ports import Caller, UnansweredError
+from node.management.interfaces import Caller, UnansweredError
 from node.session.flow_control import charges
 from node.session.queue_creation import arguments_command
 from node.session.token_scopes import Identity
@@ -50,7 +50,7 @@ NO_SESSION = 0
 
 
 class Administration:
-    """Implements `node.management.ports.AdminPort`. `wake` makes the driver process what was submitted."""
+    """Implements `node.management.interfaces.AdminInterface`. `wake` makes the driver process what was submitted."""
 
     def __init__(self, core: NodeCore, wake: Callable[[], None]) -> None:
         self._core = core

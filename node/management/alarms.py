@@ -11,7 +11,7 @@ from cluster.replication.envelope import Health
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.health import ClusterHealth
-from node.management.ports import AlarmStatus
+from node.management.interfaces import AlarmStatus
 
 LEADERLESS_MS_MAX = 5_000
 """A group without a leader for this long is an alarm, not an election."""

@@ -8,7 +8,7 @@ from cluster.membership.outage import Outage, covering_names
 from cluster.replication.envelope import Health
 from cluster.roster import State, node_name_of
 from node.control.alarms import blocking_shortages
-from node.management.ports import AlarmStatus
+from node.management.interfaces import AlarmStatus
 from node.management.stall_alarms import StallAlarms
 
 LINKING_MS_MAX = 30_000

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from cluster.host import Host
 from cluster.membership.moves import Move, Moves
 from cluster.roster import Member
-from node.management.ports import CopyProgress, MemberStatus, MoveStatus
+from node.management.interfaces import CopyProgress, MemberStatus, MoveStatus
 from node.management.processes import fold_members, fold_moves
 
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from cluster.host import Host
 from cluster.roster import Departure, Member, State
 from node.management.health import ClusterHealth
+from node.management.interfaces import AlarmStatus, MoveStatus
 from node.management.members import Members
-from node.management.ports import AlarmStatus, MoveStatus
 from node.management.processes import by_node
 
 DOWN_MS_MAX = 15_000

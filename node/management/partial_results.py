@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from node.management.ports import UnansweredError
+from node.management.interfaces import UnansweredError
 
 _LENIENT: Final = re.compile(r'(?:^|,)\s*handling\s*=\s*"?lenient"?\s*(?:$|[,;])', re.IGNORECASE)
 

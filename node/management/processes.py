@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from cluster.roster import node_name_of
-from node.management.ports import MemberStatus, MoveStatus, ProcessStatus, ReplicaStatus
+from node.management.interfaces import MemberStatus, MoveStatus, ProcessStatus, ReplicaStatus
 from node.session.client import Row
 
 _LIMITS = ("fd_total", "sockets_total", "mem_limit")

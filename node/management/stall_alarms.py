@@ -7,7 +7,7 @@ from cluster.membership.stall_detector import LATE_MS
 from cluster.replication.envelope import Health, HealthReport
 from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
-from node.management.ports import AlarmStatus
+from node.management.interfaces import AlarmStatus
 
 REPORT_MS_MAX = 60_000
 """A starved node is seldom in contact, so its last report counts for so long."""

@@ -22,10 +22,7 @@ from node.core import NodeCore
 from node.management.alarms import Alarms, LocalAlarm
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.health import ClusterHealth
-from node.management.members import Members
-from node.management.membership_alarms import MembershipAlarms
-from node.management.metrics.core import CoreMetrics
-from node.management.ports import (
+from node.management.interfaces import (
     AlarmStatus,
     Metric,
     NodeStatus,
@@ -34,17 +31,20 @@ from node.management.ports import (
     ShardStatus,
     WarningStatus,
 )
+from node.management.members import Members
+from node.management.membership_alarms import MembershipAlarms
+from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import QueueReader
 from node.management.stats.replicas import QueueFacts
-from node.session.ports import NOT_LOOPBACK
+from node.session.interfaces import NOT_LOOPBACK
 from node.session.token_scopes import Identity
 from node.system.cooperative import map_cooperatively
 
 
 class CoreStatus:
-    """Implements `node.management.ports.StatusSource`."""
+    """Implements `node.management.interfaces.StatusSource`."""
 
     def __init__(
         self,

@@ -11,7 +11,7 @@ from node.config.addresses import Address
 from node.net.byte_counter import ByteCounter
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.session.client import ClientSession, Row
-from node.session.ports import NO_SOCKET, LocalEnd
+from node.session.interfaces import NO_SOCKET, LocalEnd
 
 SessionFactory = Callable[..., ClientSession]
 READ_BYTES_MAX = 1 << 20

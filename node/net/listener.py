@@ -14,7 +14,7 @@ from node.net.proxy_protocol import Proxies
 from node.net.tls.transport import ProtocolFactory
 from node.session.client import Row
 from node.session.frontend import Frontend
-from node.session.ports import (
+from node.session.interfaces import (
     Abort,
     CheckLogin,
     Close,

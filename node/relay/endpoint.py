@@ -11,7 +11,7 @@ from enum import IntEnum
 from typing import Any
 
 from cluster.host import Host
-from cluster.ports import RepairPending
+from cluster.interfaces import RepairPending
 from cluster.replication.envelope import PeerProtocolError, RelayNote
 from cluster.replication.outbox import Item
 from node.broker.effects import Slice
@@ -47,7 +47,7 @@ NoteHandler = Callable[[int, int, Sequence[int]], None]
 
 
 class RelayEndpoint:
-    """Implements `RelayPort`.
+    """Implements `RelayInterface`.
 
     Args:
         on_records: called when fetched messages have arrived.
@@ -152,14 +152,14 @@ class RelayEndpoint:
             self._fetches[key] = (node, self._host.now_ms + FETCH_RETRY_MS, FETCH_RETRY_MS // 2)
 
     def locate(self, group: int, piece: Slice) -> tuple[bytes, int]:
-        """See `NodePort.relayed_records`."""
+        """See `NodeInterface.relayed_records`."""
         found = self.cache.locate(group, piece[:4])  # type: ignore[arg-type]  # a plain tuple is faster
         if found is None:
             raise RepairPending
         return found
 
     def fetch(self, group: int, slices: Iterable[Slice]) -> None:
-        """See `NodePort.fetch_records`."""
+        """See `NodeInterface.fetch_records`."""
         leader, now_ms = self._host.handles[group].leader, self._host.now_ms
         spans = (Span._make(piece[:4]) for piece in slices)
         first = next(spans)

@@ -5,7 +5,7 @@ from collections import deque
 from dataclasses import dataclass
 from operator import attrgetter
 
-from cluster.ports import LostEntry
+from cluster.interfaces import LostEntry
 from node.message import codec
 from node.relay.payload import Span
 

@@ -5,16 +5,16 @@ import time
 
 import node
 from node.config.settings import Config
-from node.management.ports import AlarmStatus, MemberStatus, Metric, NodeStatus, QueueStatus
+from node.management.interfaces import AlarmStatus, MemberStatus, Metric, NodeStatus, QueueStatus
 from node.runtime.processes.channel import Report
 from node.runtime.processes.siblings import Siblings
-from node.session.ports import BAD_CREDENTIALS
+from node.session.interfaces import BAD_CREDENTIALS
 
 logger = logging.getLogger(__name__)
 
 
 class BootstrapStatus:
-    """Implements `node.management.ports.StatusSource` for a node that serves nobody yet."""
+    """Implements `node.management.interfaces.StatusSource` for a node that serves nobody yet."""
 
     def __init__(self, config: Config, siblings: Siblings) -> None:
         self._config = config

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from cluster.cluster_time import TICK_MS
 from cluster.host import HostOptions
-from cluster.ports import LogStore
+from cluster.interfaces import LogStore
 from node.broker.version import NEWEST
 from node.config.settings import Config
 from node.core import NodeCore

@@ -18,7 +18,7 @@ from node.broker.metadata.records import Permission
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.administration import Administration
-from node.management.ports import UnansweredError
+from node.management.interfaces import UnansweredError
 from node.storage.data_directory import OPEN_TO_GUEST, write_file
 
 logger = logging.getLogger(__name__)

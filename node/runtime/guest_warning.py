@@ -13,7 +13,7 @@ from typing import Final
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.records import UserRecord
 from node.management.administration import Administration
-from node.management.ports import WarningStatus
+from node.management.interfaces import WarningStatus
 
 logger = logging.getLogger(__name__)
 

@@ -25,7 +25,7 @@ from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan
 from node.management.definitions.policies import LOADED
 from node.management.definitions.section import InvalidDefinitions
-from node.management.ports import Caller, UnansweredError
+from node.management.interfaces import Caller, UnansweredError
 
 POLL_S = 0.2
 """Between two attempts while the import has to wait for other nodes."""

@@ -10,7 +10,7 @@ from node.auth.authenticator import Authenticator
 from node.auth.client_address import is_loopback
 from node.config.settings import Config
 from node.runtime.discovery import pause
-from node.session.ports import NOT_LOOPBACK, CheckLogin
+from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 from node.session.token_scopes import Identity, TryLater
 
 CATCHING_UP = TryLater("this node does not know the users of its cluster yet")

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from cluster.replication.group import Handle
 from cluster.roster import Departure, Member, Roster, State
-from node.management.ports import AlarmStatus
+from node.management.interfaces import AlarmStatus
 
 logger = logging.getLogger(__name__)
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from node.errors import NotAllowed
     from node.session.client import ClientSession
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 
 def check_access(session: "ClientSession", action: str, kind: str, name: str) -> None:
@@ -29,7 +29,7 @@ def check_access(session: "ClientSession", action: str, kind: str, name: str) ->
 
 
 def access_error(
-    node: "NodePort", identity: Identity, vhost: str, action: str, *, kind: str, name: str
+    node: "NodeInterface", identity: Identity, vhost: str, action: str, *, kind: str, name: str
 ) -> "AccessRefused | None":
     """The 403 that `check_access` would raise, or None.
 
@@ -47,7 +47,7 @@ def access_error(
 
 
 def permission_error(
-    node: "NodePort", identity: Identity, vhost: str, action: str, *, kind: str, name: str
+    node: "NodeInterface", identity: Identity, vhost: str, action: str, *, kind: str, name: str
 ) -> "AccessRefused | None":
     """The 403 of the permissions to `configure`, `write` and `read` alone."""
     if identity.grant is None:
@@ -126,7 +126,7 @@ class TopicRights(NamedTuple):
 
 
 def topic_rights(
-    node: "NodePort", identity: Identity, vhost: str, action: str, client_id: str | None
+    node: "NodeInterface", identity: Identity, vhost: str, action: str, client_id: str | None
 ) -> TopicRights | None:
     """To `read` or `write`, until `routes_version` changes. None: no topic permission confines the client."""
     user, grant = identity
@@ -141,7 +141,7 @@ def topic_rights(
 
 
 def publish_error(
-    node: "NodePort", identity: Identity, vhost: str, topic: str, client_id: str | None
+    node: "NodeInterface", identity: Identity, vhost: str, topic: str, client_id: str | None
 ) -> "AccessRefused | None":
     """403 where a client may not publish to an MQTT topic."""
     if error := permission_error(node, identity, vhost, "write", kind="exchange", name=TOPIC_EXCHANGE):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from node.limits import NEVER_MS
 from node.session.connection import ClientConnection, ProtocolCore
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
-from node.session.ports import NO_SOCKET
+from node.session.interfaces import NO_SOCKET
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from node.broker.events import ACTOR, Event, pid, table_terms
 from node.config.addresses import Address
 from node.limits import NAME_BYTES_MAX
-from node.session.ports import BAD_CREDENTIALS
+from node.session.interfaces import BAD_CREDENTIALS
 
 if TYPE_CHECKING:
     from node.message.field_types import Table

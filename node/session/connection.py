@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from node.errors import AmqpError
     from node.rate_limit import TokenBucket
     from node.session.flow_control.bulk_detector import BulkDetector
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 
 class ProtocolCore(Protocol):
@@ -104,7 +104,9 @@ class ClientConnection(ABC):
         "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
-    def __init__(self, node: "NodePort", conn: int, peer: str, core: ProtocolCore, budget_bytes: int) -> None:
+    def __init__(
+        self, node: "NodeInterface", conn: int, peer: str, core: ProtocolCore, budget_bytes: int
+    ) -> None:
         self.node = node
         self.conn = conn
         self.peer = peer

@@ -17,10 +17,10 @@ from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
+from node.session.interfaces import NodeInterface, Output
 from node.session.metadata_sync import MetadataSync
 from node.session.moving_queues import MovingQueues
 from node.session.pending_requests import PendingRequests
-from node.session.ports import NodePort, Output
 from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
 from node.session.publishing.topic_routes import TopicRoutes
 from node.session.queue_creation import QueueCreator
@@ -71,7 +71,7 @@ class SessionContext:
     )  # fmt: skip
 
     def __init__(
-        self, options: SessionOptions, node: NodePort, sessions: "Mapping[int, ClientConnection]"
+        self, options: SessionOptions, node: NodeInterface, sessions: "Mapping[int, ClientConnection]"
     ) -> None:
         self.options = options
         self.node = node

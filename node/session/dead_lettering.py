@@ -9,7 +9,7 @@ all that the outbox still has. The targets deduplicate by the numbers, so each d
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.events import is_event_exchange

@@ -15,7 +15,7 @@ from cluster.types import transient_group_of
 from node.broker.metadata.records import OUTSIDE_METADATA
 
 if TYPE_CHECKING:
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 QUEUE: Final = "amq.rabbitmq.reply-to"
 """The name that clients use for their queue of replies. There is no queue with this name."""
@@ -32,7 +32,7 @@ def address(node_id: int, uid: int) -> str:
     return _PREFIX + urlsafe_b64encode(data).decode("ascii").removesuffix(_PADDING)
 
 
-def target(node: "NodePort", routing_key: str) -> tuple[int, int] | None:
+def target(node: "NodeInterface", routing_key: str) -> tuple[int, int] | None:
     """Return the group and uid of the queue that an address names. None: it is no address in this cluster."""
     text = routing_key.removeprefix(_PREFIX)
     if text == routing_key or len(text) != _ADDRESS_CHARACTERS:

@@ -14,7 +14,7 @@ from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.events import events_of
 from node.broker.queues import commands
 from node.message.records import pack_record
-from node.session.ports import EventsDropped
+from node.session.interfaces import EventsDropped
 from node.session.publishing.route_cache import PlanCache
 
 if TYPE_CHECKING:
@@ -22,10 +22,10 @@ if TYPE_CHECKING:
 
     from node.broker.metadata.effects import RowsChanged
     from node.session.flow_control.backpressure import BackPressure
+    from node.session.interfaces import NodeInterface, Output
     from node.session.metadata_sync import MetadataSync
     from node.session.moving_queues import MovingQueues
     from node.session.pending_requests import PendingRequests, Waiter
-    from node.session.ports import NodePort, Output
     from node.session.queue_creation import QueueCreator
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
@@ -99,7 +99,7 @@ class EventPublisher:
 
     def __init__(  # noqa: PLR0917 - its collaborators
         self,
-        node: "NodePort",
+        node: "NodeInterface",
         requests: "PendingRequests",
         queue_creator: "QueueCreator",
         metadata_sync: "MetadataSync",

@@ -1,6 +1,6 @@
 """The frontend has all client sessions of one node. It stands between their sockets and the groups.
 
-    receive -> protocol core -> session -> channel -> publish / consume / declare / settle -> NodePort.submit
+    receive -> protocol core -> session -> channel -> publish / consume / declare / settle -> NodeInterface.submit
     on_effects -> pending requests (replies, confirms), consumers (deliveries) -> protocol core -> take_output
 
 The shell passes in its events, and then takes all output of the turn at once. Nothing here waits. The time of a
@@ -34,7 +34,16 @@ from node.session.dead_lettering import DeadLetterForwarders
 from node.session.events import OnBehalf
 from node.session.flow_control import charges
 from node.session.flow_control.unlimited_prefetch import UnlimitedWindows
-from node.session.ports import NO_SOCKET, Close, LocalEnd, NodePort, Output, QueueMoved, RequestRefused, Write
+from node.session.interfaces import (
+    NO_SOCKET,
+    Close,
+    LocalEnd,
+    NodeInterface,
+    Output,
+    QueueMoved,
+    RequestRefused,
+    Write,
+)
 from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
@@ -64,7 +73,7 @@ class Frontend:
         "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
-    def __init__(self, options: SessionOptions, node: NodePort) -> None:
+    def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
         self._node = node
         self._sessions: dict[int, ClientSession] = {}  # by connection
         self._context = SessionContext(options, node, self._sessions)
@@ -183,11 +192,11 @@ class Frontend:
         self._node.submit(group, command(request_id))
 
     def query_queue(self, waiter: "Waiter", group: int, uid: int) -> None:
-        """`NodePort.query_queue` for a waiter that is no client."""
+        """`NodeInterface.query_queue` for a waiter that is no client."""
         self._node.query_queue(group, uid, self._context.requests.issue(waiter, group, has_deadline=True))
 
     def barrier(self, waiter: "Waiter") -> None:
-        """`NodePort.barrier` for a waiter that is no client."""
+        """`NodeInterface.barrier` for a waiter that is no client."""
         self._node.barrier(self._context.requests.issue(waiter, METADATA_GROUP, has_deadline=True))
 
     def await_move(self, waiter: "Waiter") -> None:
@@ -380,7 +389,7 @@ class Frontend:
                 self.effect_handlers[kind](effect)
 
     def on_records(self) -> None:
-        """Resume the deliveries that wait for `NodePort.fetch_records`."""
+        """Resume the deliveries that wait for `NodeInterface.fetch_records`."""
         self._context.consumers.resume_awaiting()
         self._resume_gets()
 
@@ -390,7 +399,7 @@ class Frontend:
             self._context.requests.answer(request_id, None)
 
     def on_barrier(self, request_id: int) -> None:
-        """Resume what waited for `NodePort.barrier`: the metadata is current."""
+        """Resume what waited for `NodeInterface.barrier`: the metadata is current."""
         if not self._context.metadata_sync.passed(request_id):
             self._context.requests.answer(request_id, None)
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Mapping
 
     from node.session.connection import ClientConnection
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
     from node.session.timers import Timers
 
 
@@ -33,7 +33,7 @@ class MetadataSync:
     )  # fmt: skip
 
     def __init__(
-        self, node: "NodePort", timers: "Timers", sessions: "Mapping[int, ClientConnection]"
+        self, node: "NodeInterface", timers: "Timers", sessions: "Mapping[int, ClientConnection]"
     ) -> None:
         self._is_current = False
         self._node = node

@@ -14,8 +14,8 @@ from node.broker.queues.commands import moving
 
 if TYPE_CHECKING:
     from node.session.delivery.consumer import ClientConsumer, Consumers
+    from node.session.interfaces import NodeInterface
     from node.session.pending_requests import PendingRequests
-    from node.session.ports import NodePort
     from node.session.publishing.bundle import Bundle
 
 
@@ -64,7 +64,7 @@ class MovingQueues:
 
     __slots__ = ("_consumers", "_holds", "_node", "_requests", "_waiting", "has_work", "transactions")
 
-    def __init__(self, node: "NodePort", requests: "PendingRequests", consumers: "Consumers") -> None:
+    def __init__(self, node: "NodeInterface", requests: "PendingRequests", consumers: "Consumers") -> None:
         self._node = node
         self._requests = requests
         self._consumers = consumers

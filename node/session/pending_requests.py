@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from node.session.connection import ClientConnection
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 
 class Waiter(Protocol):
@@ -54,7 +54,7 @@ class PendingRequests:
 
     __slots__ = ("_deadlines", "_node", "_open", "_timeout_ms")
 
-    def __init__(self, node: "NodePort", timeout_ms: int) -> None:
+    def __init__(self, node: "NodeInterface", timeout_ms: int) -> None:
         self._node = node
         self._timeout_ms = timeout_ms
         self._open: dict[int, tuple[Waiter, int]] = {}

@@ -11,7 +11,7 @@ from node.broker.queues import commands
 if TYPE_CHECKING:
     from node.broker.metadata.machine import MetadataMachine
     from node.broker.metadata.records import QueueRecord
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 CREATED_MAX = 65536
 """A node remembers so many creations. If there are more, it starts over, which only costs redundant commands."""
@@ -22,7 +22,7 @@ class QueueCreator:
 
     __slots__ = ("_node", "created")
 
-    def __init__(self, node: "NodePort") -> None:
+    def __init__(self, node: "NodeInterface") -> None:
         self._node = node
         self.created: dict[int, None] = {}
 

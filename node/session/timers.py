@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 from node.limits import NEVER_MS
 
 if TYPE_CHECKING:
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 BUCKET_MS: Final = 50
 """The time of a timer is rounded up to a multiple of this, because a node does not tick more often."""
@@ -33,7 +33,7 @@ class TimerTarget(Protocol):
 class Timers:
     __slots__ = ("_buckets", "_dropped", "_node", "_times")
 
-    def __init__(self, node: "NodePort") -> None:
+    def __init__(self, node: "NodeInterface") -> None:
         self._node = node
         self._buckets: dict[int, dict[TimerTarget, None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times

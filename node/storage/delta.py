@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
 from node.storage.journal.record import Journaled, RowLocation
 

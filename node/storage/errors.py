@@ -6,7 +6,7 @@ from pathlib import Path
 
 import lmdb
 
-from cluster.ports import DamagedRow
+from cluster.interfaces import DamagedRow
 
 DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError)
 """LMDB raises these if a page has changed."""

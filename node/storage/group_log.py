@@ -15,7 +15,7 @@ from functools import cached_property, partial
 from itertools import groupby
 from typing import Any, TypeVar
 
-from cluster.ports import Compacted, GroupWrite, Unavailable
+from cluster.interfaces import Compacted, GroupWrite, Unavailable
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.checksum import Buffer
 from node.storage.entry_cache import EntryCache
@@ -34,7 +34,7 @@ Overlay = dict[int, tuple[int, Entry | RowLocation]]
 
 
 class GroupLog:
-    """`cluster.ports.LogView` of one group.
+    """`cluster.interfaces.LogView` of one group.
 
     `cache` has the recent entries of all groups, and `warm` those that were lately read back from the disk.
     `first` is the state of a group that LMDB does not have yet.

@@ -1,4 +1,4 @@
-"""`cluster.ports.LogStore` over LMDB and its WAL: reads the logs and snapshots of all groups.
+"""`cluster.interfaces.LogStore` over LMDB and its WAL: reads the logs and snapshots of all groups.
 
 Only the loop's thread may use it. `writer.py` does the writing. In each turn `note(writes)` comes first, then
 `Writer.submit(number, writes)` with the same writes. The writer calls `settle` when they are durable in the journal,
@@ -7,7 +7,7 @@ and `flushed` when they are in LMDB.
 
 from collections.abc import Iterable, Iterator
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from node.storage.delta import Delta
 from node.storage.errors import described, lacks_space

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from cluster.driver import LATE_S, OUTPUTS_FIRST_MAX, TICK_S, Driver, ProcessClock
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.replication.envelope import Envelope, PeerProtocolError
 from cluster.replication.turn import Turn
 

@@ -21,7 +21,7 @@ from node.runtime.core_factory import mqtt_options, session_options
 from node.runtime.login_gate import LoginGate
 from node.runtime.protocols import PROTOCOLS, amqp_sessions, sessions_of
 from node.session.context import SessionOptions
-from node.session.ports import CheckLogin
+from node.session.interfaces import CheckLogin
 from tests.auth.oauth.signer import AUDIENCE
 from tests.contract.client import DONE, Client
 from tests.contract.driver import Dialect, Login

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from node.management.ports import (
+from node.management.interfaces import (
     AlarmStatus,
     MemberStatus,
     Metric,
@@ -11,7 +11,7 @@ from node.management.ports import (
     ReplicaStatus,
     ShardStatus,
 )
-from node.session.ports import BAD_CREDENTIALS
+from node.session.interfaces import BAD_CREDENTIALS
 from node.session.token_scopes import Identity
 
 STATUS = NodeStatus(

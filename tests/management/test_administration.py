@@ -12,7 +12,7 @@ from node.broker.queues import commands
 from node.broker.version import NEWEST
 from node.errors import PreconditionFailed
 from node.management.administration import Administration
-from node.management.ports import Caller, UnansweredError
+from node.management.interfaces import Caller, UnansweredError
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.node.single_node import SHARD, SingleNode

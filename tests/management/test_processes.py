@@ -4,8 +4,8 @@ import asyncio
 
 from prometheus_client.parser import text_string_to_metric_families
 
+from node.management.interfaces import MemberStatus, MoveStatus, ReplicaStatus
 from node.management.metrics.processes import merge
-from node.management.ports import MemberStatus, MoveStatus, ReplicaStatus
 from node.management.processes import fold_members, fold_moves, fold_node_row, fold_replicas
 from node.management.stats.process import absent
 

@@ -6,7 +6,7 @@ from functools import partial
 
 from cluster.membership import roster_changes
 from node.core import NodeCore
-from node.management.ports import MoveStatus
+from node.management.interfaces import MoveStatus
 from node.management.status import CoreStatus
 from tests.management.advice import advice_of
 from tests.management.test_status import status_of

@@ -20,7 +20,7 @@ from node.net.listener import Listener
 from node.net.sockets import listen
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.frontend import Frontend
-from node.session.ports import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
+from node.session.interfaces import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.system.file_descriptors import Budget
 from tests.leftovers import nothing_left_of
 from tests.net.loops import LOOPS, run

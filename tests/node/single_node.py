@@ -8,7 +8,7 @@ from cluster.types import METADATA_GROUP, Configuration, GroupId
 from node.broker.metadata import changes
 from node.core import NodeCore
 from node.session.context import SessionOptions
-from node.session.ports import Output
+from node.session.interfaces import Output
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
 

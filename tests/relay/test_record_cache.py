@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.ports import LostEntry
+from cluster.interfaces import LostEntry
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.relay import payload, record_cache

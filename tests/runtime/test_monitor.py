@@ -5,7 +5,7 @@ import logging
 import pytest
 
 from node.broker.version import NEWEST
-from node.management.ports import AlarmStatus
+from node.management.interfaces import AlarmStatus
 from node.runtime.monitor import ClusterMonitor
 from tests.sim.cluster import SimCluster
 

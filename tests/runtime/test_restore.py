@@ -9,7 +9,7 @@ import pytest
 
 from cluster.backup.restore import RestoredGroup
 from cluster.backup.stream import Position
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 from node.broker.version import NEWEST
 from node.config.settings import Config, load

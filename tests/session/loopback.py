@@ -6,7 +6,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.ports import LostEntry
+from cluster.interfaces import LostEntry
 from cluster.replication.state_machine import Meta
 from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
 from node.broker.effects import Probed, Reply
@@ -19,7 +19,7 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.session.context import SessionOptions
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.frontend import Frontend
-from node.session.ports import (
+from node.session.interfaces import (
     BAD_CREDENTIALS,
     Abort,
     CheckLogin,
@@ -40,7 +40,7 @@ HEADER_BYTES = 18
 
 
 class Loopback:
-    """Implements `node.session.ports.NodePort` and the shell's part."""
+    """Implements `node.session.interfaces.NodeInterface` and the shell's part."""
 
     def __init__(self, **bounds: Any) -> None:
         self.node_id = NODE
@@ -72,7 +72,7 @@ class Loopback:
         self.faults: list[Fault] = []  # for the log
         self.tokens: dict[str, Identity | str] = {}  # the result of checking them
 
-    # NodePort
+    # NodeInterface
 
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         self.submit(group, parts)

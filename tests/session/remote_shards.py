@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.message import codec

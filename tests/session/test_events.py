@@ -15,7 +15,7 @@ from node.config.addresses import Address
 from node.message.field_types import Decimal, Long
 from node.protocols.amqp091.wire import methods as m
 from node.session import events
-from node.session.ports import LocalEnd
+from node.session.interfaces import LocalEnd
 from node.session.token_scopes import Identity, read_scopes
 from tests.session.client import Client, content
 from tests.session.loopback import OTHER_NODE, SHARDS, Loopback

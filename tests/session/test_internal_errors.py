@@ -3,7 +3,7 @@
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
-from node.session.ports import Fault
+from node.session.interfaces import Fault
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
 

@@ -18,7 +18,7 @@ from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.mqtt.session.session import MqttSession
 from node.session.context import SessionOptions
-from node.session.ports import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
+from node.session.interfaces import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
 from tests.protocols.mqtt.client import Decoder, Packet

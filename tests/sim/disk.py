@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.ports import Compacted, DamagedRow, GroupWrite, Unavailable
+from cluster.interfaces import Compacted, DamagedRow, GroupWrite, Unavailable
 from cluster.replication.version import FIRST
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
@@ -131,7 +131,7 @@ class Images(dict[int, GroupImage]):
 
 
 class DiskView:
-    """One group's log; implements cluster.ports.LogView."""
+    """One group's log; implements cluster.interfaces.LogView."""
 
     def __init__(self, disk: "Disk", group: int) -> None:
         self._disk = disk
@@ -188,7 +188,7 @@ class Copy(NamedTuple):
 
 
 class Disk:
-    """All groups of a node; implements cluster.ports.LogStore.
+    """All groups of a node; implements cluster.interfaces.LogStore.
 
     Args:
         mark: of the new store; above that of every store which the node had before.

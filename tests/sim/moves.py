@@ -11,7 +11,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.queue_moves import coordinator
 from node.core import NodeCore
-from node.session.ports import QueueMoved
+from node.session.interfaces import QueueMoved
 from tests.sim.checks.history import Message, Violation
 from tests.sim.clients.actors import Consumer
 from tests.sim.run import Report, Run

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
-from cluster.ports import DamagedRow
+from cluster.interfaces import DamagedRow
 from cluster.replication.envelope import Envelope, RelayFrame, RelayNote, SnapshotPart
 from cluster.replication.version import FIRST, NewerVersion, incompatibility
 from tests.sim.disk import Disk

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry
 from node.storage.environment import Environment
 from node.storage.journal.journal import Journal

@@ -2,7 +2,7 @@
 
 import random
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import Entry, HardState, SnapshotMeta
 from node.storage.log_store import LmdbStore
 from tests.sim.disk import Disk

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
 from node.storage import flusher
 from tests.storage.conftest import FIRST, Harness, entries, entry

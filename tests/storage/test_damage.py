@@ -13,7 +13,7 @@ from typing import Any
 import lmdb
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, DamagedStore

@@ -1,6 +1,6 @@
 """Writes are merged to what LMDB must become; what was trimmed meanwhile is not part of it."""
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
 from node.storage.delta import Delta, UnflushedDeltas
 from node.storage.journal.record import Journaled, locate

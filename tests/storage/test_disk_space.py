@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from node.runtime.resource_alarms import disk_alarm
 from node.storage import flusher, writer
 from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import HardState
 from node.storage.environment import Environment
 from node.storage.errors import StoreError

@@ -8,7 +8,7 @@ from pathlib import Path
 import lmdb
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
 from node.storage import delta_writer
 from node.storage.delta import UnflushedDeltas

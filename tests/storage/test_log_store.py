@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import Compacted, GroupWrite, Unavailable
+from cluster.interfaces import Compacted, GroupWrite, Unavailable
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, DamagedStore

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.replication import checkpoint
 from cluster.replication.checkpoint import GroupState
 from cluster.types import HardState, SnapshotMeta

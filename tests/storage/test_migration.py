@@ -6,7 +6,7 @@ from pathlib import Path
 import lmdb
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from node.storage.errors import DamagedStore, UnknownVersion
 from node.storage.journal import record
 from node.storage.journal.journal import SEGMENTS

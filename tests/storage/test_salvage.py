@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import HardState
 from node.storage import salvage
 from node.storage.lmdb import schema

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from tests.storage.conftest import FIRST, Harness
 from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
 

@@ -8,7 +8,7 @@ import asyncio
 import os
 import sys
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState
 from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore

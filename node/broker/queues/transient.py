@@ -71,7 +71,7 @@ class TransientQueueMachine(QueueMachine):
         }
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
-        """Who would get a plain message of a queue at once and for good; see `NodePort.idle_consumer`."""
+        """Who would get a plain message of a queue at once and for good; see `NodeInterface.idle_consumer`."""
         queue = self._queues.get(uid)
         if (
             queue is None

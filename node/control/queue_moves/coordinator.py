@@ -16,7 +16,7 @@ from node.broker.queues.commands import Parts, moving
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.moves import MoveMark, Stage
 from node.session.frontend import Frontend
-from node.session.ports import QueueMoved
+from node.session.interfaces import QueueMoved
 
 DRAIN_MS_MAX = 1000
 """A move is aborted if its queue is not empty, or a node has not fenced it, after so long."""

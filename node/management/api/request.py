@@ -20,7 +20,7 @@ from node.management.api.internal_client import InternalClient
 from node.management.api.internal_mqtt_client import InternalMqttClient
 from node.management.api.parsing.models import Model
 from node.management.backups import Backups
-from node.management.ports import AdminPort, Caller, StatusSource, UnansweredError
+from node.management.interfaces import AdminInterface, Caller, StatusSource, UnansweredError
 from node.management.stats.cluster import ClusterStats
 from node.protocols.mqtt.session.session import MqttSession
 
@@ -70,7 +70,7 @@ class ManagedNode:
 
     core: NodeCore
     status: StatusSource
-    changes: AdminPort
+    changes: AdminInterface
     names: Mapping[int, str]
     accept: Callable[..., asyncio.Protocol]
     ports: Sequence[OpenPort]
@@ -189,7 +189,7 @@ class ApiRequest:
             client.abort()
 
     async def require(self, version: Behaviour) -> None:
-        """See `AdminPort.require`."""
+        """See `AdminInterface.require`."""
         await self.node.changes.require(version)
 
     async def change(self, text: str, command: Callable[[int], Parts]) -> Any:

@@ -35,8 +35,8 @@ from node.management.api.responses.csv_export import make_csv
 from node.management.api.responses.json_writer import encode_json, stream_json
 from node.management.api.responses.pagination import Listing, columns_of
 from node.management.api.responses.server_sent_events import stream_events
-from node.management.ports import UnansweredError
-from node.session.ports import NOT_LOOPBACK
+from node.management.interfaces import UnansweredError
+from node.session.interfaces import NOT_LOOPBACK
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")

@@ -16,8 +16,8 @@ from node.auth.failed_logins import FailedLoginLog
 from node.auth.forwarded_headers import is_forwarded
 from node.auth.http_login import address_of, has_own_host_name, is_loopback_with_domain_host, parse_login
 from node.management.api.request import ApiRequest, ManagedNode, Tag
+from node.management.interfaces import StatusSource
 from node.management.metrics.endpoints import PATHS, QUEUE_PATHS, VISIBLE_VHOSTS
-from node.management.ports import StatusSource
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

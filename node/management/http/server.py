@@ -22,9 +22,9 @@ from node.management.api.server import UNTIMED, Api
 from node.management.http import malformed_requests
 from node.management.http.access import AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
+from node.management.interfaces import StatusSource, UnansweredError
 from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
 from node.management.partial_results import check_shards_reachable
-from node.management.ports import StatusSource, UnansweredError
 from node.net.tls.transport import ProtocolFactory, TlsWrapper
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_to_loop
 from node.system.file_descriptors import Budget, budget

@@ -5,7 +5,7 @@ import sys
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
-from node.management.ports import Metric
+from node.management.interfaces import Metric
 from node.protocols.mqtt.session.stats import PROTOCOLS
 
 

@@ -12,12 +12,12 @@ from aiohttp import web
 
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
+from node.management.interfaces import StatusSource
 from node.management.metrics import queues
 from node.management.metrics.exposition import node_families, render
 from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX, identity
 from node.management.metrics.rabbitmq import node_families as rabbitmq_families
-from node.management.ports import StatusSource
 from node.session.client import Row
 from node.system.cooperative import yield_if_due, yield_to_loop
 

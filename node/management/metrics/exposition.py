@@ -12,7 +12,7 @@ from prometheus_client.utils import floatToGoString
 from cluster.membership.moves import MoveKind
 from cluster.replication.histogram import Histogram
 from cluster.roster import State
-from node.management.ports import Metric, NodeStatus, StatusSource
+from node.management.interfaces import Metric, NodeStatus, StatusSource
 from node.system.cooperative import map_cooperatively
 
 

@@ -14,7 +14,7 @@ A consumer sees its client only as a `DeliveryWriter`, so it can outlive its con
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final, Literal, Protocol
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.ack_batcher import AckBatcher
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from node.broker.effects import Recall, Slice
     from node.session.connection import ClientConnection, Flushable
     from node.session.flow_control.output_budget import OutputBudget
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 UNLIMITED = 1 << 62
 """The credit of a client without any limit."""
@@ -131,7 +131,7 @@ class Consumers:
     __slots__ = ("ack_batcher", "awaiting", "by_id", "getters", "node", "output_budget", "stalled", "waiting")
 
     def __init__(
-        self, node: "NodePort", output_budget: "OutputBudget", stalled: "dict[int, ClientConnection]"
+        self, node: "NodeInterface", output_budget: "OutputBudget", stalled: "dict[int, ClientConnection]"
     ) -> None:
         self.node = node
         self.output_budget = output_budget

@@ -6,7 +6,7 @@ next slice of the run usually begins there.
 
 from typing import TYPE_CHECKING
 
-from cluster.ports import RepairPending
+from cluster.interfaces import RepairPending
 from node.broker.queues import commands
 from node.message import codec
 from node.message.field_types import Long
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Container
 
     from node.broker.effects import Slice
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 _NO_ENTRY = (0, 0, b"")
 
@@ -33,7 +33,7 @@ class Locator:
 
     __slots__ = ("_entry", "_node", "_runs", "fenced")
 
-    def __init__(self, node: "NodePort") -> None:
+    def __init__(self, node: "NodeInterface") -> None:
         self._node = node
         self.fenced: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
@@ -49,7 +49,7 @@ class Locator:
 
         Raises:
             RepairPending: the group is fenced, or the entry must come from another node. Try again after a tick.
-            LostEntry, KeyError: see `NodePort.entry_data`.
+            LostEntry, KeyError: see `NodeInterface.entry_data`.
         """
         if group in self.fenced:
             raise RepairPending

@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from node.errors import ResourceError
-from node.session.ports import Output, PauseReading, ResumeReading
+from node.session.interfaces import Output, PauseReading, ResumeReading
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping

@@ -9,11 +9,11 @@ nothing for ten seconds is then cut off, and its messages go to others.
 from typing import TYPE_CHECKING, Final
 
 from node.limits import NEVER_MS
-from node.session.ports import Abort
+from node.session.interfaces import Abort
 
 if TYPE_CHECKING:
     from node.session.connection import ClientConnection
-    from node.session.ports import Output
+    from node.session.interfaces import Output
     from node.session.timers import Timers
 
 UNREAD_BYTES_MAX: Final = 1 << 20

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from node.session.connection import ClientConnection
     from node.session.flow_control.backpressure import BackPressure
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
     from node.session.timers import Timers
 
 BURST_MS: Final = 1_000
@@ -39,7 +39,7 @@ class Throttles:
 
     def __init__(
         self,
-        node: "NodePort",
+        node: "NodeInterface",
         sessions: "Mapping[int, ClientConnection]",
         pressure: "BackPressure",
         timers: "Timers",

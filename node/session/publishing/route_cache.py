@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from node.broker.metadata.records import QueueRecord
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
 
 Route = tuple[tuple[int, tuple[int, ...]], ...]
 """(group, uids), with each group once."""
@@ -210,7 +210,7 @@ class ExpiringPlanCache(PlanCache):
 
 
 def options_for(
-    node: "NodePort", groups: tuple[int, ...], options: commands.MessageOptions
+    node: "NodeInterface", groups: tuple[int, ...], options: commands.MessageOptions
 ) -> commands.MessageOptions:
     """The options of messages, without what one of their groups does not know yet during an upgrade."""
     if options.bcc and not all(node.has_version(group, Behaviour.RABBITMQ_4) for group in groups):

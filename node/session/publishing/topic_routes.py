@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from node.broker.exchanges.routable import RoutableMessage
     from node.broker.metadata.records import QueueRecord
     from node.broker.metadata.subscriptions import Subscription
-    from node.session.ports import NodePort
+    from node.session.interfaces import NodeInterface
     from node.session.publishing.route_cache import PlanCache
 
 TOPIC_EXCHANGE: Final = "amq.topic"
@@ -58,7 +58,7 @@ class TopicRoutes:
         "_watched_count", "local", "remote", "version",
     )  # fmt: skip
 
-    def __init__(self, node: "NodePort", clear_plans: Callable[[], None]) -> None:
+    def __init__(self, node: "NodeInterface", clear_plans: Callable[[], None]) -> None:
         self._node = node
         self._clear_plans = clear_plans
         self.local: dict[str, FilterTrie[Any, Subscription]] = {}

@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from node.storage.errors import DamagedStore, StoreError, damaged, described, lacks_space
 from node.storage.fsync import sync_directory
 from node.storage.journal import blocks, record

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.host import Host
-from cluster.ports import MARK_MAX
+from cluster.interfaces import MARK_MAX
 from cluster.raft import rpc
 from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.replication.checksums import ChecksumReport

@@ -3,7 +3,7 @@
 from collections import deque
 from dataclasses import dataclass, field
 
-from cluster.ports import Compacted, Unavailable
+from cluster.interfaces import Compacted, Unavailable
 from cluster.raft.ready import Ready
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 

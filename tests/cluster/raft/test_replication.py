@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from cluster.ports import Compacted, Unavailable
+from cluster.interfaces import Compacted, Unavailable
 from cluster.raft.log import RaftLog
 from cluster.raft.progress import Progress, ProgressState
 from cluster.raft.rpc import AppendEntries, AppendReply, Heartbeat, HeartbeatReply

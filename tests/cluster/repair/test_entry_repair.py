@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 import pytest
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from cluster.repair.entry_repair import RETRY_MS
 from cluster.replication.envelope import RepairReply, RepairRequest
 from tests.cluster.test_host import Cluster, ListMachine

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import GroupWrite, RepairPending
+from cluster.interfaces import GroupWrite, RepairPending
 from cluster.repair.snapshot import SnapshotReceiver, SnapshotSender
 from cluster.types import Entry, HardState, SnapshotMeta
 from tests.storage.conftest import FIRST, Harness, entries

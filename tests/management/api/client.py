@@ -27,7 +27,7 @@ from node.management.stats.process import ProcessStats
 from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.protocols.amqp091.session.session import AmqpSession
-from node.session.ports import CheckLogin, Output, Write
+from node.session.interfaces import CheckLogin, Output, Write
 from node.session.token_scopes import Identity
 from node.system.log_buffer import LogBuffer
 from tests.management.status_source import FakeStatusSource

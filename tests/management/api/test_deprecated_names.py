@@ -2,7 +2,7 @@
 
 from dataclasses import asdict
 
-from node.management.ports import QueueStatus
+from node.management.interfaces import QueueStatus
 from tests.management.api.client import ApiDriver
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node.management.ports import MemberStatus
+from node.management.interfaces import MemberStatus
 from tests.management.api.client import ApiDriver
 
 ROOT = Path(__file__).parents[3]

@@ -13,7 +13,7 @@ from websockets.protocol import Protocol, Side
 from node.net.client_socket import BEHIND_BYTES
 from node.net.websocket import transport
 from node.net.websocket.transport import WebSockets, WebSocketTransport
-from node.session.ports import Abort, Close, PauseReading, ResumeReading, Write
+from node.session.interfaces import Abort, Close, PauseReading, ResumeReading, Write
 from tests.leftovers import nothing_left_of
 from tests.net.loops import run
 from tests.net.test_listener import Server

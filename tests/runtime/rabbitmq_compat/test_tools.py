@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from node.management.ports import AlarmStatus
+from node.management.interfaces import AlarmStatus
 from node.runtime.rabbitmq_compat.image import publish_addresses
 from node.runtime.rabbitmq_compat.translation import PLUGINS_BUILT_IN
 from tests.runtime.rabbitmq_compat.conftest import Container

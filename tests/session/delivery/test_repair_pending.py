@@ -1,6 +1,6 @@
 """Messages that this node's disk has damaged: their consumer waits until they are repaired from another node."""
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.ports import RepairPending
+from cluster.interfaces import RepairPending
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback

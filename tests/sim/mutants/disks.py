@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
+from cluster.interfaces import RepairPending
 from cluster.membership import bootstrap
-from cluster.ports import RepairPending
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog

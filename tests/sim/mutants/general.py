@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from cluster.host import Host
+from cluster.interfaces import GroupWrite
 from cluster.membership.session_expiry import SessionExpiry
-from cluster.ports import GroupWrite
 from cluster.raft import core, follower, leader
 from cluster.raft.log import RaftLog
 from cluster.raft.ready import Role

@@ -1,8 +1,8 @@
 """Planted bugs of the relay, and of replicas that come and go. Each counts only if its own invariant finds it."""
 
 from cluster import replica_set
+from cluster.interfaces import LostEntry, RepairPending
 from cluster.membership import planner
-from cluster.ports import LostEntry, RepairPending
 from cluster.replica_set import ReplicaSet
 from cluster.replication import relay
 from cluster.replication.gateway import Gateway

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from node.storage.errors import DamagedStore
 from node.storage.journal import record
 from node.storage.journal.aio import AsyncWrite, PageMemory

@@ -5,7 +5,7 @@ from dataclasses import replace
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.ports import GroupWrite
+from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.journal import record
 from node.storage.journal.record import Journaled

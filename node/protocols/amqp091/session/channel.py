@@ -8,7 +8,7 @@ import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from cluster.ports import LostEntry
+from cluster.interfaces import LostEntry
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues import commands

@@ -5,7 +5,7 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import GetResult, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues import commands

@@ -47,8 +47,8 @@ from node.session.access_control import vhost_error
 from node.session.client import ClientSession
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import charged_bytes
+from node.session.interfaces import NOT_LOOPBACK, CheckLogin, Fault, LoginRefused
 from node.session.pending_requests import Callback
-from node.session.ports import NOT_LOOPBACK, CheckLogin, Fault, LoginRefused
 from node.session.token_scopes import Identity, is_token
 
 if TYPE_CHECKING:

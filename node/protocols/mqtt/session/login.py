@@ -10,7 +10,7 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events, connection_limits
 from node.session.access_control import vhost_error
-from node.session.ports import NOT_LOOPBACK, CheckLogin
+from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 from node.session.token_scopes import TryLater, is_token
 
 if TYPE_CHECKING:

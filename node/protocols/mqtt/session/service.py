@@ -19,7 +19,7 @@ from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.options import MqttOptions
-    from node.protocols.mqtt.session.ports import MqttPort
+    from node.protocols.mqtt.session.interfaces import MqttInterface
     from node.protocols.mqtt.session.session import MqttSession
     from node.session.frontend import Frontend
 
@@ -52,7 +52,7 @@ class MqttService:
         subscription_count: of the clean sessions of this node.
     """
 
-    def __init__(self, options: "MqttOptions", node: "MqttPort", frontend: "Frontend") -> None:
+    def __init__(self, options: "MqttOptions", node: "MqttInterface", frontend: "Frontend") -> None:
         self.options = options
         self.node = node
         self.context = context = frontend.context

@@ -37,8 +37,8 @@ from node.session import client_events
 from node.session.client import ClientSession
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
+from node.session.interfaces import Fault, LoginRefused, RequestRefused
 from node.session.pending_requests import Callback
-from node.session.ports import Fault, LoginRefused, RequestRefused
 from node.session.sequencer import Script, Sequencer
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
-from node.management.ports import MoveStatus
+from node.management.interfaces import MoveStatus
 from node.management.processes import by_node
 
 NAMES_MAX = 2 * roster_changes.MEMBERS_MAX

@@ -11,7 +11,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import BrowsedRun, MessageState
 from node.core import NodeCore
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
-from node.management.ports import UnansweredError
+from node.management.interfaces import UnansweredError
 from node.management.stats.cluster import ClusterStats
 from node.message.records import Record
 from node.session.client import Row

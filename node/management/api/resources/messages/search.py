@@ -13,7 +13,7 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import BeforeValidator, Field
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after

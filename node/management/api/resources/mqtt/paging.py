@@ -11,7 +11,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Model
 from node.management.api.request import ApiRequest
 from node.management.api.responses.pagination import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
-from node.management.ports import UnansweredError
+from node.management.interfaces import UnansweredError
 from node.session.client import Row
 from node.system.cooperative import yield_to_loop
 

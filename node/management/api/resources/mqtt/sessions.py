@@ -24,7 +24,7 @@ from node.management.api.resource import Resource
 from node.management.api.resources.connections import NO_ACCESS
 from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of, read_page
 from node.management.api.responses.sorting import sorted_cooperatively
-from node.management.ports import UnansweredError
+from node.management.interfaces import UnansweredError
 from node.management.stats.mqtt import FILTERS_MAX
 from node.session.access_control import access_error
 from node.session.client import Row

@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Final
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.errors import InternalError
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.refusal import Refusal

@@ -9,7 +9,7 @@ import zlib
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
-from cluster.ports import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, merged

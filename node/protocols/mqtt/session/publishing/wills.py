@@ -16,8 +16,8 @@ from node.protocols.mqtt.session.pages import pages
 from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.retained import store_command
 from node.session.access_control import publish_error, reserved_error
+from node.session.interfaces import RequestRefused
 from node.session.moving_queues import QueueMoving
-from node.session.ports import RequestRefused
 from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:

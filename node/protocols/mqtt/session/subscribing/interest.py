@@ -17,7 +17,7 @@ from node.session.pending_requests import Callback
 
 if TYPE_CHECKING:
     from node.broker.effects import Announced
-    from node.protocols.mqtt.session.ports import MqttPort
+    from node.protocols.mqtt.session.interfaces import MqttInterface
     from node.session.context import SessionContext
 
 PAGE_FILTERS_MAX: Final = 2_000
@@ -72,7 +72,7 @@ class Interest:
         has_news: `send` is due.
     """
 
-    def __init__(self, node: "MqttPort", context: "SessionContext") -> None:
+    def __init__(self, node: "MqttInterface", context: "SessionContext") -> None:
         self._node = node
         self._requests = context.requests
         self._topics = context.topics

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from cluster.ports import RepairPending
+from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
 from node.broker.metadata import changes

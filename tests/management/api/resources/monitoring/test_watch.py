@@ -9,7 +9,7 @@ from urllib.parse import quote
 import pytest
 
 from node.management.api.responses import server_sent_events
-from node.session.ports import BAD_CREDENTIALS
+from node.session.interfaces import BAD_CREDENTIALS
 from node.session.token_scopes import Identity
 from tests.management.api.client import ApiDriver
 

@@ -230,7 +230,7 @@ class UnansweredError(Exception):
     """No quorum responded in time. The change may still be applied."""
 
 
-class AdminPort(Protocol):
+class AdminInterface(Protocol):
     """Changes on behalf of callers that are not AMQP clients. Methods raise AmqpError and UnansweredError."""
 
     def caller(self, identity: Identity) -> Caller:

@@ -1,6 +1,6 @@
-"""The sessions' interface to their node (`NodePort`), and their outputs for its shell (`Write`, `Close` and others).
+"""The sessions' interface to their node (`NodeInterface`), and their outputs for its shell (`Write`, `Close` and others).
 
-`NodePort` is the only way from `node.session` to the groups. `node.core` implements it. In some tests, a loopback of
+`NodeInterface` is the only way from `node.session` to the groups. `node.core` implements it. In some tests, a loopback of
 one node does so. No call waits, and no call calls the frontend back. The replies come later, through
 `Frontend.on_effects`, `on_barrier`, `on_group_reset` and `on_group_lost`.
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from node.errors import InternalError
 
 
-class NodePort(Protocol):
+class NodeInterface(Protocol):
     """The node, as its client sessions see it."""
 
     @property

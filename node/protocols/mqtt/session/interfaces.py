@@ -2,10 +2,10 @@
 
 from typing import Protocol
 
-from node.session.ports import NodePort
+from node.session.interfaces import NodeInterface
 
 
-class MqttPort(NodePort, Protocol):
+class MqttInterface(NodeInterface, Protocol):
     @property
     def shard_count(self) -> int: ...
 
