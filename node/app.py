@@ -53,8 +53,8 @@ from node.runtime.processes.participant import Participant
 from node.runtime.processes.siblings import Siblings, process_config
 from node.runtime.protocols import amqp_sessions, configured_ports, protocol_of, sessions_of
 from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
-from node.runtime.recovery import restart, resync
 from node.runtime.resource_alarms import ResourceAlarms
+from node.runtime.resync import restart, resync
 from node.runtime.roster_follower import RosterFollower, admit
 from node.runtime.startup import Resources, claim_resources
 from node.session.interfaces import CheckLogin, Output
@@ -181,7 +181,7 @@ class Node:
             marks=bootstrap.marks,
             now_ms=self._clock.now_ms(),
         )
-        self._recovery = bootstrap.attach(core.host)
+        self._resync_task = bootstrap.attach(core.host)
         self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
         self._authenticator = Authenticator(lambda: core.metadata, self._resources.tokens)
         self._logins = LoginGate(config, core.host, self._authenticator)
@@ -222,7 +222,7 @@ class Node:
             core,
             self._resources,
             self._alarms,
-            self._recovery,
+            self._resync_task,
             self._listener,
             self._monitor,
             self._status,
@@ -427,7 +427,7 @@ class Node:
         self._authenticator.close()
         if self._failure is None:
             self._writer.close()
-            self._recovery.close()
+            self._resync_task.close()
             self._environment.begin_above(self._later_boot)
             self._environment.close()
 

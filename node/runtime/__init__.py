@@ -1,1 +1,1 @@
-"""The lifecycle of a node's process: startup, bootstrap, recovery, alarms, housekeeping and initial definitions."""
+"""The lifecycle of a node's process: startup, bootstrap, resync, alarms, housekeeping and initial definitions."""

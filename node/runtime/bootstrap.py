@@ -34,9 +34,9 @@ from node.runtime.discovery import (
     stale_store_error,
 )
 from node.runtime.local_roster import LocalRoster
-from node.runtime.recovery import TRUST, Recovery, history_of
 from node.runtime.removal import set_store_aside, wait_until_welcome
 from node.runtime.restored_start import RestoredStart
+from node.runtime.resync import TRUST, ResyncTask, history_of
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import FAULTS
 from node.storage.data_directory import DataDirectory, StartupError
@@ -114,12 +114,12 @@ class Bootstrap:
             await self._apply_discovery(result)
         return result is not None
 
-    def attach(self, host: Host) -> Recovery:
-        """Take peers and versions from the running host from now on. Returns the store's recovery task."""
+    def attach(self, host: Host) -> ResyncTask:
+        """Take peers and versions from the running host from now on. Returns the task that completes a resync."""
         self.peer_states = host.peers
         self._reached = lambda: host.upgrade.reached
         self._newest_boot = host.newest_boot
-        return Recovery(host, self.store, self._records)
+        return ResyncTask(host, self.store, self._records)
 
     def identity(self) -> PeerIdentity:
         config, local = self._config, self.local

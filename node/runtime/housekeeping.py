@@ -8,8 +8,8 @@ from node.core import NodeCore
 from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.runtime.monitor import ClusterMonitor
-from node.runtime.recovery import Recovery
 from node.runtime.resource_alarms import ResourceAlarms
+from node.runtime.resync import ResyncTask
 from node.runtime.startup import Resources
 from node.system import logs
 from node.system.memory import HeapTrimmer, trim
@@ -22,7 +22,7 @@ class Housekeeping:
     core: NodeCore
     resources: Resources
     alarms: ResourceAlarms
-    recovery: Recovery
+    resync_task: ResyncTask
     listener: Listener
     monitor: ClusterMonitor
     status: CoreStatus
@@ -35,7 +35,7 @@ class Housekeeping:
         tls, frontend = self.resources.tls, self.core.frontend
         self.alarms.reclaim()
         self.wake()
-        self.recovery.poll()
+        self.resync_task.poll()
         tls.reload()
         levels = self.core.metadata.parameters.get("", "", logs.PARAMETER)
         self.resources.levels.follow(levels.value if levels is not None else {})

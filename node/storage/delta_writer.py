@@ -1,4 +1,4 @@
-"""Writes deltas of the WAL into LMDB: during recovery, and on the flusher's thread, but never on the event loop."""
+"""Writes deltas of the WAL into LMDB: during a replay, and on the flusher's thread, but never on the event loop."""
 
 from collections import deque
 from collections.abc import Callable, Iterable
@@ -99,7 +99,7 @@ class DeltaWriter:
         """Flush a delta into LMDB, if there is one, and do a limited number of trims.
 
         The delta takes several small transactions. The last one records the delta's sequence. If the process ends
-        before that, the journal still has everything, and recovery flushes all of it again, over the rows that are
+        before that, the journal still has everything, and a replay flushes all of it again, over the rows that are
         there already. If the process ends before a trim is done, the group finds the row again when it starts.
 
         After an error the same delta may be flushed again.

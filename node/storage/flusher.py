@@ -1,4 +1,4 @@
-"""Flushes the WAL (the journal) into LMDB: all of it during recovery, and later its oldest segments, on a thread.
+"""Flushes the WAL (the journal) into LMDB: all of it during a replay, and later its oldest segments, on a thread.
 
 A segment is flushed as late as possible. By then most messages in it were consumed and trimmed, and never reach
 LMDB. So LMDB alone has an older state, and may lack rows that this state needs, because later records trim them.
@@ -22,7 +22,7 @@ RETRY_S = 1.0
 """Retry interval of a write for which the disk had no space."""
 
 
-def recover(environment: Environment) -> None:
+def replay_wal(environment: Environment) -> None:
     """Replay the WAL into LMDB, durably, and begin an empty one. This must come before any log is read.
 
     Raises:

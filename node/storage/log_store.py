@@ -12,7 +12,7 @@ from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
 from node.storage.errors import described
-from node.storage.flusher import recover
+from node.storage.flusher import replay_wal
 from node.storage.group_log import GroupLog
 from node.storage.journal.record import Journaled
 
@@ -48,7 +48,7 @@ class LmdbStore:
         self._added: list[GroupWrite] = []  # the first writes of new groups, until the next `note`
         self._times: dict[tuple[int, int], int] = {}
         try:
-            recover(environment)
+            replay_wal(environment)
             for group in environment.groups():
                 self._open(group)
         except Exception as error:

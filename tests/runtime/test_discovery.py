@@ -12,7 +12,7 @@ from cluster.transport.hello import PeerIdentity
 from node.config.settings import load
 from node.runtime.discovery import Discoverer
 from node.runtime.local_roster import LocalRoster
-from node.runtime.recovery import history_of
+from node.runtime.resync import history_of
 from node.storage.data_directory import claim
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import free_ports

@@ -33,7 +33,7 @@ LOGGERS = {
         "node.runtime.removal",
     ],
     "disk": [
-        "node.runtime.recovery",
+        "node.runtime.resync",
         "node.runtime.restored_start",
         "node.storage.crash_marker",
         "node.storage.roster_file",

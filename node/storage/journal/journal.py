@@ -7,7 +7,7 @@ the size of a file nor its place on the disk, and needs only one sync. A segment
 use. Their sequences show this, because LMDB has already reached them. Records go to the disk from memory of our own,
 past the page cache (ADR 13).
 
-Every sector is stamped by its record (blocks.py). So recovery can tell a torn record from damage (replay.py).
+Every sector is stamped by its record (blocks.py). So a replay can tell a torn record from damage (replay.py).
 Offsets in a `RowLocation` count only the bytes of records, not those of stamps.
 
 This module does not know which segments may be written again: see `release`. Only one thread may use the journal,
@@ -265,7 +265,7 @@ class Journal:
         """
         os.posix_fadvise(self._fds[segment], 0, 0, os.POSIX_FADV_DONTNEED)
 
-    # -- recovery ----------------------------------------------------------------------------------------
+    # -- replay ------------------------------------------------------------------------------------------
 
     def records(self) -> list[ReplayedRecord]:
         """All records that LMDB lacks, in order. A torn record is left out, because it was never acknowledged.

@@ -1,4 +1,4 @@
-"""Recovery from a store that cannot be trusted: the node quarantines it, and resyncs into an empty one.
+"""A store that cannot be trusted: the node quarantines it, and resyncs into an empty one.
 
 If the other nodes cannot supply the data, an operator can put the quarantined store back (ADR 27).
 """
@@ -35,7 +35,7 @@ TRUST = "trust"
 """An operator makes this file in a store to have it used, although it is older than what other nodes remember."""
 
 
-class Recovery:
+class ResyncTask:
     """Polled once a second: ends quarantines, salvages unrepairable entries, and persists the peers' marks."""
 
     def __init__(self, host: Host, store: LmdbStore, records: ClusterRecords) -> None:
