@@ -51,7 +51,7 @@ QUOTA_CHECK_TICKS = 5
 
 
 class NodeCore:
-    """Implements `node.session.interfaces.NodeInterface` for the sessions, and the interface that `cluster/driver.py` drives.
+    """Implements `NodeInterface` for the sessions, and the interface that `cluster/driver.py` drives.
 
     Attributes:
         names: of the nodes, by id, for texts. It follows the roster.
@@ -86,7 +86,7 @@ class NodeCore:
             self._follow_handle(gid)
         self.names: Mapping[int, str] = self.host.membership.names
         self.frontend = Frontend(sessions, self)
-        self.frontend.fence(self.host.leases.lapsed)
+        self.frontend.watch_leases(self.host.leases.lapsed)
         self.mqtt = MqttService(mqtt or MqttOptions(), self, self.frontend)
         self._mqtt_cleanup = MqttCleanup(self.host, self.metadata, self.shards, self.mqtt)
         self.relay = self.host.relay.port = RelayEndpoint(self.host, self.frontend.on_records)

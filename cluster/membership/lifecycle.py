@@ -46,7 +46,7 @@ class Lifecycle:
         self._peers = peers
         self._detector = detector
         self.dead_node_ms = dead_node_ms
-        self._last_fences: dict[int, int] = {}  # by leaving member: see `_remove`
+        self._last_revisions: dict[int, int] = {}  # by leaving member: see `_remove`
         self._planned: object = None  # the input of the last plan that changed nothing
         self.usage = Usage()
         self._low_disks = LowDisks(self.usage)
@@ -140,14 +140,14 @@ class Lifecycle:
         return is_overdue and not self.why_not_replaced(roster, member)
 
     def _remove(self, roster: Roster, member: Member, departure: Departure) -> Roster:
-        """Remove a member that no group holds any more, but first make all groups pass one more fence.
+        """Remove a member that no group holds any more, but first make all groups adopt one more revision.
 
         This replica knows that the member's last demotion is committed. The voters may not, or not on their disks, and
-        after a crash they would need its vote. The entry of the fence brings the commit index to a majority of disks.
+        after a crash they would need its vote. Its entry brings the commit index to a majority of disks.
         """
-        if self._last_fences.pop(member.id, None) == member.since:
+        if self._last_revisions.pop(member.id, None) == member.since:
             return roster_changes.remove(roster, member.id, departure)
-        self._last_fences[member.id] = roster.revision + 1
+        self._last_revisions[member.id] = roster.revision + 1
         return roster_changes.set_state(roster, member.id, State.LEAVING, departure)
 
     def _has_caught_up(self, node: int) -> bool:

@@ -106,7 +106,7 @@ class Moves:
             obstacle = f"{member.name} reports the other drains, and leaves last"
         elif not obstacle and not holding and self._lifecycle.has_clients(member.id):
             obstacle = f"the clients of {member.name} are still closing"
-        # Not by `holding`: the fence before the removal makes all groups hold the member once more.
+        # Not by `holding`: the revision before the removal makes all groups hold the member once more.
         done = sum([not self._has_vote(member, gid) for gid in self._groups])
         return Move(kind, member.id, done, obstacle)
 

@@ -38,10 +38,10 @@ class Reconfiguration:
 
     def tick(self, roster: Roster, now_ms: int) -> bool:
         """Take the next step in each group that this node leads. Returns whether any of them has steps left."""
-        fence = max([roster.members[node].since for node in roster.ids(State.LEAVING)], default=0)
+        revision_min = max([roster.members[node].since for node in roster.ids(State.LEAVING)], default=0)
         is_busy = False
         for group in self._groups.values():
-            if group.leads and (group.register.revision < fence or not is_placed(roster, group)):
+            if group.leads and (group.register.revision < revision_min or not is_placed(roster, group)):
                 is_busy = True
                 self._step(roster, group, now_ms)
         if not is_busy:

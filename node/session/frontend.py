@@ -256,9 +256,9 @@ class Frontend:
             self.lag_control.release_all()
             self._force_close(self._sessions.values(), CUT_OFF)
 
-    def fence(self, groups: "Container[int]") -> None:
+    def watch_leases(self, groups: "Container[int]") -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
-        self._context.locator.fenced = groups
+        self._context.locator.lapsed = groups
 
     def revoke_deliveries(self, outputs: list[Output]) -> list[Output]:
         """Return outputs without what is written to clients that consume. These clients are closed with 320."""

@@ -1,7 +1,7 @@
-"""The sessions' interface to their node (`NodeInterface`), and their outputs for its shell (`Write`, `Close` and others).
+"""The sessions' interface to their node, and their outputs for its shell (`Write`, `Close` and others).
 
-`NodeInterface` is the only way from `node.session` to the groups. `node.core` implements it. In some tests, a loopback of
-one node does so. No call waits, and no call calls the frontend back. The replies come later, through
+`NodeInterface` is the only way from `node.session` to the groups. `node.core` implements it. In some tests, a
+loopback of one node does so. No call waits, and no call calls the frontend back. The replies come later, through
 `Frontend.on_effects`, `on_barrier`, `on_group_reset` and `on_group_lost`.
 
 Every node has a replica of the metadata, and sessions read it. A node may have no replica of a group with queues. So

@@ -1,7 +1,7 @@
 """Every node's part in the move of a queue between shards; see docs/internals/queue-moves.md.
 
 While a queue moves, whatever would name it waits: publishes, requests, dead letters and events. Acks go on, so that the
-queue drains. Invariant: between its fence and the end of the move, this node submits no such command to either shard.
+queue drains. Invariant: between its `stop_publishing` and the end of the move, this node submits no such command to either shard.
 """
 
 from collections.abc import Callable, Iterable
@@ -27,7 +27,7 @@ class Progress(Enum):
     """What the groups have applied of this node's part."""
 
     NOTHING = auto()
-    FENCED = auto()
+    STOPPED = auto()
     FLUSHED = auto()  # the source is sealed, and all its effects have come
     CLAIMED = auto()
 
@@ -102,7 +102,7 @@ class MovingQueues:
         node, move = self._node, hold.move
         record, last = node.metadata.topology.queue_by_uid(uid), node.metadata.moves.last(uid)
         if last.id == move.id and last.phase is Phase.DRAINING:
-            self._fence(uid, hold)
+            self._stop_publishing(uid, hold)
             return False
         is_ended = last.id != move.id or last.phase is Phase.ENDED
         if hold.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
@@ -110,7 +110,7 @@ class MovingQueues:
         if hold.awaited is not None or not (node.has_group(move.source) and node.has_group(move.target)):
             return False
         if hold.progress is not Progress.FLUSHED:
-            self._submit(hold, Progress.FLUSHED, move.source, commands.fence)
+            self._submit(hold, Progress.FLUSHED, move.source, commands.sync_point)
         elif record is not None:
             self._claim(uid, hold, record.group)
         else:  # a sealed queue has been deleted, and no shard may know its consumers
@@ -120,7 +120,7 @@ class MovingQueues:
             return True
         return False
 
-    def _fence(self, uid: int, hold: _Hold) -> None:
+    def _stop_publishing(self, uid: int, hold: _Hold) -> None:
         node, move = self._node, hold.move
         if hold.progress is not Progress.NOTHING or hold.awaited is not None:
             return
@@ -131,7 +131,10 @@ class MovingQueues:
                 assert consumer.writer is not None
                 consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
             self._submit(
-                hold, Progress.FENCED, move.source, lambda number: moving.fence_queue(number, uid, move.id)
+                hold,
+                Progress.STOPPED,
+                move.source,
+                lambda number: moving.stop_publishing(number, uid, move.id),
             )
 
     def _claim(self, uid: int, hold: _Hold, group: int) -> None:

@@ -99,7 +99,7 @@ def _move_out(rng: random.Random) -> Parts:
     uid = rng.randrange(101, 10_000, 2)
     made = commands.create_queue(1, uid, QueueConfig().encode())
     made += commands.attach(1, 1, uid, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
-    made += moving.fence_queue(1, uid, 1) + moving.keep_queue(1, uid, rng.randint(0, 1))
+    made += moving.stop_publishing(1, uid, 1) + moving.keep_queue(1, uid, rng.randint(0, 1))
     made += moving.seal_queue(1, uid, 1, 2) + moving.trim_mark(1, uid, rng.randint(0, 2))
     return made + commands.enqueue(1, commands.targets([uid]), 1, [_records(rng, 1)])
 
@@ -219,7 +219,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
         lambda rng: pause_queue(1, rng.choice(list(QUEUES)), is_paused=rng.random() < 0.4, by="ann"),
     ),
     (2, lambda _: commands.tick()),
-    (1, lambda _: commands.fence(1)),
+    (1, lambda _: commands.sync_point(1)),
     (1, lambda rng: commands.vouch(rng.randint(1, 3), rng.randint(1, CONSUMERS))),
 )
 """How often each comes, relative to the others."""

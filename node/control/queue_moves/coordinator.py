@@ -19,7 +19,7 @@ from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
 
 DRAIN_MS_MAX = 1000
-"""A move is aborted if its queue is not empty, or a node has not fenced it, after so long."""
+"""A move is aborted if its queue is not empty, or a node still publishes to it, after so long."""
 CLAIM_MS_MAX = 8000
 """The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on."""
 STANDBY_MS = 3000
@@ -104,7 +104,7 @@ class MoveCoordinator:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, mark.move))
         elif mark.stage is Stage.SEALED and mark.move >= move.id:
             self._hand_over(record, mark)
-        elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.FENCING)):
+        elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.STOPPING)):
             self._drain(record, move, mark)
         elif mark.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
@@ -116,10 +116,10 @@ class MoveCoordinator:
     def _drain(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
         """Only the source's log decides between seal and abort, since two leaders may submit one each."""
         uid, group = record.uid, record.group
-        is_fenced = mark.move == move.id and self._host.roster.members.keys() <= set(mark.nodes)
+        have_all_stopped = mark.move == move.id and self._host.roster.members.keys() <= set(mark.nodes)
         if self._is_overdue(move, DRAIN_MS_MAX):
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
-        elif is_fenced and self._shards[group].is_drained(uid):
+        elif have_all_stopped and self._shards[group].is_drained(uid):
             self._submit(uid, group, lambda number: moving.seal_queue(number, uid, move.id, move.target))
 
     def _hand_over(self, record: QueueRecord, mark: MoveMark) -> None:

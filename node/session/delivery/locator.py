@@ -28,14 +28,14 @@ class Locator:
     """All consumers of a node share one locator.
 
     Attributes:
-        fenced: groups in which the node has no lease now (cluster/membership/leases.py). Their messages wait.
+        lapsed: groups in which the node has no lease now (cluster/membership/leases.py). Their messages wait.
     """
 
-    __slots__ = ("_entry", "_node", "_runs", "fenced")
+    __slots__ = ("_entry", "_node", "_runs", "lapsed")
 
     def __init__(self, node: "NodeInterface") -> None:
         self._node = node
-        self.fenced: Container[int] = ()
+        self.lapsed: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
         self._entry = _NO_ENTRY  # group, index and data of the entry that was read last
@@ -48,10 +48,10 @@ class Locator:
         """Return bytes that hold the records of a slice, and the offset of the first.
 
         Raises:
-            RepairPending: the group is fenced, or the entry must come from another node. Try again after a tick.
+            RepairPending: the group's lease has lapsed, or the entry must come from another node. Try again after a tick.
             LostEntry, KeyError: see `NodeInterface.entry_data`.
         """
-        if group in self.fenced:
+        if group in self.lapsed:
             raise RepairPending
         index, command_offset, record, count, _, _, attempts = piece
         if group in self._node.relayed:

@@ -48,7 +48,7 @@ VALID = [
     enqueue_with(
         [7, 8], 2, packed(2, 2), priority=3, ttl_ms=5, delay_ms=9, source_uid=4, source_low=1, source_seq=3
     ),
-    commands.fence(REQUEST_ID),
+    commands.sync_point(REQUEST_ID),
     commands.dead_letters_done(7, 2),
     commands.drop_source(4),
     commands.resize(1, 4),
@@ -67,7 +67,7 @@ VALID = [
     ),
     pause_queue(REQUEST_ID, 7, is_paused=True, by="ann"),
     commands.drop_all_sources(),
-    moving.fence_queue(REQUEST_ID, 7, 5),
+    moving.stop_publishing(REQUEST_ID, 7, 5),
     moving.seal_queue(REQUEST_ID, 7, 5, 2),
     moving.keep_queue(REQUEST_ID, 7, 5),
     moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),

@@ -43,7 +43,7 @@ def test_request_ids_of_joined_commands_are_found() -> None:
         *commands.settle(6, [(1, 2)]),
         *commands.enqueue(0, commands.targets([7, 8]), 1, [bytes(8), bytes(30)]),
         *commands.probe(8, 7),
-        *commands.fence(9),
+        *commands.sync_point(9),
     )
     assert commands.request_ids(parts) == [5, 9]
 

@@ -82,7 +82,7 @@ class MemberChecks:
                 member = before.members[node]
                 if member.state is not State.JOINING and group.revision < member.since:
                     raise Violation(
-                        "removed before the fence", f"a leader of g{gid} could still promote n{node}"
+                        "removed before the revision", f"a leader of g{gid} could still promote n{node}"
                     )
                 self._check_independence(gid, node)
 

@@ -51,7 +51,7 @@ def a_member_is_removed_once_no_vote_is_planned_for_it(patch: Patch) -> None:
     patch.setattr(Lifecycle, "has_clients", lambda self, node: False)
 
 
-@found_as("removed before the fence")
+@found_as("removed before the revision")
 def a_member_is_removed_while_a_stale_leader_could_promote_it(patch: Patch) -> None:
     original = Lifecycle.groups_holding
     patch.setattr(

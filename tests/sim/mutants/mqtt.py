@@ -151,7 +151,7 @@ def suback_comes_before_the_peers_know(patch: Patch) -> None:
         node = service.node
         own = transient_group_of(node.node_id)
         service.interest.await_peers = lambda request_id, _revision=0: node.submit(
-            own, commands.fence(request_id)
+            own, commands.sync_point(request_id)
         )
 
     patch.setattr(MqttService, "__init__", init_without_peers)

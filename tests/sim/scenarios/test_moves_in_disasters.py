@@ -22,7 +22,7 @@ from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, rec
 from tests.sim.scenarios.test_recovery import lose
 from tests.sim.world import SimNode
 
-STEPS = ("begin", "fence", "seal", "import", "switch", "claim", "end")
+STEPS = ("begin", "stop", "seal", "import", "switch", "claim", "end")
 INTO_QUEUE = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}
 
 
@@ -37,8 +37,8 @@ def steps_of(cluster: SimCluster) -> dict[str, Callable[[NodeCore], object]]:
     return {
         "nothing": lambda _: True,
         "begin": lambda core: core.metadata.moves.active,
-        "fence": lambda core: (
-            source in core.shards and core.shards[source].moves.get(uid).stage is Stage.FENCING
+        "stop": lambda core: (
+            source in core.shards and core.shards[source].moves.get(uid).stage is Stage.STOPPING
         ),
         "seal": lambda core: source in core.shards and core.shards[source].moves.has_left(uid),
         "import": is_imported,
@@ -95,7 +95,7 @@ def test_restore_has_each_confirmed_message_once_and_ends_the_move(
         consumer = client_of(cluster, node)
         consumer.amqp.consume(1, "q", "c")
         step(cluster, consumer, 100)
-    unacked = [b"unacked"] if after in ("begin", "fence") else []
+    unacked = [b"unacked"] if after in ("begin", "stop") else []
     send(cluster, 1, "q", *unacked)
     has_reached = steps_of(cluster)[after]
 
@@ -122,7 +122,7 @@ def test_restore_has_each_confirmed_message_once_and_ends_the_move(
 
 CHEAP = {
     ("nothing", "all", "all"),
-    ("begin", "fence", "all"),
+    ("begin", "stop", "all"),
     ("begin", "seal", "nothing"),
     ("switch", "nothing", "all"),
     ("all", "all", "nothing"),
@@ -131,7 +131,7 @@ KNOWN = [
     pytest.param(*each, marks=() if each in CHEAP else pytest.mark.long)
     for each in product(
         ("nothing", "begin", "switch", "all"),
-        ("nothing", "fence", "seal", "all"),
+        ("nothing", "stop", "seal", "all"),
         ("nothing", "import", "all"),
     )
 ]
@@ -166,7 +166,7 @@ def test_recovery_keeps_what_the_survivor_has_whichever_steps_it_lacks(
     send(cluster, lost[0], "q", b"confirmed")
     wait(cluster, 300)
     group = cluster.cores[lost[0]].metadata.topology.queue_by_uid(uid).group
-    assert group == (source if in_metadata == "nothing" else target), "no node may be left out of the fence"
+    assert group == (source if in_metadata == "nothing" else target), "every node must stop publishing"
     kept = [b"confirmed"] * cluster.cores[survivor].shards[group].counts(uid)[0]
     lose(cluster, *lost)
     cluster.world.on_send.remove(starve)

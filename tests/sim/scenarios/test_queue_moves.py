@@ -120,7 +120,7 @@ def test_queue_moves_under_traffic_and_nobody_notices(nodes, consuming):
 
 
 @pytest.mark.parametrize("victim", ["source", "target", "metadata"])
-@pytest.mark.parametrize("after", ["begin", "fence", "seal", "import", "switch", "claim"])
+@pytest.mark.parametrize("after", ["begin", "stop", "seal", "import", "switch", "claim"])
 def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
     cluster, _ = with_queue()
     uid, source = record_of(cluster).uid, record_of(cluster).group
@@ -132,7 +132,7 @@ def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
     _, target = begin(cluster)
     reached = {
         "begin": lambda core: core.metadata.moves.active,
-        "fence": lambda core: core.shards[source].moves.get(uid).stage is Stage.FENCING,
+        "stop": lambda core: core.shards[source].moves.get(uid).stage is Stage.STOPPING,
         "seal": lambda core: core.shards[source].moves.has_left(uid),
         "import": lambda core: core.shards[target].has_queue(uid),
         "switch": lambda core: core.metadata.moves.last(uid).phase is Phase.SWITCHED,
@@ -147,7 +147,7 @@ def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
     wait(cluster, 1_500)
     stream.check()
     assert holders(cluster) == {record_of(cluster).group}
-    assert after in ("begin", "fence") or record_of(cluster).group == target
+    assert after in ("begin", "stop") or record_of(cluster).group == target
 
 
 @pytest.mark.parametrize("is_restarted", [False, True])

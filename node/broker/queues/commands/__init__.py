@@ -44,8 +44,8 @@ from node.broker.queues.commands.internal import (
     dead_letters_done,
     drop_all_sources,
     drop_source,
-    fence,
     probe,
+    sync_point,
     tick,
 )
 from node.broker.queues.commands.publishing import (
@@ -95,7 +95,6 @@ __all__ = [
     "enqueue",
     "enqueue_layout",
     "enqueue_with",
-    "fence",
     "get_one",
     "get_some",
     "is_dead_letter",
@@ -111,6 +110,7 @@ __all__ = [
     "rewind",
     "set_read_ahead",
     "settle",
+    "sync_point",
     "targets",
     "tick",
     "unpack_keys",

@@ -40,7 +40,7 @@ class CommandKind(IntEnum):
     TICK = 12
     ENQUEUE = 13
     ENQUEUE_WITH = 14
-    FENCE = 15
+    SYNC_POINT = 15
     DEAD_LETTERS_DONE = 16
     DROP_SOURCE = 17
     RESIZE = 18
@@ -53,7 +53,7 @@ class CommandKind(IntEnum):
     MESSAGE_OP = 25
     PAUSE = 26
     DROP_ALL_SOURCES = 27
-    FENCE_QUEUE = 28
+    STOP_PUBLISHING = 28
     SEAL_QUEUE = 29
     KEEP_QUEUE = 30
     IMPORT_QUEUE = 31
@@ -159,7 +159,7 @@ def request_ids(parts: Parts) -> list[int]:
 
 
 def decode_one(data: bytes, body: int, end: int) -> int:
-    """Return the number that is the body of fence, drop_source, wills_done, drop_vhost and expire_queue."""
+    """Return the number that is the body of sync_point, drop_source, wills_done, drop_vhost and expire_queue."""
     if end - body != U64.size:
         raise MalformedCommand
     (value,) = U64.unpack_from(data, body)

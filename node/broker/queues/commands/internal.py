@@ -8,9 +8,9 @@ def tick() -> Parts:
     return frame(CommandKind.TICK, b"")
 
 
-def fence(request_id: int) -> Parts:
+def sync_point(request_id: int) -> Parts:
     """Change nothing. The reply, None, shows that all earlier commands are done."""
-    return frame(CommandKind.FENCE, U64.pack(request_id))
+    return frame(CommandKind.SYNC_POINT, U64.pack(request_id))
 
 
 def probe(request_id: int, uid: int) -> Parts:

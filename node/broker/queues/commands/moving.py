@@ -12,9 +12,9 @@ from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, Malf
 MOVE = struct.Struct(">QQQ")
 
 
-def fence_queue(request_id: int, uid: int, move: int) -> Parts:
+def stop_publishing(request_id: int, uid: int, move: int) -> Parts:
     """To the source: this node sends the queue no more messages or requests until the move has ended."""
-    return frame(CommandKind.FENCE_QUEUE, MOVE.pack(request_id, uid, move))
+    return frame(CommandKind.STOP_PUBLISHING, MOVE.pack(request_id, uid, move))
 
 
 def seal_queue(request_id: int, uid: int, move: int, target: int) -> Parts:

@@ -40,7 +40,7 @@ def _drop_source(engine: Engine, uid: int) -> None:
         engine.dirty.touch(target)
 
 
-def fence(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def sync_point(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     engine.effects.reply(meta, decode_one(data, body, end))
 
 

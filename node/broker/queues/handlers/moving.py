@@ -37,18 +37,18 @@ def is_drained(queue: Queue) -> bool:
 # --- in the source ---
 
 
-def fence(engine: Engine, origin: int, uid: int, move: int, _rest: bytes) -> None:
+def stop_publishing(engine: Engine, origin: int, uid: int, move: int, _rest: bytes) -> None:
     mark = engine.moves.get(uid)
     if move > mark.move:
-        engine.moves.put(uid, MoveMark(move, Stage.FENCING, (origin,)))
-    elif (move, Stage.FENCING) == mark[:2]:
+        engine.moves.put(uid, MoveMark(move, Stage.STOPPING, (origin,)))
+    elif (move, Stage.STOPPING) == mark[:2]:
         engine.moves.put(uid, mark._replace(nodes=tuple(sorted({*mark.nodes, origin}))))
 
 
 def seal(engine: Engine, _origin: int, uid: int, move: int, rest: bytes) -> None:
     target = decode_one(rest, 0, len(rest))
     mark, queue = engine.moves.get(uid), engine.queues.get(uid)
-    if mark[:2] != (move, Stage.FENCING) or queue is None or not is_drained(queue):
+    if mark[:2] != (move, Stage.STOPPING) or queue is None or not is_drained(queue):
         return
     consumers = [consumer for _, consumer in sorted(queue.consumers.by_key.items())]
     if any(consumer.key[0] not in mark.nodes for consumer in consumers):
@@ -65,7 +65,7 @@ def seal(engine: Engine, _origin: int, uid: int, move: int, rest: bytes) -> None
 
 def keep(engine: Engine, _origin: int, uid: int, move: int, _rest: bytes) -> None:
     mark = engine.moves.get(uid)
-    if move > mark.move or mark[:2] == (move, Stage.FENCING):
+    if move > mark.move or mark[:2] == (move, Stage.STOPPING):
         engine.moves.put(uid, MoveMark(move, Stage.STAYING))
 
 

@@ -7,13 +7,13 @@ from typing import NamedTuple
 class Stage(IntEnum):
     """The numbers are stored."""
 
-    FENCING = 1  # the queue is here and may leave; `nodes` send it no more messages
+    STOPPING = 1  # the queue is here and may leave; `nodes` send it no more messages
     SEALED = 2  # it has left, and this mark is its tombstone
     STAYING = 3  # it has arrived, or its move was aborted; `nodes` have yet to claim their consumers
 
 
 class MoveMark(NamedTuple):
-    """Invariant: `move` never falls, and only FENCING is followed by another stage of the same move.
+    """Invariant: `move` never falls, and only STOPPING is followed by another stage of the same move.
 
     Args:
         move: the id that the metadata has given to the move.

@@ -170,7 +170,7 @@ def cancel(channel: "ChannelSession", method: methods.BasicCancel) -> Script:
         # Close the window, so that new messages go to other consumers.
         # The window of a single active consumer stays open, because the next consumer is not active yet.
         closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
-        submit(group, closing + commands.fence(channel.request(group)))
+        submit(group, closing + commands.sync_point(channel.request(group)))
         yield
         channel.remove_consumer(consumer)
         group = consumer.group  # the queue may have moved

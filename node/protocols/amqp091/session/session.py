@@ -170,7 +170,7 @@ class AmqpSession(ClientSession):
         self._abandon()
         # A group applies the commands of a node in order, so these replies follow all that was just released.
         for group in groups:
-            self.node.submit(group, commands.fence(self._await_release(group)))
+            self.node.submit(group, commands.sync_point(self._await_release(group)))
         if may_own:
             request_id = self._await_release(METADATA_GROUP)
             self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))

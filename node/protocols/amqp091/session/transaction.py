@@ -103,7 +103,7 @@ def submit(channel: "ChannelSession", transaction: Transaction) -> Commit | None
     settled_in = _add_settled(channel, settled, by_group)
     for group, parts in by_group.items():
         if group in settled_in:
-            parts.extend(commands.fence(committed.request_id(group)))
+            parts.extend(commands.sync_point(committed.request_id(group)))
         session.node.submit(group, tuple(parts))
     for event in settled:
         release(channel, event.deliveries, event.outcome)

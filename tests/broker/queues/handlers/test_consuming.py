@@ -1,4 +1,4 @@
-"""Fences, and windows that change while their consumer is attached."""
+"""Sync points, and windows that change while their consumer is attached."""
 
 import pytest
 
@@ -15,9 +15,9 @@ def _attached(prefetch: int) -> Driver:
     return driver
 
 
-def test_fence_is_answered_after_what_came_before_it() -> None:
+def test_sync_point_is_answered_after_what_came_before_it() -> None:
     driver = _attached(9)
-    effects = driver.run(commands.settle(1, [(1, 9)]), commands.fence(REQUEST_ID))
+    effects = driver.run(commands.settle(1, [(1, 9)]), commands.sync_point(REQUEST_ID))
     assert effects == [Reply(REQUEST_ID, None)]
     assert driver.machine.counts(7) == (0, 0, 1)
 

@@ -13,7 +13,7 @@ UID, MOVE = 7, 100
 
 def seal(source: Driver, move: int = MOVE) -> Stage:
     for node in (1, 2):
-        source.run(moving.fence_queue(0, UID, move), origin=node)
+        source.run(moving.stop_publishing(0, UID, move), origin=node)
     source.run(moving.seal_queue(0, UID, move, 2))
     return source.machine.moves.get(UID).stage
 
@@ -44,13 +44,13 @@ def test_queue_with_a_message_is_not_sealed(kept):
     source.run(enqueue_with([UID], 1, delay_ms=10_000 if kept == "delayed" else 0))
     if kept == "dead letter":
         source.run(commands.discard(1, [(1, 1)]))
-    assert seal(source) is Stage.FENCING and source.machine.has_queue(UID)
+    assert seal(source) is Stage.STOPPING and source.machine.has_queue(UID)
 
 
-def test_queue_is_not_sealed_before_the_nodes_of_its_consumers_have_fenced():
+def test_queue_is_not_sealed_before_the_nodes_of_its_consumers_have_stopped():
     source = with_queue()
     source.attach(1, origin=2)
-    source.run(moving.fence_queue(0, UID, MOVE), moving.seal_queue(0, UID, MOVE, 2))
+    source.run(moving.stop_publishing(0, UID, MOVE), moving.seal_queue(0, UID, MOVE, 2))
     assert source.machine.has_queue(UID)
 
 

@@ -198,4 +198,4 @@ class Outbound:
         self.stages.update(dict.fromkeys(packet_ids, Stage.END_COMMITTED))
         request_id = session.request_home(partial(self._complete, packet_ids))
         forget = mqtt_commands.forget_released(session.id, session.uid, packet_ids)
-        session.node.submit(session.home, forget + commands.fence(request_id))
+        session.node.submit(session.home, forget + commands.sync_point(request_id))

@@ -152,4 +152,4 @@ class ShareConsumer(QueueConsumer):
 
         self._settling += len(payloads)
         request_id = session.requests.issue(Callback(settled, session), self.group, has_deadline=False)
-        session.node.submit(self.group, commands.settle(self.id, ranges) + commands.fence(request_id))
+        session.node.submit(self.group, commands.settle(self.id, ranges) + commands.sync_point(request_id))

@@ -359,7 +359,7 @@ class Publishing:
         session = self.session
         self.release(packet_ids)
         if session.is_kept:
-            session.node.submit(session.home, commands.fence(session.request(session.home)))
+            session.node.submit(session.home, commands.sync_point(session.request(session.home)))
             yield
 
     def release(self, packet_ids: list[int]) -> None:

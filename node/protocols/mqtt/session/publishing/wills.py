@@ -75,7 +75,8 @@ class _Batch:
         yield
         service.counters.wills += len(wills)
         node.submit(
-            self._shard, mqtt_commands.wills_done(due[-1].number) + commands.fence(self._request(self._shard))
+            self._shard,
+            mqtt_commands.wills_done(due[-1].number) + commands.sync_point(self._request(self._shard)),
         )
         yield
 

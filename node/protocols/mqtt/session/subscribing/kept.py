@@ -138,7 +138,7 @@ class KeptSubscriptions(Subscriptions):
         if consumer.first_unsent <= self._pinned_below and removed_qos == consumer.removed_qos:
             return
         if consumer.first_new_id > self._pinned_below:  # the inherited deliveries may be on their way
-            session.node.submit(session.home, commands.fence(session.request(session.home)))
+            session.node.submit(session.home, commands.sync_point(session.request(session.home)))
             yield
         while True:
             try:
@@ -226,7 +226,7 @@ class KeptSubscriptions(Subscriptions):
         session = self.session
         assert self._consumer is not None, "there is a filter"
         if self._may_have_old_values:
-            session.node.submit(session.home, commands.fence(session.request(session.home)))
+            session.node.submit(session.home, commands.sync_point(session.request(session.home)))
             yield
         read_after = session.service.node.applied_index(session.home)
         while not replay.is_done:
