@@ -98,7 +98,7 @@ class FailureDetector:
     # -- reports ---------------------------------------------------------------------------------------
 
     def due_reports(self, now_ms: int, addressed: Container[int]) -> list[tuple[int, HealthReport]]:
-        """The reports to send now, by peer: those that are periodic, and those whose facts have changed.
+        """The reports to send now, by peer: those that are periodic, and those whose content has changed.
 
         Peers in `addressed` get an envelope now anyway. Their reports go early, and save an envelope later.
         """

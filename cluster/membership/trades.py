@@ -26,9 +26,9 @@ CANDIDATES_MAX = 6
 """Shards for which a partner is sought, for each trade. This bounds the time of a search."""
 TRADES_MAX = 4
 """At a time."""
-PATIENCE_MS = 30_000
-PATIENCE_BYTES_PER_S = 32 << 20
-"""An imbalance must last for `PATIENCE_MS`, and a second more for each so many bytes that its trades would copy."""
+DELAY_MS = 30_000
+DELAY_BYTES_PER_S = 32 << 20
+"""An imbalance must last for `DELAY_MS`, and a second more for each so many bytes that its trades would copy."""
 
 Holder = TypeVar("Holder")
 Trade = dict[int, Placement]
@@ -54,7 +54,7 @@ class Trader:
                 for gid, (old, new) in enumerate(zip(roster.placements, traded.placements, strict=True))
             ]
         )
-        if now_ms - self._since_ms < PATIENCE_MS + 1000 * copied_bytes // PATIENCE_BYTES_PER_S:
+        if now_ms - self._since_ms < DELAY_MS + 1000 * copied_bytes // DELAY_BYTES_PER_S:
             return roster
         self.reset()
         return traded

@@ -45,7 +45,7 @@ class Outboxes(dict[int, Outbox]):
         ages_kept: an item outlives so many calls of `age`.
 
     Attributes:
-        fresh: origins that have news since the relay last cleared this.
+        fresh: origins that have got effects since the relay last cleared this.
     """
 
     def __init__(self, ages_kept: int) -> None:

@@ -37,7 +37,7 @@ from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import QueueReader
-from node.management.stats.replicas import QueueFacts
+from node.management.stats.replicas import QueueStats
 from node.session.interfaces import NOT_LOOPBACK
 from node.session.token_scopes import Identity
 from node.system.cooperative import map_cooperatively
@@ -187,11 +187,13 @@ class CoreStatus:
         records = await sorted_cooperatively(all_queues, lambda record: (record.vhost, record.name), window)
         reader = QueueReader(self._stats)
         await reader.load(records)
-        return await map_cooperatively(lambda record: self._queue(record, reader.facts(record)), records)
+        return await map_cooperatively(
+            lambda record: self._queue(record, reader.queue_stats(record)), records
+        )
 
-    def _queue(self, record: QueueRecord, facts: QueueFacts | None) -> QueueStatus:
+    def _queue(self, record: QueueRecord, queue_stats: QueueStats | None) -> QueueStatus:
         owner = node_name_of(self._names[owner_of(record.group)]) if owner_of(record.group) else None
-        counts = (None, None, None, None, None) if facts is None else facts[:5]
+        counts = (None, None, None, None, None) if queue_stats is None else queue_stats[:5]
         return QueueStatus(record.vhost, record.name, record.group, owner, *counts)
 
     def unready_reason(self) -> str | None:

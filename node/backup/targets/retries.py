@@ -68,7 +68,7 @@ class Retries:
                 now = time.monotonic()
                 if error.has_advanced:
                     began, delay_s = now, DELAY_S_FIRST
-                self._require_patience(error, attempts, now - began)
+                self._raise_if_exhausted(error, attempts, now - began)
                 if self._noted_at is None or now - self._noted_at >= NOTE_INTERVAL_S:
                     self._noted_at = now
                     self._note(f"{error}; trying again ({self._spent(attempts, now - began)})")
@@ -78,7 +78,7 @@ class Retries:
             time.sleep(delay_s * random.uniform(0.5, 1))  # noqa: S311  # jitter
             delay_s = min(2 * delay_s, DELAY_S_MAX)
 
-    def _require_patience(self, error: Transient, attempts: int, waited_s: float) -> None:
+    def _raise_if_exhausted(self, error: Transient, attempts: int, waited_s: float) -> None:
         if isinstance(error, UnknownHost) and not self._has_answered:
             raise BackupError(f"{error}: see AWS_ENDPOINT_URL and AWS_REGION") from error
         if attempts == self._attempts_max or (self._attempts_max is None and waited_s >= OUTAGE_S_MAX):

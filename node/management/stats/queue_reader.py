@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
 from node.management.stats.cluster import ClusterStats
-from node.management.stats.replicas import IDLE, QueueFacts, read_facts, read_oldest_s
+from node.management.stats.replicas import IDLE, QueueStats, read_oldest_s, read_queue_stats
 from node.management.stats.shard_queries import ShardRows
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
@@ -28,7 +28,7 @@ class QueueReader:
         self._stats = stats
         self._core = core = stats.local.core
         self._machines = dict(core.queues)  # a replica may leave during the request
-        self._loaded: dict[int, QueueFacts] = {}
+        self._loaded: dict[int, QueueStats] = {}
         self.unreachable: set[int] = set()
 
     async def load(self, records: Iterable[QueueRecord]) -> None:
@@ -48,27 +48,27 @@ class QueueReader:
         )
         self.unreachable.update(unreachable)
         for uid, *values in rows:
-            self._loaded[uid] = QueueFacts(*values[: len(IDLE)])  # a later release may send more
+            self._loaded[uid] = QueueStats(*values[: len(IDLE)])  # a later release may send more
             await yield_if_due()
 
     def is_local(self, record: QueueRecord) -> bool:
         return record.group in self._machines
 
-    def facts(self, record: QueueRecord) -> QueueFacts | None:
+    def queue_stats(self, record: QueueRecord) -> QueueStats | None:
         machine = self._machines.get(record.group)
         if machine is not None:
-            return read_facts(self._core, self._stats.local.samples, machine, record.group, record.uid)
+            return read_queue_stats(self._core, self._stats.local.samples, machine, record.group, record.uid)
         return None if record.group in self.unreachable else self._loaded.get(record.uid, IDLE)
 
-    # These two are much cheaper than `facts`, which matters when all queues are sorted.
+    # These two are much cheaper than `queue_stats`, which matters when all queues are sorted.
 
     def counts(self, record: QueueRecord) -> tuple[int, int, int] | None:
         """Ready messages, unacked messages and consumers."""
         machine = self._machines.get(record.group)
         if machine is not None:
             return machine.counts(record.uid)
-        facts = self.facts(record)
-        return None if facts is None else facts[:3]
+        queue_stats = self.queue_stats(record)
+        return None if queue_stats is None else queue_stats[:3]
 
     def oldest_s(self, record: QueueRecord) -> int | None:
         machine = self._machines.get(record.group)

@@ -12,7 +12,7 @@ SCAN_BATCH: Final = 50
 """Queues counted between two checks of the time slice."""
 
 
-class QueueFacts(NamedTuple):
+class QueueStats(NamedTuple):
     """What only a replica knows of a queue.
 
     Args:
@@ -34,13 +34,15 @@ class QueueFacts(NamedTuple):
     unacked_rate: float = 0.0
 
 
-IDLE: Final = QueueFacts()
+IDLE: Final = QueueStats()
 """Most queues of a large cluster are like this, so it is not sent."""
 
 
-def read_facts(core: NodeCore, samples: Samples, machine: QueueMachine, group: int, uid: int) -> QueueFacts:
+def read_queue_stats(
+    core: NodeCore, samples: Samples, machine: QueueMachine, group: int, uid: int
+) -> QueueStats:
     pause = machine.pause(uid)
-    return QueueFacts(
+    return QueueStats(
         *machine.counts(uid),
         *machine.waiting(uid),
         machine.message_bytes(uid),
@@ -71,18 +73,18 @@ class Replicas:
         """None stands for a skipped item, so that the caller can yield."""
         match query:
             case {"about": "queues", "uids": dict(uids)}:
-                return self._facts(uids)
+                return self._queue_stats(uids)
             case {"about": "vhosts", "uids": dict(ranges)}:
                 return (row for gid in self.machines for row in self._totals(gid, range(*ranges[str(gid)])))
             case {"about": "lengths", "keys": list(keys), "times": list(times_s)}:
                 return self._changes(keys, times_s)
         return iter(())
 
-    def _facts(self, uids: Mapping[str, Sequence[int]]) -> Iterator[Any]:
+    def _queue_stats(self, uids: Mapping[str, Sequence[int]]) -> Iterator[Any]:
         for gid, machine in self.machines.items():
             for uid in uids[str(gid)]:
-                facts = read_facts(self._core, self._samples, machine, gid, uid)
-                yield None if facts == IDLE else (uid, *facts)
+                queue_stats = read_queue_stats(self._core, self._samples, machine, gid, uid)
+                yield None if queue_stats == IDLE else (uid, *queue_stats)
 
     def _totals(self, gid: int, wanted: range) -> Iterator[Any]:
         """Rows of the shard, a vhost, its ready and unacked messages and consumers, and the two rates.

@@ -8,7 +8,7 @@ import pytest
 
 from cluster.membership.planner import plan, refine
 from cluster.membership.roster_changes import set_state
-from cluster.membership.trades import PATIENCE_MS, Trader, trade
+from cluster.membership.trades import DELAY_MS, Trader, trade
 from cluster.membership.usage import Usage
 from cluster.roster import Departure, Roster, State
 from tests.cluster.membership.test_planner import NINE, grown, moved_votes, refined
@@ -95,10 +95,10 @@ def test_nothing_moves_while_a_figure_is_unknown() -> None:
 def test_imbalance_must_last_and_longer_for_large_shards() -> None:
     load = dict.fromkeys(shards_of(SIX, 1), BUSY)
     busy, trader = usage_of(SIX, load), Trader()
-    for now_ms, usage in ((0, busy), (PATIENCE_MS - 1, usage_of(SIX)), (PATIENCE_MS, busy)):
+    for now_ms, usage in ((0, busy), (DELAY_MS - 1, usage_of(SIX)), (DELAY_MS, busy)):
         assert trader.check(SIX, usage, now_ms) == SIX
     large = usage_of(SIX, load, dict.fromkeys(range(1, 19), GIB))
-    assert trader.check(SIX, large, 2 * PATIENCE_MS) == SIX != trader.check(SIX, busy, 2 * PATIENCE_MS)
+    assert trader.check(SIX, large, 2 * DELAY_MS) == SIX != trader.check(SIX, busy, 2 * DELAY_MS)
 
 
 def test_new_node_takes_only_what_fits() -> None:

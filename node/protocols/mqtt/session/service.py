@@ -123,7 +123,7 @@ class MqttService:
             self._wake()
 
     def has_pending_work(self) -> bool:
-        return bool(self.fan_out.pending or self.interest.has_news or self._next_turn)
+        return bool(self.fan_out.pending or self.interest.has_changes or self._next_turn)
 
     def step(self) -> None:
         """Call this once a turn, before the output is taken."""
@@ -133,7 +133,7 @@ class MqttService:
                 self.context.requests.answer(request_id, None)
         if self.fan_out.sent or self.fan_out.pending:
             self.fan_out.step()
-        if self.interest.has_news:
+        if self.interest.has_changes:
             self.interest.send()
 
     def on_group_reset(self, group: int) -> None:

@@ -24,7 +24,7 @@ from node.management.partial_results import check_shards_reachable
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import counter, message_stats
 from node.management.stats.queue_reader import Lengths, QueueReader, ShardTotals, add_lengths
-from node.management.stats.replicas import QueueFacts, length_rates
+from node.management.stats.replicas import QueueStats, length_rates
 from node.management.stats.time_series import Key
 from node.management.stats.totals import total
 from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDelete, QueuePurge
@@ -97,7 +97,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         await reader.load([record])
         check_shards_reachable(reader.unreachable, request.headers)
         shown = _show(
-            record, _facts(reader, record, traffic), traffic, _placement(request.node, record.group)
+            record, _queue_stats(reader, record, traffic), traffic, _placement(request.node, record.group)
         )
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
@@ -177,7 +177,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
         await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
 
     def show(record: QueueRecord) -> dict[str, Any]:
-        shown = _show(record, _facts(reader, record, traffic), traffic, placement(record.group))
+        shown = _show(record, _queue_stats(reader, record, traffic), traffic, placement(record.group))
         counters.add_to(shown["message_stats"], [("queue", record.uid)])
         return lengths.add_to(shown, [_lengths_key(record)])
 
@@ -190,7 +190,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
         if column in COUNTS:
             return partial(_count, COUNTS[column], reader, traffic)
         if column in RATES:
-            return lambda record: column_value(_show_facts(_facts(reader, record, traffic)), column)
+            return lambda record: column_value(_show_stats(_queue_stats(reader, record, traffic)), column)
         if column in PLACEMENT_COLUMNS:
             return lambda record: placement(record.group)[column]
         count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
@@ -207,7 +207,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
 
 
 def _show(
-    record: QueueRecord, facts: QueueFacts | None, traffic: ClusterTraffic, placement: dict[str, Any]
+    record: QueueRecord, queue_stats: QueueStats | None, traffic: ClusterTraffic, placement: dict[str, Any]
 ) -> dict[str, Any]:
     return {
         "name": record.name,
@@ -218,34 +218,34 @@ def _show(
         "exclusive": record.exclusive,
         "internal": False,
         "arguments": dict(record.arguments),
-        **_show_facts(facts),
+        **_show_stats(queue_stats),
         "message_stats": message_stats(traffic.queue(record.uid)),
         **queue_policy_fields(record),
         **placement,
     }
 
 
-def _show_facts(facts: QueueFacts | None) -> dict[str, Any]:
+def _show_stats(queue_stats: QueueStats | None) -> dict[str, Any]:
     """As in RabbitMQ, a queue that is out of reach is `down`, and has no numbers."""
-    if facts is None:
+    if queue_stats is None:
         return {"state": "down"}
     shown: dict[str, Any] = {"state": "running"}
-    if facts.pause is not None:
-        shown = {"state": "paused", "pause": {"by": facts.pause[0], "since_ms": facts.pause[1]}}
-    shown |= show_lengths(Lengths(*facts[:3], facts.ready_rate, facts.unacked_rate))
-    if facts.size_bytes is not None:
-        shown["message_bytes"] = facts.size_bytes
-    return shown | {OLDEST: facts.oldest_s, "consumers": facts.consumers}
+    if queue_stats.pause is not None:
+        shown = {"state": "paused", "pause": {"by": queue_stats.pause[0], "since_ms": queue_stats.pause[1]}}
+    shown |= show_lengths(Lengths(*queue_stats[:3], queue_stats.ready_rate, queue_stats.unacked_rate))
+    if queue_stats.size_bytes is not None:
+        shown["message_bytes"] = queue_stats.size_bytes
+    return shown | {OLDEST: queue_stats.oldest_s, "consumers": queue_stats.consumers}
 
 
-def _facts(reader: QueueReader, record: QueueRecord, traffic: ClusterTraffic) -> QueueFacts | None:
-    facts = reader.facts(record)
-    if facts is None or not owner_of(record.group):
-        return facts
+def _queue_stats(reader: QueueReader, record: QueueRecord, traffic: ClusterTraffic) -> QueueStats | None:
+    queue_stats = reader.queue_stats(record)
+    if queue_stats is None or not owner_of(record.group):
+        return queue_stats
     if not reader.is_local(record):
-        facts = QueueFacts(*traffic.held.get(record.uid, (0, 0, 0)), size_bytes=None)
+        queue_stats = QueueStats(*traffic.held.get(record.uid, (0, 0, 0)), size_bytes=None)
     ready_rate, unacked_rate = length_rates(traffic.growth(_lengths_key(record)))
-    return facts._replace(ready_rate=ready_rate, unacked_rate=unacked_rate)
+    return queue_stats._replace(ready_rate=ready_rate, unacked_rate=unacked_rate)
 
 
 def _count(

@@ -69,7 +69,7 @@ class Interest:
 
     Attributes:
         join_uid: of this node in the metadata; 0: it has not joined.
-        has_news: `send` is due.
+        has_changes: `send` is due.
     """
 
     def __init__(self, node: "MqttInterface", context: "SessionContext") -> None:
@@ -77,7 +77,7 @@ class Interest:
         self._requests = context.requests
         self._topics = context.topics
         self.join_uid = 0
-        self.has_news = False
+        self.has_changes = False
         self._round = _Round()
         self._in_flight: dict[_Round, None] = {}
         self._followers: dict[int, int] = {}  # the boot epochs of the peers that get the changes
@@ -97,16 +97,16 @@ class Interest:
         """The first clean session of this node has subscribed to a filter, or the last has left it."""
         self._topics.changed(vhost, topic_filter)
         self._round.changes[vhost, topic_filter] = is_wanted
-        self.has_news = True
+        self.has_changes = True
 
     def await_peers(self, request_id: int, revision: int = 0) -> None:
         """Answer a request once the peers route by all changes so far, and by this revision of the metadata."""
         self._round.request_ids.append(request_id)
         self._round.revision = max(self._round.revision, revision)
-        self.has_news = True
+        self.has_changes = True
 
     def send(self) -> None:
-        sent, self._round, self.has_news = self._round, _Round(), False
+        sent, self._round, self.has_changes = self._round, _Round(), False
         self._follow_peers()
         changes = [(*key, is_wanted) for key, is_wanted in sent.changes.items()]
         if changes or sent.revision or self._in_flight:  # a filter of an earlier round may be what is awaited
@@ -115,8 +115,8 @@ class Interest:
         for peer in list(sent.awaited):
             for page in earlier:
                 self._announce(peer, Announcement(self.join_uid, page), None)
-            news = Announcement(self.join_uid, last, revision=sent.revision)
-            self._announce(peer, news, lambda _, peer=peer: self._arrived(sent, peer))  # type: ignore[misc]  # a default
+            announcement = Announcement(self.join_uid, last, revision=sent.revision)
+            self._announce(peer, announcement, lambda _, peer=peer: self._arrived(sent, peer))  # type: ignore[misc]  # a default
         self._in_flight[sent] = None
         self._arrived(sent, 0)
 
@@ -161,23 +161,23 @@ class Interest:
         ]
         self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last), None)
 
-    def _announce(self, peer: int, news: Announcement, done: Callable[[object], None] | None) -> None:
+    def _announce(self, peer: int, announcement: Announcement, done: Callable[[object], None] | None) -> None:
         group = transient_group_of(peer)
         request_id = self._requests.issue(Callback(done), group, has_deadline=False) if done else 0
-        self._node.submit(group, announce(request_id, json.dumps(news).encode()))
+        self._node.submit(group, announce(request_id, json.dumps(announcement).encode()))
 
     # Receiving
 
     def receive(self, effect: "Announced") -> None:
-        peer, news, topics = effect.origin, Announcement(*json.loads(effect.payload)), self._topics
-        topics.expect(news.revision)
-        if news.is_first:
-            self._tables[peer], self._incomplete[peer], topics.remote[peer] = news.join_uid, None, {}
+        peer, announcement, topics = effect.origin, Announcement(*json.loads(effect.payload)), self._topics
+        topics.expect(announcement.revision)
+        if announcement.is_first:
+            self._tables[peer], self._incomplete[peer], topics.remote[peer] = announcement.join_uid, None, {}
             topics.evict_all()
-        if self._tables.get(peer) != news.join_uid:
+        if self._tables.get(peer) != announcement.join_uid:
             return  # it was meant for an earlier process of this node
         filters = topics.remote[peer]
-        for vhost, topic_filter, is_wanted in news.changes:
+        for vhost, topic_filter, is_wanted in announcement.changes:
             if vhost not in filters:
                 filters[vhost] = FilterTrie()
             if is_wanted:
@@ -185,7 +185,7 @@ class Interest:
             elif filters[vhost].remove(topic_filter, 0) and not filters[vhost]:
                 del filters[vhost]
             topics.changed(vhost, topic_filter)
-        if news.is_last:
+        if announcement.is_last:
             self._incomplete.pop(peer, None)
         self._follow_metadata()
 
