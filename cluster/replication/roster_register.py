@@ -1,6 +1,6 @@
 """The roster in a group's log.
 
-In the metadata group a ROSTER entry holds a whole roster. In a shard it holds only the revision that it adopts: a leader
+In the metadata group a ROSTER entry holds a whole roster. In a shard it holds only the adopted revision: a leader
 changes its group's members only by the very roster that the group has applied. So changes follow the order of the
 revisions whoever leads, and a group that has reached a revision will never again act on an older one.
 """

@@ -1,7 +1,7 @@
 """Every node's part in the move of a queue between shards; see docs/internals/queue-moves.md.
 
 While a queue moves, whatever would name it waits: publishes, requests, dead letters and events. Acks go on, so that the
-queue drains. Invariant: between its `stop_publishing` and the end of the move, this node submits no such command to either shard.
+queue drains. Invariant: from `stop_publishing` to the end of the move, this node submits none to either shard.
 """
 
 from collections.abc import Callable, Iterable

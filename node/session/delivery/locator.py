@@ -48,7 +48,7 @@ class Locator:
         """Return bytes that hold the records of a slice, and the offset of the first.
 
         Raises:
-            RepairPending: the group's lease has lapsed, or the entry must come from another node. Try again after a tick.
+            RepairPending: the lease has lapsed, or the entry must come from another node. Try again after a tick.
             LostEntry, KeyError: see `NodeInterface.entry_data`.
         """
         if group in self.lapsed:

@@ -18,7 +18,7 @@ GIB = 1 << 30
 @pytest.fixture(autouse=True)
 def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lifecycle, "REVIEW_MS", 1_000)
-    monkeypatch.setattr(trades, "PATIENCE_MS", 3_000)
+    monkeypatch.setattr(trades, "DELAY_MS", 3_000)
     monkeypatch.setattr(trades, "FAIR_LOAD_MIN", 10)
 
 
