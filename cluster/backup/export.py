@@ -48,7 +48,8 @@ class GroupCut:
         self._changed = dict(group.compactor.gather())
         self._installs = group.installs
         self._applied_bytes = group.compactor.applied_bytes
-        group.compactor.hold(self, group.applied)
+        group.compactor.pin_checkpoint(self)
+        group.compactor.pin_entries(self, group.applied)
 
     @property
     def is_replaced(self) -> bool:
@@ -59,7 +60,7 @@ class GroupCut:
     def pinned_bytes(self) -> int:
         """By how much the log has grown, and cannot be compacted because the rows are not read yet."""
         compactor = self.group.compactor
-        return compactor.applied_bytes - self._applied_bytes if self in compactor.checkpoint_holds else 0
+        return compactor.applied_bytes - self._applied_bytes if self in compactor.checkpoint_pins else 0
 
     def rows(self) -> Iterator[list[tuple[bytes, bytes]]]:
         """The rows in key order, in pages. Once they are read, the group may write checkpoints again."""
@@ -73,11 +74,11 @@ class GroupCut:
             yield from _paginate(sorted(page.items()))
         yield from _paginate(reversed(changed))
         self._changed = {}
-        self.group.compactor.release_checkpoint(self)
+        self.group.compactor.unpin_checkpoint(self)
 
     def release(self) -> None:
-        self.group.compactor.release_checkpoint(self)
-        self.group.compactor.release_entries(self)
+        self.group.compactor.unpin_checkpoint(self)
+        self.group.compactor.unpin_entries(self)
 
 
 def _paginate(rows: Iterable[tuple[bytes, bytes | None]]) -> Iterator[list[tuple[bytes, bytes]]]:

@@ -4,9 +4,9 @@ One member, the source, appends a complete configuration in which it alone votes
 Then it wins an ordinary election. The configuration is an entry like any other, so whoever replays the log arrives at
 it, whichever configuration came before.
 
-The caller guarantees that the lost members are fenced, that all others are held, that the source has every entry which
-one of them has committed, and that the term is above all of theirs. Then their logs differ from that of the source only
-in entries that they may truncate. Entries that only the lost members had are gone, committed or not.
+The caller guarantees that the lost members are fenced, that all others are paused, that the source has every entry
+which one of them has committed, and that the term is above all of theirs. Then their logs differ from that of the
+source only in entries that they may truncate. Entries that only the lost members had are gone, committed or not.
 """
 
 from collections.abc import Collection, Sequence
@@ -18,15 +18,15 @@ from cluster.types import Entry, EntryKind
 if TYPE_CHECKING:
     from cluster.raft.core import Raft
 
-HOLD_ELECTIONS = 10
-"""A hold ends by itself after so many election timeouts: whoever asked for it may have died."""
+PAUSE_ELECTIONS = 10
+"""A pause ends by itself after so many election timeouts: whoever asked for it may have died."""
 CAMPAIGN_TICKS = 2
 
 
-def hold(raft: "Raft") -> None:
-    """Neither lead nor campaign for a while. Once all members are held, their logs stand still."""
+def pause(raft: "Raft") -> None:
+    """Neither lead nor campaign for a while. Once all members are paused, their logs stand still."""
     raft.become_follower(raft.term, 0)
-    raft.no_campaign_until = raft.ticks + HOLD_ELECTIONS * raft.options.election_ticks
+    raft.no_campaign_until = raft.ticks + PAUSE_ELECTIONS * raft.options.election_ticks
 
 
 def force(

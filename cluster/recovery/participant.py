@@ -66,7 +66,7 @@ def _hold(host: Host, gids: Collection[int]) -> None:
     host.gateways.reset(gids)
     for gid in gids:
         if (group := host.groups.get(gid)) is not None:
-            forced.hold(group.raft)
+            forced.pause(group.raft)
             group.touch()
 
 

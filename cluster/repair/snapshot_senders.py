@@ -182,10 +182,8 @@ class SnapshotSenders:
 
     def _pin(self, key: Key) -> None:
         self._pins[key] = _Pin(self._clock.now_ms)
-        self._groups[key[0]].compactor.is_pinned = True
+        self._groups[key[0]].compactor.pin_checkpoint(key)
 
     def _unpin(self, key: Key) -> None:
         self._pins.pop(key, None)
-        group = self._groups[key[0]]
-        group.compactor.is_pinned = any(gid == group.id for gid, _ in self._pins)
-        group.touch()
+        self._groups[key[0]].compactor.unpin_checkpoint(key)

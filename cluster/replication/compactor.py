@@ -34,8 +34,7 @@ class Compactor:
     Attributes:
         checkpoint: the position of the newest checkpoint.
         applied_bytes: the group adds the size of each entry that it applies.
-        is_pinned: a follower gets the checkpoint as a snapshot, or waits for it. Nothing may change under it.
-        checkpoint_holds: the backups that read the rows of the checkpoint. This is independent of `is_pinned`.
+        checkpoint_pins: the snapshot transfers and backups that read its rows, or wait to. Nothing changes under them.
         is_writing: a checkpoint is on its way to the disk.
     """
 
@@ -56,15 +55,15 @@ class Compactor:
         self._touch = touch
         self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
-        self.is_pinned = self.is_writing = False
-        self.checkpoint_holds: set[object] = set()
+        self.is_writing = False
+        self.checkpoint_pins: set[object] = set()
         self._is_requested = self._is_idle = False
         self._applied_before = 0  # at the last `check_idle`
         self._trims: list[int] = []
         self._gathered: dict[bytes, bytes | None] = {}  # changed rows that the state has handed over already
-        # Each backup reads entries up to an index, so their trims wait in `_held_trims`.
-        self._held_indexes: dict[object, int] = {}
-        self._held_trims = array("Q")
+        # Each backup reads entries up to an index, so their trims wait in `_pinned_trims`.
+        self._pinned_indexes: dict[object, int] = {}
+        self._pinned_trims = array("Q")
 
     def restore(self, meta: SnapshotMeta) -> None:
         """Load the state from the checkpoint in the store, and find the rows that were not trimmed yet."""
@@ -73,7 +72,7 @@ class Compactor:
         live = self._machine.live()
         stored = self._store.stored_below(self._group, self._first_index() - 1)
         self._trims = [index for index in stored if index not in live]
-        self._gathered, self._held_trims = {}, array("Q")
+        self._gathered, self._pinned_trims = {}, array("Q")
         self._machine.take_dead()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
         self._is_requested = False
@@ -94,17 +93,19 @@ class Compactor:
         self._touch()
         return self._gathered
 
-    def hold(self, backup: object, index: int) -> None:
-        """For a backup: write no checkpoint, and trim no entry up to `index`, until each is released."""
-        self.checkpoint_holds.add(backup)
-        self._held_indexes[backup] = index
+    def pin_checkpoint(self, reader: object) -> None:
+        self.checkpoint_pins.add(reader)
 
-    def release_checkpoint(self, backup: object) -> None:
-        self.checkpoint_holds.discard(backup)
+    def pin_entries(self, reader: object, index: int) -> None:
+        """Trim no entry up to `index`."""
+        self._pinned_indexes[reader] = index
+
+    def unpin_checkpoint(self, reader: object) -> None:
+        self.checkpoint_pins.discard(reader)
         self._touch()
 
-    def release_entries(self, backup: object) -> None:
-        self._held_indexes.pop(backup, None)
+    def unpin_entries(self, reader: object) -> None:
+        self._pinned_indexes.pop(reader, None)
         self._touch()
 
     def check_idle(self, applied: int) -> None:
@@ -120,7 +121,7 @@ class Compactor:
 
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
-        if self.is_pinned or self.checkpoint_holds or self.is_writing:
+        if self.checkpoint_pins or self.is_writing:
             return
         if (
             self._is_requested
@@ -131,7 +132,7 @@ class Compactor:
         elif self._is_idle or self._gathered or (self._machine.is_save_due and not self._trims):
             self._write_checkpoint(applied, term, ts, output)
             self._find_trims(self._first_index() - 1)
-        elif self._trims or (self._held_trims and not self._held_indexes):
+        elif self._trims or (self._pinned_trims and not self._pinned_indexes):
             self._trim(output)
 
     def on_persisted(self) -> None:
@@ -142,15 +143,15 @@ class Compactor:
         return self._store.view(self._group).first_index()
 
     def _trim(self, output: GroupOutput) -> None:
-        if not self._trims:  # a few at a time: a backup may have held millions
-            self._trims = sorted(set(self._held_trims[-TRIMS_MAX:]))
-            del self._held_trims[-TRIMS_MAX:]
-        held = bisect_right(self._trims, max(self._held_indexes.values(), default=0))
-        self._held_trims.extend(self._trims[:held])
-        if trims := self._trims[held : held + TRIMS_MAX]:
+        if not self._trims:  # a few at a time: a backup may have pinned millions
+            self._trims = sorted(set(self._pinned_trims[-TRIMS_MAX:]))
+            del self._pinned_trims[-TRIMS_MAX:]
+        pinned = bisect_right(self._trims, max(self._pinned_indexes.values(), default=0))
+        self._pinned_trims.extend(self._trims[:pinned])
+        if trims := self._trims[pinned : pinned + TRIMS_MAX]:
             output.open_write(self._group).trims = trims
-        del self._trims[: held + TRIMS_MAX]
-        if self._trims or self._held_trims:
+        del self._trims[: pinned + TRIMS_MAX]
+        if self._trims or self._pinned_trims:
             self._touch()
 
     def _write_checkpoint(self, applied: int, term: int, ts: int, output: GroupOutput) -> GroupWrite:

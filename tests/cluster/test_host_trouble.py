@@ -274,13 +274,13 @@ def test_a_busy_leader_begins_no_checkpoint_before_a_member_that_lags_was_served
     group = one.host.groups[1]
     group.compactor.is_writing = True
     one.host.senders.offer(group, 2)
-    assert group.compactor.is_pinned
+    assert group.compactor.checkpoint_pins
     assert not one.host.senders.is_busy
     group.compactor.on_persisted()
     one.host.senders.offer(group, 2)
     assert one.host.senders.is_busy
     one.host.senders.drop_peer(2)
-    assert not group.compactor.is_pinned
+    assert not group.compactor.checkpoint_pins
 
 
 def test_a_member_that_does_not_ask_again_holds_up_no_checkpoint_for_long() -> None:
@@ -292,10 +292,10 @@ def test_a_member_that_does_not_ask_again_holds_up_no_checkpoint_for_long() -> N
     group.compactor.on_persisted()
     one.host.clock.now_ms += POSTPONE_MS_MAX
     one.host.senders.drop_stalled(is_low_on_disk=False)
-    assert group.compactor.is_pinned
+    assert group.compactor.checkpoint_pins
     one.host.clock.now_ms += 1
     one.host.senders.drop_stalled(is_low_on_disk=False)
-    assert not group.compactor.is_pinned
+    assert not group.compactor.checkpoint_pins
 
 
 def test_barrier_that_was_lost_with_its_leader_is_repeated_to_the_next_at_once() -> None:

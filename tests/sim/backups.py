@@ -201,7 +201,9 @@ class BackupRun(Run):
         compactors = [
             group.compactor for core in self.cluster.cores.values() for group in core.host.groups.values()
         ]
-        return not any(each.checkpoint_holds or each._held_indexes or each._held_trims for each in compactors)
+        return not any(
+            each.checkpoint_pins or each._pinned_indexes or each._pinned_trims for each in compactors
+        )
 
     def check(self, taken: Taken, begun_step: int) -> None:
         self._check_instant(taken.header, begun_step)

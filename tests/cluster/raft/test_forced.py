@@ -14,7 +14,7 @@ def force(group: Network, source: int, *others: int) -> None:
     group.heal()
     group.forget_wire()
     for node in survivors:
-        forced.hold(group[node].raft)
+        forced.pause(group[node].raft)
     forced.force(group[source].raft, max(group[node].raft.term for node in survivors) + 1, survivors)
 
 
@@ -75,12 +75,12 @@ def test_survivor_gives_up_the_tail_of_an_older_term() -> None:
     assert group[1].data == group[source].data == [b"kept"]
 
 
-def test_hold_stops_a_group_and_ends_by_itself() -> None:
+def test_a_pause_stops_a_group_and_ends_by_itself() -> None:
     group = Network(3)
     group.elect(1)
     for member in group.members.values():
-        forced.hold(member.raft)
-    group.tick((forced.HOLD_ELECTIONS - 1) * ELECTION_TICKS)
+        forced.pause(member.raft)
+    group.tick((forced.PAUSE_ELECTIONS - 1) * ELECTION_TICKS)
     assert group.leaders == []
     group[2].raft.reset_election_timer()
     group.tick(3 * ELECTION_TICKS, 2)

@@ -220,10 +220,10 @@ def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
     copy.world.start(LATE)
     copy.run(2000)
     leader = copy.hosts[copy.leader()]
-    assert leader.groups[1].compactor.is_pinned
+    assert leader.groups[1].compactor.checkpoint_pins
     leader.shortage = Health.LOW_ON_DISK
     copy.run(1000)
-    assert leader.senders.is_busy and not leader.groups[1].compactor.is_pinned
+    assert leader.senders.is_busy and not leader.groups[1].compactor.checkpoint_pins
     copy.finish(lambda: copy.write(PASS))
 
 

@@ -36,18 +36,18 @@ def a_cut_has_only_the_shards_of_the_first_roster(patch: Patch) -> None:
 
 
 def a_checkpoint_changes_under_a_backup(patch: Patch) -> None:
-    original = Compactor.hold
+    original = Compactor.pin_entries
 
-    def hold(compactor: Compactor, backup: object, index: int) -> None:
+    def pin_entries(compactor: Compactor, backup: object, index: int) -> None:
         original(compactor, backup, index)
-        compactor.release_checkpoint(backup)
+        compactor.unpin_checkpoint(backup)
 
-    patch.setattr(Compactor, "hold", hold)
+    patch.setattr(Compactor, "pin_entries", pin_entries)
 
 
 def entries_are_trimmed_under_a_backup(patch: Patch) -> None:
-    original = Compactor.hold
-    patch.setattr(Compactor, "hold", lambda compactor, backup, index: original(compactor, backup, 0))
+    original = Compactor.pin_entries
+    patch.setattr(Compactor, "pin_entries", lambda compactor, backup, index: original(compactor, backup, 0))
 
 
 def gathered_rows_miss_the_next_checkpoint(patch: Patch) -> None:

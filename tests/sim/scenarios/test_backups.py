@@ -77,7 +77,7 @@ def finish(cluster: SimCluster, node: int, backup: Backup, taken: Taken | None =
 
 def holds_nothing(cluster: SimCluster, node: int) -> bool:
     compactors = [group.compactor for group in cluster.cores[node].host.groups.values()]
-    return not any(each.checkpoint_holds or each._held_indexes for each in compactors)
+    return not any(each.checkpoint_pins or each._pinned_indexes for each in compactors)
 
 
 def with_messages(count: int, nodes: int = 3) -> SimCluster:

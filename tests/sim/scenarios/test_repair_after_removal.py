@@ -10,7 +10,7 @@ def test_node_does_not_wait_for_the_copy_of_a_member_whose_removal_lies_behind_t
     cluster = SimCluster(1, 5, shards=1, limits=Limits(dead_node_ms=2_000))
     wait(cluster, 1_500)
     group = cluster.cores[2].host.groups[METADATA_GROUP]
-    group.compactor.hold("test", group.applied)  # so that it replays the entry after its restart
+    group.compactor.pin_checkpoint("test")  # so that it replays the entry after its restart
     declare(cluster, client_of(cluster, 1), "q", durable=True)
     index = cluster.cores[1].host.groups[METADATA_GROUP].applied
     wait(cluster, 1_000)
