@@ -1,21 +1,38 @@
-"""Requests to groups that have no reply yet.
+"""Requests to groups that have no reply yet, and the scripts that wait for them.
 
 Each command that needs a reply carries a request id, and the reply names it. A request completes at most once. A
 late reply is dropped: after the deadline, or if nobody waits any more.
+
+Whatever waits for a reply is a script. The `Sequencer` runs those of a client's requests, one after the other.
+`PendingRequests.run` starts any other, of a client or of the node itself.
 """
 
 from collections import deque
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Callable, Generator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Protocol, TypeVarTuple
+
+from node.broker.events import INTERNAL_USER
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from node.session.connection import ClientConnection
     from node.session.interfaces import NodeInterface
 
+Script = Generator[None, Any, None]
+"""A script submits a command, yields, and gets the value of the reply. It yields once for each open request."""
+
+Args = TypeVarTuple("Args")
+
+
+class NoReply(Exception):
+    """Raised at a script's `yield`: the deadline has passed (`is_expired`), or this node's epoch in the group ended."""
+
+    def __init__(self, *, is_expired: bool) -> None:
+        self.is_expired = is_expired
+
 
 class Waiter(Protocol):
-    """Gets the outcome of a request: exactly one of the three calls, unless the request is dropped."""
+    """Gets the outcome of a request, unless that is dropped. Scripts are built on it. A `Receipt` is one, for speed."""
 
     @property
     def session(self) -> "ClientConnection | None":
@@ -49,6 +66,47 @@ class Callback:
         """Nothing to do."""
 
 
+class Runner:
+    """Runs one script beside all others. An uncaught `NoReply` ends the script, and its later replies are dropped.
+
+    Attributes:
+        user: whom events name as the actor of its commands, if it has no session.
+    """
+
+    __slots__ = ("_requests", "_script", "session", "user")
+
+    def __init__(
+        self,
+        requests: "PendingRequests",
+        script: Callable[..., Script],
+        args: tuple[object, ...],
+        session: "ClientConnection | None",
+        user: str,
+    ) -> None:
+        self._requests = requests
+        self._script = script(self, *args)
+        self.session = session
+        self.user = user
+
+    def request(self, group: int, *, has_deadline: bool = False) -> int:
+        """Open a request to `group`, and return its id. The script must submit the command next."""
+        return self._requests.issue(self, group, has_deadline=has_deadline)
+
+    def answered(self, value: object) -> None:
+        try:  # noqa: SIM105 - `suppress` costs three calls
+            self._script.send(value)
+        except StopIteration:
+            pass
+
+    def expired(self) -> None:
+        with suppress(StopIteration, NoReply):
+            self._script.throw(NoReply(is_expired=True))
+
+    def abandoned(self) -> None:
+        with suppress(StopIteration, NoReply):
+            self._script.throw(NoReply(is_expired=False))
+
+
 class PendingRequests:
     """The open requests of one node, by id. `timeout_ms` applies to those that have a deadline."""
 
@@ -63,6 +121,16 @@ class PendingRequests:
 
     def __len__(self) -> int:
         return len(self._open)
+
+    def run(
+        self,
+        script: Callable[[Runner, *Args], Script],
+        *args: *Args,
+        session: "ClientConnection | None" = None,
+        user: str = INTERNAL_USER,
+    ) -> None:
+        """Start a script, which runs until it needs a reply. `session` is closed if a group never gives one."""
+        Runner(self, script, args, session, user).answered(None)
 
     def issue(self, waiter: Waiter, group: int, *, has_deadline: bool) -> int:
         """Open a request to `group`, and return its id."""

@@ -1,22 +1,19 @@
 """Requests, publishes and acks of a client take effect in the order in which the client sent them.
 
-A request that needs a reply from a group runs as a script. A script is a generator: it submits a command, yields, and
-gets the reply. While a script waits, all later events of the client wait behind it.
+A request that needs a reply from a group runs as a script, which refuses it by raising AmqpError. While a script
+waits, all later events of the client wait behind it.
 """
 
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Generator
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from node.errors import AmqpError
 from node.session.flow_control.accounting import EVENT_BYTES
+from node.session.pending_requests import Script as Script  # noqa: PLC0414
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
-
-Script = Generator[None, Any, None]
-"""A script submits a command, yields, and gets the value of the reply. To refuse the request, it raises AmqpError."""
 
 Event = TypeVar("Event")
 
