@@ -18,6 +18,8 @@ PYTEST := $(BIN)/python -m pytest -q
 # The tests of one file stay in one process, because they may share a cluster.
 PARALLEL := --numprocesses $(JOBS) --maxprocesses 8 --dist loadfile
 INTEGRATION := integration --ignore integration/kubernetes
+# With this variable, each of the many processes that the tests start would compile all of its sources.
+unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help install lock run test test-long kubernetes bounds check format lint types layers house sim mutants fuzz bench proto proto-check \

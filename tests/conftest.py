@@ -1,5 +1,6 @@
 """Options that all tests share."""
 
+import gc
 import os
 
 import pytest
@@ -14,6 +15,9 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("warren")
+
+# Python looks for cycles after every 700 new objects, and so keeps walking all modules and collected tests.
+gc.set_threshold(50_000)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

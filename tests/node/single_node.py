@@ -53,6 +53,8 @@ class SingleNode:
                 self.disk.submit(turn.number, turn.writes)
                 self.core.persisted(self.disk.sync())
             self.carry_out(turn.outputs)
+            if not (turn.writes or turn.outputs or turn.more or self.core.has_pending_work()):
+                return
 
     def carry_out(self, outputs: list[Output]) -> None:
         """Subclasses with clients override this."""
