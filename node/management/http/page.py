@@ -5,6 +5,7 @@ The files hold only code; the page fetches its data from `/api` with the user's 
 
 import gzip
 from collections.abc import Mapping
+from functools import cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -73,7 +74,9 @@ class Page:
         return web.Response(body=file.content, headers=headers)
 
 
+@cache
 def _read(folder: Path) -> Mapping[str, File]:
+    """Once for each process: compressing costs far more than all the rest of building an application."""
     files: dict[str, File] = {}
     for path in sorted(folder.glob("*")):
         if path.suffix in TYPES:
