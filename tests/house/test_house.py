@@ -3,13 +3,15 @@
 import ast
 import builtins
 import importlib.metadata
-import io
 import keyword
+import os
 import re
-import tokenize
 import tomllib
+from collections import Counter
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 from packaging.requirements import Requirement
@@ -26,18 +28,19 @@ TABLES = ("node/protocols/amqp091/wire/methods.py", "node/broker/metadata/change
 
 # Word: what to say instead.
 BANNED = {
-    r"\bFIX" + r"ME\b": "an issue",
-    r"\bXX" + r"X\b": "an issue",
-    r"\bTO" + r"DO\b": "an issue",
+    r"\bFIXME\b": "an issue",
+    r"\bXXX\b": "an issue",
+    r"\bTODO\b": "an issue",
     r"\bmaster\b(?!-locator| hub)": "leader",  # RabbitMQ has settings of this name, and `ip link` a keyword
     r"\bslave\b": "follower",
     r"\bwhitelist\b": "allowed",
     r"\bblacklist\b": "refused",
-    # What belongs to one machine or one workplace has no place here.
-    r"(?<![\w.$}/-])/wo" + r"rk/": "a path of the repository",
-    r"(?<![\w.-])\.\./sha" + r"red\b": "a path of the repository",
-    r"[\"'\s(=]/tm" + r"p/": "a temporary directory",
+    r"/(?<![\w.$}/-]/)(home|Users|work|tmp)/": "a path of the repository, or a temporary directory",
 }
+STRING_OR_COMMENT = re.compile(
+    "|".join([r"#[^\n]*", *(rf"{quote}(?:[^\\]|\\.)*?{quote}" for quote in ('"' * 3, "'" * 3, '"', "'"))]),
+    re.DOTALL,
+)
 TEXT_SUFFIXES = (
     ".py",
     ".pyx",
@@ -69,7 +72,8 @@ def name(file: Path) -> str:
     return str(file.relative_to(ROOT))
 
 
-def texts() -> Iterator[Path]:
+@cache
+def texts() -> dict[Path, str]:
     skipped = {
         ".git",
         ".venv",
@@ -80,54 +84,98 @@ def texts() -> Iterator[Path]:
         ".ruff_cache",
         ".hypothesis",
     }
-    for file in sorted(ROOT.rglob("*")):
-        inside = file.relative_to(ROOT).parts
-        is_text = file.suffix in TEXT_SUFFIXES or file.name in ("Makefile", "Dockerfile", "run")
-        if is_text and file.is_file() and not skipped & set(inside) and not inside[0].endswith(".egg-info"):
-            yield file
+    found = {}
+    for folder, inner, names in os.walk(ROOT):
+        inner[:] = [each for each in inner if each not in skipped and not each.endswith(".egg-info")]
+        for file in (Path(folder, each) for each in names):
+            if file.suffix in TEXT_SUFFIXES or file.name in ("Makefile", "Dockerfile", "run"):
+                found[file] = file.read_text(errors="replace")
+    return found
+
+
+def statements(parent: ast.AST) -> Iterator[ast.AST]:
+    for field in ("body", "handlers", "orelse", "finalbody", "cases"):
+        for child in getattr(parent, field, ()):
+            yield child
+            yield from statements(child)
+
+
+class Outline(NamedTuple):
+    """What the rules need of a module. Each is parsed once, and the trees of all are too large to keep."""
+
+    docstring: str | None  # None: the module is empty
+    function_lines: dict[str, int]  # by line and name
+    definitions: dict[str, int]  # the line of each; a class with keywords registers itself, and is left out
+    docstring_starts: set[int]
+
+
+@cache
+def outline(file: Path) -> Outline:
+    tree = ast.parse(file.read_text())
+    found = Outline((ast.get_docstring(tree) or "") if tree.body else None, {}, {}, set())
+    for item in statements(tree):
+        if isinstance(item, ast.FunctionDef | ast.AsyncFunctionDef):
+            body = item.body[1:] if ast.get_docstring(item, clean=False) is not None else item.body
+            lines = (item.end_lineno or 0) - (body[0].lineno if body else item.lineno) + 1
+            found.function_lines[f"{item.lineno} {item.name}"] = lines
+        elif isinstance(item, ast.Expr) and isinstance(item.value, ast.Constant):
+            found.docstring_starts.add(item.value.lineno)
+    for item in tree.body:
+        if isinstance(item, ast.FunctionDef | ast.ClassDef) and not getattr(item, "keywords", []):
+            found.definitions[item.name] = item.lineno
+    return found
+
+
+def line_of(match: re.Match[str]) -> int:
+    return match.string.count("\n", 0, match.start()) + 1
 
 
 def test_functions_are_short() -> None:
-    long = []
-    for file in sources(*CODE):
-        for item in ast.walk(ast.parse(file.read_text())):
-            if isinstance(item, ast.FunctionDef | ast.AsyncFunctionDef):
-                body = item.body[1:] if ast.get_docstring(item) is not None else item.body
-                lines = (item.end_lineno or 0) - (body[0].lineno if body else item.lineno) + 1
-                if lines > FUNCTION_LINES_MAX:
-                    long.append(f"{name(file)}:{item.lineno} {item.name}: {lines} lines")
-    assert long == []
+    assert [
+        f"{name(file)}:{function}: {lines} lines"
+        for file in sources(*CODE)
+        for function, lines in outline(file).function_lines.items()
+        if lines > FUNCTION_LINES_MAX
+    ] == []
 
 
 def test_modules_say_what_they_are() -> None:
     """A module opens with a docstring; an empty one needs none."""
-    silent = []
-    for file in sources(*CODE):
-        tree = ast.parse(file.read_text())
-        if tree.body and not ast.get_docstring(tree):
-            silent.append(name(file))
-    assert silent == []
+    assert [name(file) for file in sources(*CODE) if outline(file).docstring == ""] == []
 
 
 def test_first_sentence_ends() -> None:
     """The first paragraph of a module's docstring is a sentence, of any length."""
     wrong = []
     for file in sources(*PRODUCT):
-        docstring = ast.get_docstring(ast.parse(file.read_text())) or ""
-        first = docstring.split("\n\n")[0].strip()
+        first = (outline(file).docstring or "").split("\n\n")[0].strip()
         if first and first[-1] not in ".:;)":
             wrong.append(name(file))
     assert wrong == []
 
 
-def test_words_are_ours() -> None:
-    found = []
-    for file in texts():
-        for number, line in enumerate(file.read_text(errors="replace").splitlines(), 1):
-            for pattern, instead in BANNED.items():
-                if re.search(pattern, line):
-                    found.append(f"{name(file)}:{number}: say {instead}: {line.strip()[:80]}")
-    assert found == []
+@pytest.mark.parametrize("pattern", BANNED)
+def test_words_are_ours(pattern: str) -> None:
+    # A search is far quicker for a pattern that begins with a letter.
+    hint = re.compile(pattern.removeprefix(r"\b"))
+    assert [
+        f"{name(file)}:{line_of(match)}: say {BANNED[pattern]}"
+        for file, text in texts().items()
+        if hint.search(text)
+        for match in re.finditer(pattern, text)
+    ] == []
+
+
+def test_no_path_leads_out_of_the_repository() -> None:
+    """Tests are exempt: they send such paths as input, and use them in temporary directories."""
+    assert [
+        f"{name(file)}:{line_of(match)}: {match[0]}"
+        for file, text in texts().items()
+        if "../" in text and not name(file).startswith(("tests/", "integration/", "examples/"))
+        for match in re.finditer(r"(?<![\w./-])((?:\.\./)+)([\w-]+)", text)
+        if not (folder := (file.parent / match[1]).resolve()).is_relative_to(ROOT)
+        or not any(folder.glob(f"{match[2]}*"))
+    ] == []
 
 
 def test_proto_holds_no_python() -> None:
@@ -168,29 +216,20 @@ def test_asserts_are_on() -> None:
 
 
 def test_every_function_of_the_product_is_used() -> None:
-    """A name that stands nowhere else is dead; tests do not count as use, the simulator and the benchmarks do.
-
-    A class with keywords registers itself, and is found by them.
-    """
-    pattern = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-    uses: dict[str, int] = {}
+    """A name that stands nowhere else is dead; tests do not count as use, the simulator and the benchmarks do."""
     users = [
         *sources(*PRODUCT, "bench"),
         *(ROOT / "node").rglob("*.pyx"),
         *(ROOT / "tests/sim").rglob("*.py"),
+        ROOT / "pyproject.toml",
     ]
-    for file in [*users, ROOT / "pyproject.toml"]:
-        for word in pattern.findall(file.read_text()):
-            uses[word] = uses.get(word, 0) + 1
-    dead = []
-    for file in sources(*PRODUCT):
-        for item in ast.parse(file.read_text()).body:
-            is_looked_for = isinstance(item, ast.FunctionDef | ast.ClassDef) and not getattr(
-                item, "keywords", []
-            )
-            if is_looked_for and uses[item.name] < 2 and name(file) not in TABLES:
-                dead.append(f"{name(file)}:{item.lineno} {item.name}")
-    assert dead == []
+    uses = Counter(re.findall(r"[A-Za-z_]\w*", "\n".join([file.read_text() for file in users])))
+    assert [
+        f"{name(file)}:{line} {defined}"
+        for file in sources(*PRODUCT)
+        for defined, line in outline(file).definitions.items()
+        if uses[defined] < 2 and name(file) not in TABLES
+    ] == []
 
 
 def test_names_in_comments_exist() -> None:
@@ -200,16 +239,13 @@ def test_names_in_comments_exist() -> None:
         words.update(part for file in (ROOT / folder).rglob("*.*") for part in file.name.split("."))
     remarks: list[tuple[str, str]] = []
     for file in sources(*PRODUCT):
-        tree = ast.parse(file.read_text())
-        explained = [node for node in ast.walk(tree) if isinstance(node, ast.Expr)]
-        docstrings = {node.value.lineno for node in explained if isinstance(node.value, ast.Constant)}
-        for token in tokenize.generate_tokens(io.StringIO(file.read_text()).readline):
-            if token.type == tokenize.COMMENT or (
-                token.start[0] in docstrings and token.type == tokenize.STRING
-            ):
-                remarks.append((f"{name(file)}:{token.start[0]}", token.string))
-            else:
-                words.update(re.findall(r"\w+", token.string))
+        text, end = file.read_text(), 0
+        for match in STRING_OR_COMMENT.finditer(text):
+            if match[0].startswith("#") or line_of(match) in outline(file).docstring_starts:
+                remarks.append((f"{name(file)}:{line_of(match)}", match[0]))
+                words.update(re.findall(r"\w+", text[end : match.start()]))
+                end = match.end()
+        words.update(re.findall(r"\w+", text[end:]))
     missing = [
         f"{place}: {quoted}"
         for place, text in remarks
