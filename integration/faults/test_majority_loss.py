@@ -23,7 +23,7 @@ def shell(node: Node, line: str, typed: str = "") -> subprocess.CompletedProcess
     return subprocess.run(
         ["bash", "-euo", "pipefail", "-c", line],
         env={**os.environ, "PATH": tools, "WARREN_URL": f"http://guest:guest@{HOST}:{node.http}"},
-        input=typed, capture_output=True, text=True, timeout=2 * READY_S_MAX, check=False,
+        cwd=node.home, input=typed, capture_output=True, text=True, timeout=2 * READY_S_MAX, check=False,
     )  # fmt: skip
 
 
