@@ -50,6 +50,8 @@ def _options() -> argparse.Namespace:
             parser.error("--publish measures against rabbitmq")
         if options.only:
             parser.error("--publish replaces whole parts: choose them with --part, not with --only")
+        if options.baseline:
+            parser.error("--publish shows one commit: leave out --baseline")
         options.against, options.part = "rabbitmq", options.part or list(PARTS)
     return options
 

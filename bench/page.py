@@ -1,4 +1,4 @@
-"""The generated sections of docs/performance.md, from the published run of each part.
+"""The generated sections of docs/performance.md, from one run of one commit.
 
 python -m bench.page FILE...     publishes saved runs; without a file, it writes the page again
 """
@@ -9,7 +9,6 @@ import statistics
 from pathlib import Path
 
 from bench import report, svg
-from bench.clusters import BASELINE
 from bench.comparison import Results, Series
 from bench.machine import ROOT
 from bench.parts import PARTS
@@ -19,8 +18,9 @@ from bench.tables import markdown, number
 DOCS = ROOT / "docs"
 PAGE = "performance.md"
 CHART = "performance/headlines.svg"
-BEGIN = "<!-- written by `python -m bench --publish --part {}`: begin -->"
+BEGIN = "<!-- bench: {} -->"
 END = "<!-- end -->"
+PROVENANCE = "machine"
 CHARTED = ("one", "small", "16k", "backlog1", "lockstep", "rpc", "celery")
 
 Published = dict[str, Document]
@@ -33,53 +33,51 @@ def load_published() -> Published:
 
 
 def publish(*documents: Document) -> None:
-    """Replace the published runs of these parts. Nothing of an earlier run of a part stays."""
-    published = load_published() | {document["part"]: document for document in documents}
+    published = load_published()
+    for document in documents:
+        published = with_part(published, document)
     write_page(published, DOCS)
     report.save(published, "published")
 
 
+def with_part(published: Published, document: Document) -> Published:
+    """The page shows one commit, so a part of another commit takes the place of all parts."""
+    commit = document["machine"]["commit"]
+    kept = {name: each for name, each in published.items() if each["machine"]["commit"] == commit}
+    return kept | {document["part"]: document}
+
+
 def write_page(published: Published, docs: Path) -> None:
-    """Write the chart, and for each part the text between its `BEGIN` and `END`."""
+    """Write the chart, and the text between each `BEGIN` and `END`."""
     text = (docs / PAGE).read_text()
-    for name in PARTS:
+    sections = {name: _section(name, published.get(name)) for name in PARTS}
+    for name, paragraphs in {PROVENANCE: [_provenance(list(published.values()))], **sections}.items():
         before, begin, rest = text.partition(BEGIN.format(name))
         assert begin, f"{PAGE} has no place for {name}"
-        paragraphs = _section(name, published) if name in published else ["Not measured yet."]
         text = "\n\n".join([before + begin, *paragraphs, END + rest.partition(END)[2]])
     (docs / PAGE).write_text(text)
-    (docs / CHART).write_text(_chart(_all_workloads(published)))
+    (docs / CHART).write_text(_chart(results_of(published["workloads"]) if "workloads" in published else {}))
 
 
-def _section(name: str, published: Published) -> list[str]:
-    document = published[name]
-    if name != "workloads":
-        return [markdown(PARTS[name].table(results_of(document))), _provenance(document)]
-    results = _all_workloads(published)
-    borrowed = (
-        "The workloads that have a goal are from the run above. The others: " if "goals" in published else ""
-    )
+def _section(name: str, document: Document | None) -> list[str]:
+    if document is None:
+        return ["Not measured for this commit."]
+    results, plan = results_of(document), document["plan"]
+    failures = [one.error for brokers in results.values() for one in brokers.values() if one.error]
     paragraphs = [
-        f"![Messages a second]({CHART})",
-        markdown(report.workload_table(results)),
-        borrowed + _provenance(document),
-        "## Where RabbitMQ is ahead",
-        "\n".join(report.rival_leads(results)) or "In none of these workloads.",
+        markdown(PARTS[name].table(results)),
+        ("**A smoke run (`--quick`): do not quote these figures.** " if plan["quick"] else "")
+        + f"Medians of {plan['rounds']} rounds of {plan['seconds']:g} s."
+        + "".join(f" A measurement failed: {error}." for error in failures),
     ]
-    growth = [[row["title"], number(row["figure"])] for rows in document["growth"].values() for row in rows]
-    if growth:
-        paragraphs += ["## Resources", markdown([["Warren", ""], *growth])]
+    if growth := [
+        [row["title"], number(row["figure"])] for rows in document["growth"].values() for row in rows
+    ]:
+        paragraphs.append(markdown([["Warren alone", ""], *growth]))
+    if name == "workloads":
+        leads = "\n".join(report.rival_leads(results)) or "In none of these workloads."
+        paragraphs += ["## Where RabbitMQ is ahead", leads]
     return paragraphs
-
-
-def _all_workloads(published: Published) -> Results:
-    """Of both parts that have workloads, without the baseline. All figures of one workload are from one run."""
-    return {
-        name: {broker: series for broker, series in brokers.items() if broker != BASELINE}
-        for part in ("workloads", "goals")
-        if part in published
-        for name, brokers in results_of(published[part]).items()
-    }
 
 
 def _chart(results: Results) -> str:
@@ -92,24 +90,25 @@ def _chart(results: Results) -> str:
     return svg.bars("messages a second", [workload.title for workload in workloads], rates)
 
 
-def _provenance(document: Document) -> str:
-    machine, plan = document["machine"], document["plan"]
-    all_series = [series for brokers in results_of(document).values() for series in brokers.values()]
-    stolen = [value for one in all_series for value in one.values("stolen_percent")]
-    has_baseline = any(BASELINE in brokers for brokers in document["workloads"].values())
+def _provenance(documents: list[Document]) -> str:
+    # Each part adds the versions of its rivals. The time is that of the first part.
+    machine = {key: value for document in reversed(documents) for key, value in document["machine"].items()}
+    is_dirty = any(document["machine"]["is_dirty"] for document in documents)
+    stolen = [
+        value
+        for document in documents
+        for brokers in results_of(document).values()
+        for series in brokers.values()
+        for value in series.values("stolen_percent")
+    ]
     return (
-        ("**A smoke run (`--quick`): do not quote these figures.** " if plan["quick"] else "")
-        + f"Warren {machine['warren']} (commit {machine['commit']}{', modified' if machine['is_dirty'] else ''}, "
-        + f"Python {machine['python']})"
-        + (f", commit {machine['baseline']} as the baseline" if has_baseline else "")
+        f"Warren {machine['warren']} (commit {machine['commit']}{', modified' if is_dirty else ''}, "
+        f"Python {machine['python']})"
         + (f", Mosquitto {machine['mosquitto']}" if "mosquitto" in machine else "")
         + (f" and RabbitMQ {machine['rabbitmq']}" if "rabbitmq" in machine else "")
         + f", measured {machine['taken']} on one machine: {machine['cores']} cores ({machine['processor']}), "
-        + f"{machine['memory_gib']} GiB, Linux {machine['kernel']}, "
-        + f"load average {machine['load_before']:.1f} at the start"
-        + (f", {statistics.mean(stolen):.1f} % CPU steal" if stolen else "")
-        + f". Medians of {plan['rounds']} rounds of {plan['seconds']:g} s."
-        + "".join(f" A measurement failed: {one.error}." for one in all_series if one.error)
+        + f"{machine['memory_gib']} GiB, Linux {machine['kernel']}"
+        + (f", {statistics.mean(stolen):.1f} % CPU steal." if stolen else ".")
     )
 
 
@@ -120,7 +119,7 @@ def main() -> None:
     for file, document in documents.items():
         if document.get("part") not in PARTS:
             parser.error(f"{file} was not measured with --part")
-        if document["part"] in ("goals", "mqtt", "workloads") and "rabbitmq" not in document["machine"]:
+        if document["part"] in ("mqtt", "workloads") and "rabbitmq" not in document["machine"]:
             parser.error(f"{file} was not measured against RabbitMQ")
     publish(*documents.values())
 

@@ -1,12 +1,11 @@
-"""The parts of docs/performance.md. Each is measured, and published, on its own."""
+"""The parts of docs/performance.md. Each is measured on clusters of its own."""
 
 import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
-from bench import comparison, goals, growth, report, scaling
+from bench import comparison, growth, report, scaling
 from bench.clusters import SCRATCH, Cluster, ClusterError, Remote, Warren
 from bench.comparison import Results
 from bench.counts import measure as counts
@@ -95,23 +94,16 @@ def measure_growth(run: Run, *, include_all: bool) -> Growth:
 
 
 PARTS = {
-    "goals": Part(Plan(5, 1.5, 0.5, only=goals.WORKLOAD_NAMES), measure_workloads, goals.goals_table),
+    "workloads": Part(Plan(3, 2.0, 0.5, only=PUBLISHED), measure_workloads, report.workload_table),
     "counts": Part(
-        Plan(5, 1.5, 0.3),
+        Plan(3, 1.5, 0.3),
         lambda run: {"counts": counts.measure(run.plan, run.baseline)},
         lambda results: counts_table(results["counts"]),
     ),
-    "cost": Part(Plan(5, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
-    "nodes": Part(
-        Plan(5, 3.0, 1.0),
-        lambda run: scaling.measure_nodes(run.plan),
-        partial(scaling.capacity_table, goal=scaling.NODES_GOAL),
-    ),
-    "processes": Part(
-        Plan(5, 3.0, 1.0),
-        lambda run: scaling.measure_processes(run.plan),
-        partial(scaling.capacity_table, goal=scaling.PROCESSES_GOAL),
-    ),
     "mqtt": Part(Plan(3, 1.0, 0.2), measure_mqtt, mqtt_table),
-    "workloads": Part(Plan(3, 3.0, 1.0, only=PUBLISHED), measure_workloads, report.workload_table),
+    "cost": Part(Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
+    "nodes": Part(Plan(3, 3.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table),
+    "processes": Part(
+        Plan(3, 3.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
+    ),
 }

@@ -14,9 +14,8 @@ from functools import partial
 from bench import generator
 from bench.cgroups import cpu_limit
 from bench.clusters import Warren, cpu_s, written_bytes
-from bench.comparison import FILL_S_MAX, Results, Series, in_turns, ratios
+from bench.comparison import FILL_S_MAX, Results, in_turns, ratios
 from bench.generator import Figures, Settings
-from bench.goals import judged
 from bench.tables import Table, with_spread
 from bench.workload import Plan
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
@@ -32,10 +31,7 @@ WAL_FILLS = 1.25
 LOAD: Settings = {"name": "scaling", "queues": QUEUES, "producers": QUEUES, "consumers": QUEUES, "size": SIZE}
 FLAT_BACKLOG: Settings = {"ahead": 1000, "drain": 60}
 """A publisher waits while 1,000 of its messages are not consumed, so no rate is bought with a growing queue."""
-LAYOUTS = {"own": "clients on the node that declared their queue", "random": "clients on random nodes"}
-WRITTEN_GOAL = 1.35
-NODES_GOAL = 2
-PROCESSES_GOAL = 1.7
+LAYOUTS = {"own": "local clients", "random": "clients on random nodes"}
 
 Clusters = dict[str, Warren]
 Round = Callable[[Warren, list[str], Settings], Figures]
@@ -166,34 +162,31 @@ def _sustained(cluster: Warren, hosts: list[str], settings: Settings) -> Figures
 
 
 def cost_table(results: Results) -> Table:
-    table = [["", *results["own"], "ratio", "goal", "result"]]
-    for layout, title in LAYOUTS.items():
-        few, many = results[layout].values()
-        verdict = judged(ratios(many, few, "written"), WRITTEN_GOAL, is_ceiling=True)
-        table += [
-            [f"{title}: bytes written for a published byte", *_both(few, many, "written"), *verdict],
-            ["the same: CPU of all nodes, µs a message", *_both(few, many, "cpu_us"), "", "", ""],
-            ["the same: messages a second", *_both(few, many, "rate"), "", "", ""],
-        ]
+    table = _compared(
+        results,
+        written="bytes written for a published byte",
+        cpu_us="CPU of all nodes, µs a message",
+        rate="messages a second",
+    )
     (nine,) = results["bystander"].values()
     titles = {
         "idle": "CPU of the median node in an idle cluster, % of a core",
         "beside_load": f"the same while one queue carries {BYSTANDER_RATE:,} a second for clients on one node",
     }
-    return table + [[title, "", with_spread(nine, figure), "", "", ""] for figure, title in titles.items()]
+    return table + [[title, "", with_spread(nine, figure), ""] for figure, title in titles.items()]
 
 
-def capacity_table(results: Results, goal: float) -> Table:
-    table = [["", *results["own"], "ratio", "goal", "result"]]
-    for layout, title in LAYOUTS.items():
+def capacity_table(results: Results) -> Table:
+    return _compared(results, rate="messages a second", cap_used="capped CPU in use, %")
+
+
+def _compared(results: Results, **titles: str) -> Table:
+    """For each layout, a row for each figure: of the smaller cluster, of the larger one, and their ratio."""
+    table = [["", *results["own"], "ratio"]]
+    for layout, subject in LAYOUTS.items():
         few, many = results[layout].values()
-        verdict = judged(ratios(many, few, "rate"), goal, is_ceiling=False)
-        table += [
-            [f"{title}: messages a second", *_both(few, many, "rate"), *verdict],
-            ["the same: share of the capped CPU that is used, %", *_both(few, many, "cap_used"), "", "", ""],
-        ]
+        for row, (figure, title) in enumerate(titles.items()):
+            cells = with_spread(few, figure), with_spread(many, figure)
+            ratio = with_spread(ratios(many, few, figure), "ratio")
+            table.append([f"{'the same' if row else subject}: {title}", *cells, ratio])
     return table
-
-
-def _both(few: Series, many: Series, figure: str) -> list[str]:
-    return [with_spread(few, figure), with_spread(many, figure)]

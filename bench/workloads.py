@@ -10,8 +10,12 @@ BOTH = (QUORUM, CLASSIC)
 HOUR_MS = 3_600_000
 """A TTL that never expires in a run: the workload measures the bookkeeping alone."""
 
-PUBLISHED = ("trickle", "steady", "rpc", "backlog1", "1m", "hundred", "fanout", "backlog", "idle")
-"""What the page shows besides the workloads that have a goal; the last two are growth measurements."""
+PUBLISHED = (
+    *("trickle", "across", "steady", "lockstep", "rpc", "sixty", "celery", "backlog1"),
+    *("one", "small", "four", "16k", "1m", "hundred", "fanout", "backlog", "idle"),
+)
+"""What the page shows. The light loads come first, so that no compaction after a heavy one runs beside them. The last
+two are growth measurements."""
 
 
 def _pairs(count: int, size: int, queues: int) -> Settings:

@@ -5,10 +5,6 @@ from bench.comparison import Series
 from bench.counts.measure import IDLE, RATE, TITLES
 from bench.tables import Table, number, with_spread
 
-GOAL = 0.5
-HALVED = ("frames", "wakeups", "system_calls")
-"""The counts that should be at most `GOAL` times those of the baseline."""
-
 
 def counts_table(series: dict[str, Series]) -> Table:
     """`a message` is net of the idle cost; `with idle` is all that happens, divided by the messages."""
@@ -16,7 +12,7 @@ def counts_table(series: dict[str, Series]) -> Table:
     if baseline is None:
         header = ["three nodes together", "a message", "with idle", "an idle second"]
         return [header, *[_row(name, ours) for name in TITLES]]
-    header = ["three nodes together", "a message", "baseline", "ratio", "goal"]
+    header = ["three nodes together", "a message", "baseline", "ratio"]
     header += ["with idle", "baseline", "ratio", "an idle second", "baseline"]
     return [header, *[_compared_row(name, ours, baseline) for name in TITLES]]
 
@@ -36,7 +32,6 @@ def _compared_row(name: str, ours: Series, baseline: Series) -> list[str]:
         TITLES[name],
         *(with_spread(series, name) for series in (ours, baseline)),
         _ratio(ours.median(name), baseline.median(name)),
-        f"≤ {GOAL}" if name in HALVED else "",
         *map(number, gross),
         _ratio(*gross),
         *(number(series.median(IDLE + name)) for series in (ours, baseline)),

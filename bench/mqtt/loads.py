@@ -1,26 +1,22 @@
-"""The loads of the part on MQTT, and their goals."""
+"""The loads of the part on MQTT."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from bench.generator import Settings
-from bench.mqtt.brokers import MOSQUITTO, RABBITMQ
 
 SIZE = 64
 DEVICES = 100_000
 KEEP_ALIVE_S = 60
 RETAINED = 100_000
-DEVICE_KIB_GOAL = 8
-CORE_PERCENT_GOAL = 5
 
 
 @dataclass(slots=True, frozen=True)
 class Load:
-    """`goals`: by rival, the ratio of Warren's `figure` to the rival's. At least that for a rate, else at most."""
+    """Traffic for the generator, and the `figure` by which the brokers are compared."""
 
     name: str
     title: str
     settings: Settings
-    goals: dict[str, float] = field(default_factory=lambda: {RABBITMQ: 1})
     figure: str = "cpu_us"
 
 
@@ -30,13 +26,10 @@ CLEAN = tuple(
     for load in (
         Load(
             f"mqtt-full{qos}",
-            f"QoS {qos}, one to one at full speed: CPU, µs a delivery",
+            f"QoS {qos}, full speed: CPU, µs a delivery",
             {"qos": qos},
-            {RABBITMQ: 1, MOSQUITTO: 2},
         ),
-        Load(
-            f"mqtt-steady{qos}", f"QoS {qos}, one to one at 900 a second: the same", {"qos": qos, "rate": 900}
-        ),
+        Load(f"mqtt-steady{qos}", f"QoS {qos}, 900 a second: the same", {"qos": qos, "rate": 900}),
         Load(
             f"mqtt-fan{qos}",
             f"QoS {qos}, one to 1,000: the same",
@@ -49,7 +42,6 @@ KEPT = tuple(
         f"mqtt-kept{pairs}",
         title,
         {"qos": 1, "kept": 1, "producers": pairs, "consumers": pairs, "window": window},
-        {RABBITMQ: 5},
         "rate",
     )
     for pairs, window, title in (

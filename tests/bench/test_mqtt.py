@@ -20,7 +20,7 @@ CONNACK = b"\x20\x02\x00\x00"
 SUBACK = b"\x90\x03\x00\x01\x00"
 
 
-def test_cpu_is_judged_as_a_ceiling_and_a_rate_as_a_floor() -> None:
+def test_each_load_shows_its_own_figure_for_each_broker() -> None:
     results: Results = {
         "mqtt-full0": {
             name: Series([{"cpu_us": cpu_us}])
@@ -29,9 +29,8 @@ def test_cpu_is_judged_as_a_ceiling_and_a_rate_as_a_floor() -> None:
         "mqtt-kept1": {WARREN: Series([{"rate": 400}]), RABBITMQ: Series([{"rate": 100}])},
     }
     assert [row[1:] for row in mqtt_table(results)[1:]] == [
-        ["12.0", MOSQUITTO, "4.00", "3.00", "≤ 2", "missed"],
-        ["", RABBITMQ, "24.0", "0.50", "≤ 1", "met"],
-        ["400", RABBITMQ, "100", "4.00", "≥ 5", "missed"],
+        ["12.0", "4.00", "24.0"],
+        ["400", "-", "100"],
     ]
 
 
@@ -39,7 +38,7 @@ def test_the_table_says_how_many_devices_there_were() -> None:
     figures: Figures = {"devices": 19_000, "keep_alive_s": 11, "device_kib": 7, "core_percent": 6}
     _, memory, cpu, *_ = mqtt_table({FLEET: {WARREN: Series([{**figures, "joined_s": 1, "pause_ms": 1}])}})
     assert memory[0].startswith("19,000 idle devices with a keep alive of 11 s")
-    assert (memory[-1], cpu[-1]) == ("met", "missed")
+    assert (memory[1], cpu[1]) == ("7.00", "6.00")
 
 
 def _through_a_broker(copies: Callable[[int], int]) -> Figures:

@@ -8,9 +8,8 @@ from pathlib import Path
 import pytest
 
 from bench import machine, page, report, svg, tables
-from bench.clusters import BASELINE, WARREN
+from bench.clusters import WARREN
 from bench.comparison import Results, Series, topology
-from bench.goals import WORKLOAD_NAMES, judged
 from bench.growth import GROWTH, Row
 from bench.workload import CLASSIC, QUORUM, Plan, Workload
 from bench.workloads import PUBLISHED, WORKLOADS
@@ -92,31 +91,13 @@ def test_page_keeps_nothing_of_the_previous_run(docs: Path) -> None:
     assert second.rpartition(page.END)[2] == first.rpartition(page.END)[2] != ""
 
 
-def test_a_workload_with_a_goal_has_the_figures_of_that_run_only(docs: Path) -> None:
-    older = document({"one": {WARREN: series(7777)}, "rpc": {WARREN: series(8888)}}, {})
-    goals = document({"one": {WARREN: series(9999), BASELINE: series(5555), RIVAL: series(1111)}}, {})
-    goals["machine"]["baseline"] = "abc123"
-    page.write_page({"workloads": older, "goals": goals}, docs)
-    text = (docs / page.PAGE).read_text()
-    assert "| 1 KiB | 9,999 | 1,111 | 9.00 | ≥ 5.9 | met | 5,555 | 5.00 |" in text
-    assert "8,888" in text and "7,777" not in text and "commit abc123 as the baseline" in text
+def test_page_shows_the_parts_of_one_commit_only() -> None:
+    def run(part: str, commit: str) -> report.Document:
+        return {"part": part, "machine": {"commit": commit}}
 
-
-@pytest.mark.parametrize(
-    ("measured", "is_ceiling", "verdict"),
-    [
-        ([2.0, 2.0, 2.1], False, "met"),
-        ([1.7, 1.9, 1.95], False, "within the spread"),
-        ([1.5, 1.6, 1.7], False, "missed"),
-        ([1.5, 1.6, 1.7], True, "met"),
-        ([2.5, 2.6, 2.7], True, "missed"),
-        ([], True, "not measured"),
-    ],
-)
-def test_a_goal_is_judged_by_the_median_and_the_spread(
-    measured: list[float], is_ceiling: bool, verdict: str
-) -> None:
-    assert judged(Series([{"ratio": each} for each in measured]), 2, is_ceiling=is_ceiling)[-1] == verdict
+    published = page.with_part({"workloads": run("workloads", "abc")}, run("mqtt", "abc"))
+    assert list(published) == ["workloads", "mqtt"]
+    assert list(page.with_part(published, run("counts", "def"))) == ["counts"]
 
 
 def test_page_shows_the_published_run(docs: Path) -> None:
@@ -143,7 +124,7 @@ def test_each_group_of_bars_has_its_own_scale() -> None:
 def test_workload_names_are_unique_and_the_published_ones_exist() -> None:
     names = [workload.name for workload in WORKLOADS] + list(GROWTH)
     assert len(set(names)) == len(names)
-    assert set(page.CHARTED) <= {*PUBLISHED, *WORKLOAD_NAMES} <= set(names)
+    assert set(page.CHARTED) <= set(PUBLISHED) <= set(names)
 
 
 def test_each_queue_type_has_its_own_topology() -> None:

@@ -27,9 +27,9 @@ def test_random_clients_are_spread_evenly_and_mostly_away_from_their_queues() ->
 
 def test_capacity_is_the_larger_cluster_by_the_smaller() -> None:
     rates = {"3 nodes": Series([{"rate": 100}]), "9 nodes": Series([{"rate": 250}])}
-    header, own, *_ = capacity_table(dict.fromkeys(LAYOUTS, rates), goal=2)
+    header, own, *_ = capacity_table(dict.fromkeys(LAYOUTS, rates))
     assert header[1:3] == ["3 nodes", "9 nodes"]
-    assert own[1:] == ["100", "250", "2.50", "≥ 2", "met"]
+    assert own[1:] == ["100", "250", "2.50"]
 
 
 def test_a_cap_holds_and_its_group_is_removed() -> None:
