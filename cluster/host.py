@@ -52,7 +52,7 @@ from cluster.replication.relay import Relay
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
 from cluster.replication.turn import GroupOutput, Turn
-from cluster.replication.version import FIRST, RELAY
+from cluster.replication.version import FIRST, RELEASE_0_4
 from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 
@@ -312,7 +312,7 @@ class Host:
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         """Submit a command that leaves now, but may wait for a tick at the leader (origin.py)."""
         handle = self.handles.get(group)
-        if handle is None or handle.version < RELAY:
+        if handle is None or handle.version < RELEASE_0_4:
             self.submit(group, parts)
         else:
             handle.stream.submit_background(parts)

@@ -164,7 +164,9 @@ class NodeCore:
 
     def query_queue(self, group: int, uid: int, request_id: int) -> None:
         """Request the state of a queue. A shard's local replica answers after a read barrier, without a log entry."""
-        if group in self.shards or (group in self.relayed and not self.has_version(group, Behaviour.RELAY)):
+        if group in self.shards or (
+            group in self.relayed and not self.has_version(group, Behaviour.RELEASE_0_4)
+        ):
             self._queue_queries[request_id] = (group, uid)
             self.host.barrier(group, request_id)
         else:

@@ -23,10 +23,10 @@ def choose_holders(
 
 
 def _holder(node: int, wanted: tuple[int, ...], handle: Handle, peers: Mapping[int, Peer]) -> int:
-    if handle.version < version.ROSTER:  # a shard that was just added
+    if handle.version < version.RELEASE_0_4:  # a shard that was just added
         return 0
     local = node if isinstance(handle, Group) else 0
-    if handle.id == METADATA_GROUP or handle.version < version.RELAY or (local and node in wanted):
+    if handle.id == METADATA_GROUP or (local and node in wanted):
         return local
 
     def unfitness(voter: int) -> tuple[bool, bool, bool]:

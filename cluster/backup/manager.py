@@ -93,7 +93,7 @@ class BackupManager:
         """Begin to search for a cut. The caller must `end` the backup. Raises BackupFailed."""
         if self.running is not None:
             raise BackupBusy("this node is serving another backup: wait for its end, or use another node")
-        if self._groups[METADATA_GROUP].version < version.ROSTER:
+        if self._groups[METADATA_GROUP].version < version.RELEASE_0_4:
             raise BackupFailed("a backup needs all nodes to have run the newest release: finish the upgrade")
         if self._replicas.is_low_on_disk:
             raise BackupFailed(low_on_disk(HERE))

@@ -96,7 +96,7 @@ class Lifecycle:
         if self._planned == (roster, available, voting) and not is_review_due:
             return roster
         planned = replace(roster, placements=planner.plan(roster, available, voting, self.usage))
-        may_refine = not unfit and self._groups[METADATA_GROUP].version >= version.RELAY
+        may_refine = not unfit and self._groups[METADATA_GROUP].version >= version.RELEASE_0_4
         if may_refine:
             planned = planner.refine(planned, voting, self.usage)
         if planned == roster:
@@ -151,7 +151,7 @@ class Lifecycle:
         return roster_changes.set_state(roster, member.id, State.LEAVING, departure)
 
     def _has_caught_up(self, node: int) -> bool:
-        if node not in self.usage.free and self._groups[METADATA_GROUP].version >= version.RELAY:
+        if node not in self.usage.free and self._groups[METADATA_GROUP].version >= version.RELEASE_0_4:
             return False  # the planner must know its room
         reports = self._detector.reports_health
         return reports(node, Health.LEASED) and not reports(node, Health.RECOVERING)

@@ -83,7 +83,7 @@ class Group:
         self.latencies = Latencies(raft, stream)
         self.gateway: Gateway | None = None  # it has the stream while this replica is mute
         machine.relayed = self.outboxes = Outboxes(outbox_ticks // IDLE_TICKS)
-        self.is_relayed = False  # the shard has reached `version.RELAY`
+        self.is_relayed = False  # the shard has reached `version.RELEASE_0_4`
         self.has_new_status = False  # the relay has to tell the gateways, and clears this
         self._status_index = 0  # once this is applied, the relay sends another status
         self._first_batch = (stream.epoch, stream.next_seq)  # that is formed during the life of this replica
@@ -138,7 +138,9 @@ class Group:
         self._update_outboxes()
 
     def _update_outboxes(self) -> None:
-        self.is_relayed = self.has_new_status = self.id != METADATA_GROUP and self.version >= version.RELAY
+        self.is_relayed = self.has_new_status = (
+            self.id != METADATA_GROUP and self.version >= version.RELEASE_0_4
+        )
         self.outboxes.keep_for(
             [node for node, _ in self.origins.alive() if self._relays_to(node)], self.applied
         )
@@ -286,7 +288,7 @@ class Group:
 
     def propose_roster(self, roster: Roster) -> None:
         """As the leader, propose a newer roster, unless one is in flight. Repeat this until it is applied."""
-        if self._is_roster_settled and self.machine.version >= version.ROSTER:
+        if self._is_roster_settled and self.machine.version >= version.RELEASE_0_4:
             index = self.raft.propose(EntryKind.ROSTER, [roster_register.encode(self.id, roster)])
             if index is not None:
                 self._proposed_roster = (self.raft.term, index)

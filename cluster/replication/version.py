@@ -11,12 +11,12 @@ import struct
 
 FIRST = 2
 """The version of a group whose log names none. A program that does not name its newest version knows this one."""
-UNRELEASED = range(3, 13)
-"""Only development builds wrote these. Version 13 has replaced them, so a program that knows 13 cannot follow them."""
-ROSTER = 16
-"""From this version on the members can change: logs have ROSTER entries, and peers send roster proposals."""
-RELAY = 17
-"""From this version on only the voters of a shard keep a replica, and its leader relays effects to the other nodes."""
+RELEASE_0_4 = 18
+"""From this version on the members can change: logs have ROSTER entries, and peers send roster proposals. Only the
+voters of a shard keep a replica, and its leader relays effects to the other nodes."""
+UNRELEASED = dict.fromkeys(range(3, 13), 13) | dict.fromkeys(range(14, RELEASE_0_4), RELEASE_0_4)
+"""The versions that only development builds wrote, each with the one that has replaced it. No log of a release has
+them, because a leader goes at once to the newest version that all programs know."""
 
 _VERSION = struct.Struct(">I")
 
@@ -58,7 +58,7 @@ def to_follow(group: int, number: int, newest: int) -> int:
 
 def is_dropped(number: int, newest: int) -> bool:
     """Whether a program that knows versions up to `newest` lacks the behaviour of this older one."""
-    return number in UNRELEASED and newest >= UNRELEASED.stop
+    return number in UNRELEASED and newest >= UNRELEASED[number]
 
 
 def incompatibility(newest: int, reached: int) -> str:

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
 
+from cluster.replication.version import UNRELEASED
 from node.backup.errors import BackupError, Damaged
 
 FORMAT = 1
@@ -56,7 +57,7 @@ class Group(_Frozen):
     """One Raft group at the cut, which is at the entry with `index`, `term` and `ts`.
 
     Attributes:
-        version: the behaviour version of the group.
+        version: the behaviour version of the group. The rows of an unreleased one are read by its successor.
         messages: how many it holds. One that is in two queues counts twice.
         rows: its checkpoint.
         live: the indexes of the log entries that hold its messages.
@@ -67,7 +68,7 @@ class Group(_Frozen):
     index: NonNegativeInt
     term: NonNegativeInt
     ts: int
-    version: NonNegativeInt
+    version: Annotated[NonNegativeInt, AfterValidator(lambda number: UNRELEASED.get(number, number))]
     messages: NonNegativeInt
     rows: tuple[Part, ...]
     live: tuple[Part, ...]

@@ -28,7 +28,7 @@ class MemoryReports:
         self._frontend.set_rooms(
             own, [self._rooms.get(node, own) for node in contacts if host.peers[node].is_active]
         )
-        if host.groups[METADATA_GROUP].version >= version.RELAY:
+        if host.groups[METADATA_GROUP].version >= version.RELEASE_0_4:
             for node in contacts:
                 self._postbox.put(node, METADATA_GROUP, NoteKind.MEMORY, list(own))
 

@@ -53,7 +53,7 @@ class UsageReports:
         for shard in self._shards:
             if host.groups[shard].leads:
                 numbers += (shard, usage.load.setdefault(shard, 0), usage.stored[shard])
-        if host.groups[METADATA_GROUP].version >= version.RELAY:
+        if host.groups[METADATA_GROUP].version >= version.RELEASE_0_4:
             for node in host.failure_detector.contacts:
                 self._postbox.put(node, METADATA_GROUP, NoteKind.USAGE, numbers)
 

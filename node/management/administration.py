@@ -224,7 +224,7 @@ class Administration:
         await self.catch_up()  # an old roster may seem to have the change already
         if change(host.roster) == host.roster:
             return host.roster
-        await self.require(Behaviour.ROSTER)
+        await self.require(Behaviour.RELEASE_0_4)
         done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         request = host.membership.requests.submit(change, done.set_result)
         try:

@@ -7,7 +7,6 @@ from functools import partial
 from cluster.host import Host
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Outcome
-from cluster.replication import version
 from cluster.roster import Profile, Roster
 from cluster.transport.network import Network
 from cluster.transport.seeds import ADMISSION_TIMEOUT_S, Answers, Seeds
@@ -122,7 +121,7 @@ def _admit_without_change(host: Host, profile: Profile) -> int:
         if node:
             return node
         raise ChangeRefused(
-            f"the cluster has not reached version {version.ROSTER}: "
+            "the cluster has not reached version 16: "  # as 0.4.0 words it; 16 is a part of 18
             "nodes can join once all its members are up and run this release"
         )
     # A node that has only just started cannot know yet whether the namesake is running.

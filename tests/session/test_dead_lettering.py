@@ -386,7 +386,7 @@ def test_message_with_bcc_is_stored_while_older_nodes_run() -> None:
     broker = Loopback()
     client = _open(broker, {})
     for machine in (broker.metadata, *broker.machines.values()):
-        machine.version = Behaviour.BLOCKS
+        machine.version = Behaviour.RELEASE_0_3
     client.publish("none", b"x", properties=BasicProperties(headers={"BCC": [SOURCE]}))
     assert _got(client, SOURCE).body == b"x"
 

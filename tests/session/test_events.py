@@ -422,7 +422,7 @@ def test_dead_letters_and_unrouted_messages_do_not_pass_for_events(
 )
 def test_commands_do_not_see_the_exchange_while_older_nodes_run(method: m.Method, code: int) -> None:
     audit = Audit()
-    audit.broker.metadata.version = Behaviour.BLOCKS
+    audit.broker.metadata.version = Behaviour.RELEASE_0_3
     audit.listener.send(1, method)
     assert refusal(audit.listener) == code
 

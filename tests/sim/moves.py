@@ -68,7 +68,7 @@ class MovingRun(Run):
         groups = (METADATA_GROUP, target, record.group if record else 0)
         if record is None or not self._is_promising(core, record.group, record.uid):
             return
-        if all(core.has_group(gid) and core.has_version(gid, Behaviour.RELAY) for gid in groups):
+        if all(core.has_group(gid) and core.has_version(gid, Behaviour.RELEASE_0_4) for gid in groups):
             self.world.note(f"n{core.node_id}", "begins to move", record.name, record.group, target)
             core.mover.begin(record.uid, source=record.group, target=target)
             self.world.wake(self.world.nodes[core.node_id])

@@ -362,7 +362,7 @@ def adopt_queue(uid: int, group: int, arguments: bytes) -> Parts:
 
 
 def begin_move(request_id: int, uid: int, *, source: int, target: int) -> Parts:
-    """Begin to move a queue between shards (`Behaviour.RELAY`). Reply: False if the queues of another are moving."""
+    """Begin a queue move (`Behaviour.RELEASE_0_4`). Reply: False if the queues of another shard are moving."""
     return _command(ChangeKind.BEGIN_MOVE, request_id, uid, source, target)
 
 
@@ -377,7 +377,7 @@ def end_move(request_id: int, uid: int, move: int) -> Parts:
 
 
 def join_mqtt(request_id: int, shard_count: int) -> Parts:
-    """The submitting node serves MQTT until its epoch ends (`Behaviour.MQTT`). Reply: the uid of its join.
+    """The submitting node serves MQTT until its epoch ends (`Behaviour.RELEASE_0_4`). Reply: the uid of its join.
 
     The cluster's first join fixes the shard count. A node that has joined already gets the same uid again.
     """

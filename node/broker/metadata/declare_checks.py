@@ -17,10 +17,10 @@ NO_TYPE = "undefined"
 """What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
 _NOT_COMPARED_FROM = {
     "x-queue-type": Behaviour.RELEASE_0_3,
-    "x-consumer-timeout": Behaviour.RABBITMQ_4,
-    "x-consumer-disconnected-timeout": Behaviour.RABBITMQ_4,
-    "x-quorum-target-group-size": Behaviour.RABBITMQ_4,
-    "x-member-placement-tag": Behaviour.RABBITMQ_4,
+    "x-consumer-timeout": Behaviour.RELEASE_0_4,
+    "x-consumer-disconnected-timeout": Behaviour.RELEASE_0_4,
+    "x-quorum-target-group-size": Behaviour.RELEASE_0_4,
+    "x-member-placement-tag": Behaviour.RELEASE_0_4,
 }
 """From these versions on, a redeclaration may differ in the argument. The queue keeps its first value."""
 
@@ -37,7 +37,7 @@ def check_queue_arguments(
     vhost: str, name: str, arguments: Arguments, *, durable: bool, exclusive: bool, version: int = NEWEST
 ) -> None:
     """Raise 406 if an argument of a new queue is not valid. The error names the first such argument."""
-    if version >= Behaviour.RABBITMQ_4 and arguments.get("x-queue-type") == NO_TYPE:
+    if version >= Behaviour.RELEASE_0_4 and arguments.get("x-queue-type") == NO_TYPE:
         arguments = {key: value for key, value in arguments.items() if key != "x-queue-type"}
     subject = describe_queue(vhost, name)
     target = arguments.get("x-dead-letter-exchange", "")
@@ -47,7 +47,7 @@ def check_queue_arguments(
     given = [row for key, row in QUEUE_ARGUMENTS.items() if key in arguments]
     for row in given:
         error = row.check(arguments[row.name], arguments)
-        if version < Behaviour.RABBITMQ_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
+        if version < Behaviour.RELEASE_0_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
             error = error or unsupported_version(1)
         if error is not None:
             raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")

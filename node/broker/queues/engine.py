@@ -91,7 +91,7 @@ class Engine:
                 self.follow_up(self.queues[uid])
         if self.timers.heap and self.timers.heap[0][0] <= now:
             due = list(self.timers.pop_due(now))
-            if version >= Behaviour.RELAY:  # the order of the timers differs between replicas
+            if version >= Behaviour.RELEASE_0_4:  # the order of the timers differs between replicas
                 due.sort(key=lambda queue: queue.uid)
             for queue in due:
                 self._on_timer(queue)
@@ -195,7 +195,7 @@ class Engine:
     def _release_budget(self, queue: Queue) -> int:
         """Return how many delayed runs of a queue this `apply` may make ready."""
         settings = queue.settings
-        if self.version < Behaviour.BLOCKS or not (settings.retries_failed or settings.retries_returned):
+        if self.version < Behaviour.RELEASE_0_4 or not (settings.retries_failed or settings.retries_returned):
             return RELEASED_RUNS_MAX
         return min(RELEASED_RUNS_MAX, RETRIED_RUNS_MAX - sum([len(lane.returned) for lane in queue.in_order]))
 

@@ -218,7 +218,7 @@ class QueueMachine:
         engine = self._engine
         engine.unsaved_runs, self.is_save_due = 0, False
         engine.refcounts.pack()
-        in_blocks = self.version >= Behaviour.BLOCKS
+        in_blocks = self.version >= Behaviour.RELEASE_0_4
         rows: list[Row]
         if full:
             rows, self._saved_overflows = (
@@ -227,11 +227,11 @@ class QueueMachine:
             )
         else:
             rows = engine.dirty.changed_rows(engine.queues, engine.expired, in_blocks=in_blocks)
-        if self.version >= Behaviour.RELAY:
+        if self.version >= Behaviour.RELEASE_0_4:
             rows += overflows.changed_rows(self._saved_overflows, engine.effects.unreported_overflows)
             self._saved_overflows = set(engine.effects.unreported_overflows)
             rows += moves.take_rows(engine.moves, full=full)
-        if self.version >= Behaviour.MQTT:
+        if self.version >= Behaviour.RELEASE_0_4:
             rows += mqtt_rows.take_rows(engine.mqtt, full=full)
         return rows
 
@@ -245,7 +245,7 @@ class QueueMachine:
         (stored, saved_overflows), old = overflows.split(stored), self._engine
         stored, marks = moves.split(stored)
         engine = Engine(
-            old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.BLOCKS)
+            old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.RELEASE_0_4)
         )
         engine.dirty = machine_rows.DirtyQueues(is_started=bool(stored))
         engine.settled, engine.moves = old.settled, marks

@@ -69,7 +69,7 @@ class MoveCoordinator:
         self.moved = self.aborted = 0
 
     def begin(self, uid: int, *, source: int, target: int) -> None:
-        """The metadata and both shards must have reached `Behaviour.RELAY`."""
+        """The metadata and both shards must have reached `Behaviour.RELEASE_0_4`."""
         self._host.submit(METADATA_GROUP, changes.begin_move(0, uid, source=source, target=target))
 
     def step(self) -> None:

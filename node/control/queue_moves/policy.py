@@ -130,7 +130,7 @@ class MovePolicy:
         return (
             host.peers.keys() <= set(host.failure_detector.contacts)
             and not (host.shortage or host.failure_detector.shortages())
-            and all(each.leader and each.version >= Behaviour.RELAY for each in host.handles.values())
+            and all(each.leader and each.version >= Behaviour.RELEASE_0_4 for each in host.handles.values())
         )
 
     def _choose(self, gid: int, counts: Mapping[int, int]) -> dict[int, int]:

@@ -174,7 +174,7 @@ class TopicPermissionSection(Section):
 
 def _version_of(*patterns: str) -> Behaviour:
     """Older nodes do not understand all patterns."""
-    return Behaviour.RABBITMQ_4 if needs_new_syntax(*patterns) else Behaviour.RELEASE_0_3
+    return Behaviour.RELEASE_0_4 if needs_new_syntax(*patterns) else Behaviour.RELEASE_0_3
 
 
 def _hash_error(raw: Entity) -> str:

@@ -136,7 +136,7 @@ class QueueSection(Section):
         """Older nodes refuse two values that RabbitMQ exports."""
         arguments = entity["arguments"]
         is_new = arguments.get(TYPE) == NO_TYPE or arguments.get("x-queue-version") == 1
-        return Behaviour.RABBITMQ_4 if is_new else Behaviour.RELEASE_0_3
+        return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
 
 
 class ExchangeSection(Section):
@@ -268,7 +268,7 @@ class BindingSection(Section):
         """Older nodes have only the standard exchanges."""
         source = entity["source"]
         is_new = source.startswith(RESERVED_PREFIX) and source not in _IN_EVERY_VHOST
-        return Behaviour.RABBITMQ_4 if is_new else Behaviour.RELEASE_0_3
+        return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         vhost, target = entity["vhost"], f"{entity['destination_type']}s"

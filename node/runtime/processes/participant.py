@@ -18,7 +18,7 @@ from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import StartupError
 
 POLL_S = 0.1
-VERSION = Behaviour.RELAY
+VERSION = Behaviour.RELEASE_0_4
 """Further processes join from this version on: an earlier planner would take them for nodes."""
 
 

@@ -213,6 +213,6 @@ def options_for(
     node: "NodeInterface", groups: tuple[int, ...], options: commands.MessageOptions
 ) -> commands.MessageOptions:
     """The options of messages, without what one of their groups does not know yet during an upgrade."""
-    if options.bcc and not all(node.has_version(group, Behaviour.RABBITMQ_4) for group in groups):
+    if options.bcc and not all(node.has_version(group, Behaviour.RELEASE_0_4) for group in groups):
         return options._replace(bcc=b"")
     return options

@@ -87,7 +87,7 @@ def test_declare_takes_valid_and_unknown_arguments() -> None:
 def test_older_behaviour_refuses_what_rabbitmq_4_takes() -> None:
     """Nodes of an older release apply the same entries."""
     driver = MetadataDriver()
-    driver.machine.version = Behaviour.RABBITMQ_4 - 1
+    driver.machine.version = Behaviour.RELEASE_0_3
     assert "unsupported queue version '1'" in driver.error(queue("q", arguments={"x-queue-version": 1}))
     driver.queue("q", arguments={"x-consumer-timeout": 60_000})
     assert "inequivalent arg 'x-consumer-timeout'" in driver.error(queue("q"))

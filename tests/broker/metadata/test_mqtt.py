@@ -100,7 +100,7 @@ def test_a_refused_command_changes_nothing(driver):
     assert driver.error(subscribe("c", "b", session=6, arguments={"x-max-length": -1})).startswith("406")
     with pytest.raises(PreconditionFailed):
         subscribe("c", "a/#/b")
-    driver.machine.version = Behaviour.RELAY
+    driver.machine.version = Behaviour.RELEASE_0_3
     for command in (subscribe("c", "b"), share("$share/g/a"), changes.join_mqtt(1, 1)):
         assert "upgraded" in driver.error(command)
     assert as_rows(driver.machine) == before

@@ -106,7 +106,7 @@ def random_history(seed: int) -> Driver:
         if Q in driver.machine.backfill_pending:
             driver.run(driver.backfill_command(Q, entries_max=3))
         if step == seed * 5 % 40:
-            version = driver.machine.version = Behaviour.BLOCKS
+            version = driver.machine.version = Behaviour.RELEASE_0_4
         if draw.random() < 0.4:
             driver.checkpoint()
             restarted = QueueMachine(1)
@@ -114,7 +114,7 @@ def random_history(seed: int) -> Driver:
             restarted.restore(driver.store.items())
             assert view(restarted) == view(driver.machine) == view(driver.machines[2])
             sections = {key[9] for key in driver.store if key[:1] == b"Q"}
-            assert version == Behaviour.BLOCKS or not sections & BLOCK_SECTIONS
+            assert version == Behaviour.RELEASE_0_4 or not sections & BLOCK_SECTIONS
             if draw.random() < 0.3:
                 driver.machines[1] = restarted
     return driver

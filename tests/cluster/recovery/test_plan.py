@@ -18,7 +18,7 @@ FIVE = Configuration((1, 2, 3, 4, 5))
 
 
 def replica(node: int, *configurations: Configuration, last: int = 10, **fields) -> Replica:
-    whole = Replica(node, 2, last, last, ((last, 2),), configurations or (THREE,), True, version.ROSTER)
+    whole = Replica(node, 2, last, last, ((last, 2),), configurations or (THREE,), True, version.RELEASE_0_4)
     return replace(whole, **fields)
 
 
@@ -106,7 +106,12 @@ def test_second_run_has_the_same_plan_and_spares_a_new_member_of_a_lost_name() -
         ("n3", [replica(1), replica(2)], (), "`warren drain n3`"),
         ("n2 n3", [blank(1)], (), "no surviving node has a copy of the definitions"),
         ("n1 n2 n3", [blank(1)], (), "no node would be left"),
-        ("n2 n3", [replica(1, version=version.ROSTER - 1)], (), "not all of its nodes ever ran this release"),
+        (
+            "n2 n3",
+            [replica(1, version=version.RELEASE_0_4 - 1)],
+            (),
+            "not all of its nodes ever ran this release",
+        ),
     ],
 )
 def test_refusals(lost: str, replicas: list[Replica], contacts: tuple[int, ...], words: str) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.host import Host
-from cluster.replication.version import RELAY
+from cluster.replication.version import RELEASE_0_4
 from tests.cluster.test_host import Cluster
 
 GROUP = 1
@@ -13,7 +13,7 @@ ACK, MESSAGE = 1, 2
 class Scene:
     """A leader and a follower, driven by hand from the moment that the follower has sent a background batch."""
 
-    def __init__(self, version: int = RELAY) -> None:
+    def __init__(self, version: int = RELEASE_0_4) -> None:
         self.cluster = cluster = Cluster(1)
         cluster.world.run(until_ms=cluster.world.now_ms + 5000)
         hosts = sorted(cluster.hosts.values(), key=lambda host: host.groups[GROUP].leads)
@@ -83,4 +83,4 @@ def test_it_is_neither_load_nor_a_sample_of_latency() -> None:
 
 
 def test_an_older_group_gets_an_ordinary_batch() -> None:
-    assert Scene(RELAY - 1).proposed() == 1
+    assert Scene(RELEASE_0_4 - 1).proposed() == 1

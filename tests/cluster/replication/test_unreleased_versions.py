@@ -1,4 +1,4 @@
-"""Versions 3 to 12, which only development builds wrote, are neither followed nor proposed."""
+"""The versions that only development builds wrote are neither followed nor proposed."""
 
 from unittest.mock import Mock
 
@@ -25,7 +25,7 @@ def test_every_other_version_is_followed():
     assert [to_follow(0, number, NEWEST) for number in released] == released
 
 
-@pytest.mark.parametrize(("version", "is_proposed"), [(12, False), (13, True)])
+@pytest.mark.parametrize(("version", "is_proposed"), [(12, False), (13, True), (17, False), (18, True)])
 def test_a_leader_does_not_propose_the_version_of_an_unreleased_peer(version, is_proposed):
     group, peer = Mock(leads=True, version=FIRST, machine=Mock(version=FIRST)), Peer()
     peer.up, peer.version = True, version

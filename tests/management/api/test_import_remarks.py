@@ -187,8 +187,8 @@ def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
     ("wanted", "version"),
     [
         (queue(x_queue_type="classic"), Behaviour.RELEASE_0_3),
-        (queue(x_queue_type="undefined"), Behaviour.RABBITMQ_4),
-        ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RABBITMQ_4),
+        (queue(x_queue_type="undefined"), Behaviour.RELEASE_0_4),
+        ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RELEASE_0_4),
     ],
 )
 def test_a_plan_knows_what_older_nodes_would_misread(api: ApiDriver, wanted: Any, version: Behaviour) -> None:

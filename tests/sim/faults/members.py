@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Change, Outcome
-from cluster.replication.version import ROSTER
+from cluster.replication.version import RELEASE_0_4
 from cluster.roster import Departure, Member, State, member_name, node_name_of
 from cluster.types import Entry, EntryKind
 from tests.sim.faults.budget import VOTERS_MIN
@@ -85,7 +85,7 @@ class MemberFaults:
     def _strike(self) -> None:
         if self._is_stopped:
             return
-        old = [sim.id for sim in self._world.nodes.values() if sim.version < ROSTER]
+        old = [sim.id for sim in self._world.nodes.values() if sim.version < RELEASE_0_4]
         if old:
             self._counts["upgraded"] += 1
             self._faults.crash(self._chance.choice(old))

@@ -19,7 +19,7 @@ from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, PreconditionFailed
 
 OLD_PATTERN_SIZE_MAX: Final = 255
-"""Characters of a pattern before `Behaviour.RABBITMQ_4`."""
+"""Characters of a pattern before `Behaviour.RELEASE_0_4`."""
 
 _TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]])*\]|\(\?[=!]|\)[*+?{]|.", re.DOTALL)
 _NEW_SYNTAX: Final = re.compile(
@@ -39,13 +39,13 @@ def check_pattern(pattern: str) -> None:
 
 def check_sizes(*patterns: str, version: int) -> None:
     """Raise 406 for a pattern that is too long in this version of the behaviour. All replicas agree on this."""
-    size_max = PATTERN_SIZE_MAX if version >= Behaviour.RABBITMQ_4 else OLD_PATTERN_SIZE_MAX
+    size_max = PATTERN_SIZE_MAX if version >= Behaviour.RELEASE_0_4 else OLD_PATTERN_SIZE_MAX
     if any(len(pattern) > size_max for pattern in patterns):
         raise PreconditionFailed(f"permission pattern longer than {size_max} characters")
 
 
 def needs_new_syntax(*patterns: str) -> bool:
-    """Whether a permission must wait for `Behaviour.RABBITMQ_4`, because older nodes would not understand it.
+    """Whether a permission must wait for `Behaviour.RELEASE_0_4`, because older nodes would not understand it.
 
     A policy never has to wait: its DFA is in the log.
     """

@@ -32,7 +32,7 @@ class Moves:
 
     def apply_begin(self, meta: Meta, uid: int, source: int, target: int) -> bool:
         record = self._topology.queue_by_uid(uid)
-        if self._context.version < Behaviour.RELAY or record is None or record.exclusive:
+        if self._context.version < Behaviour.RELEASE_0_4 or record is None or record.exclusive:
             return False
         if self._mqtt.is_session_queue(uid):
             return False  # it must stay with its session
@@ -48,7 +48,12 @@ class Moves:
         """A move that is newer than the last known one was begun by an entry that a recovery has lost."""
         record, last = self._topology.queue_by_uid(uid), self.last(uid)
         is_due = move > last.id or (move == last.id and last.phase is Phase.DRAINING)
-        if self._context.version < Behaviour.RELAY or record is None or record.group != source or not is_due:
+        if (
+            self._context.version < Behaviour.RELEASE_0_4
+            or record is None
+            or record.group != source
+            or not is_due
+        ):
             return False
         self._put(uid, Move(move, source, target, Phase.SWITCHED))
         self._topology.replace_queue(replace(record, group=target))

@@ -108,5 +108,5 @@ class MqttCommands:
         return record
 
     def _check_version(self) -> None:
-        if self._context.version < Behaviour.MQTT:
+        if self._context.version < Behaviour.RELEASE_0_4:
             raise PreconditionFailed("MQTT needs all nodes to be upgraded")

@@ -46,7 +46,7 @@ class TopologyCommands:
 
     def _exchange(self, host: Vhost, name: str) -> ExchangeNode | None:
         """The exchange as commands see it. Older releases have no event exchange."""
-        if name == EVENT_EXCHANGE and self._context.version < Behaviour.RABBITMQ_4:
+        if name == EVENT_EXCHANGE and self._context.version < Behaviour.RELEASE_0_4:
             return None
         return host.exchanges.get(name)
 

@@ -1,4 +1,4 @@
-"""The rows of ready runs, delayed runs and dead letters since version 14: the packed blocks that are in memory.
+"""The rows of ready runs, delayed runs and dead letters since version 18: the packed blocks that are in memory.
 
 Replicas may cut the same runs into different blocks.
 """

@@ -26,7 +26,7 @@ Keys, all big-endian:
     T 4 vhost u64 SHA-256 of the topic       a retained message
     Z origin u16                             the next reply to this node must report rejected messages
 
-Version 14 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
+Version 18 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
 
 If a long queue changes at both ends, only its header and the chunks at the ends are rewritten. Counters, reference
 counts, timers and sessions are not stored: they are derived from the rows.

@@ -1,4 +1,4 @@
-"""The rows of ready runs, delayed runs and dead letters before version 14, with fixed-size records.
+"""The rows of ready runs, delayed runs and dead letters before version 18, with fixed-size records.
 
 In this form equal states give equal rows, however they came about. So `state_bytes` uses it in every version.
 """

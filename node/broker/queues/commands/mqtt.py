@@ -1,4 +1,4 @@
-"""The commands of MQTT sessions and retained messages (`Behaviour.MQTT`).
+"""The commands of MQTT sessions and retained messages (`Behaviour.RELEASE_0_4`).
 
 `vhost` is the uid of a vhost, and `session` that of a session. `connection` is the id that a node has given to its
 client; with the node, it is the owner of the session. A command that names a session changes nothing unless its owner

@@ -43,7 +43,7 @@ class MessageOptions(NamedTuple):
         source_low: all dead letters of that queue with a number below this one are settled.
         source_seq: number of the first message among the dead letters of that queue. The others follow without gaps.
         dedup_ids: x-dedup-id of each message, at most 255 bytes each. Empty if no message has one.
-        bcc: the routing keys of the header BCC, encoded by `pack_keys` (`Behaviour.RABBITMQ_4`). Consumers must not see
+        bcc: the keys of the header BCC, encoded by `pack_keys` (`Behaviour.RELEASE_0_4`). Consumers must not see
             them, so the messages are stored without them. Dead letters are routed by them.
     """
 

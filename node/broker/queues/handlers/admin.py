@@ -22,7 +22,7 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     request_id, uid, config = decode_create_queue(data, body, end)
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
     if uid not in engine.queues and uid not in engine.expired and not engine.moves.has_left(uid):
-        engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.BLOCKS)
+        engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.RELEASE_0_4)
     queue = engine.queues.get(uid)
     if queue is not None:
         # For x-expires, a declaration counts as use.
@@ -126,7 +126,7 @@ def message_op(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> 
 def probe(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     """How a node without a replica learns the counts of a queue."""
     request_id, uid = decode_pair(data, body, end)
-    if engine.version >= Behaviour.RELAY:
+    if engine.version >= Behaviour.RELEASE_0_4:
         engine.effects.reply(meta, request_id, queue_state(engine, uid))
 
 

@@ -20,7 +20,7 @@ Step = Callable[[Engine, int, int, int, bytes], None]
 def handler(step: Step) -> Callable[[Engine, Meta, bytes, int, int], None]:
     def apply(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, uid, move, rest = decode_move(data, body, end)
-        if engine.version >= Behaviour.RELAY:
+        if engine.version >= Behaviour.RELEASE_0_4:
             step(engine, meta.origin, uid, move, rest)
             engine.effects.reply(meta, request_id, engine.moves.get(uid).move)
 

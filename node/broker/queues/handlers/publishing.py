@@ -48,7 +48,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
 
 def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, count, uids, options = decode_enqueue_with(data, body, end)
-    if options.bcc and engine.version < Behaviour.RABBITMQ_4:
+    if options.bcc and engine.version < Behaviour.RELEASE_0_4:
         raise MalformedCommand
     uids = tuple(dict.fromkeys(uids))
     queues = [queue for uid in uids if (queue := engine.queues.get(uid)) is not None]

@@ -239,7 +239,7 @@ def announce(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> No
 
 def _versioned(handler: Handler) -> Handler:
     def apply(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-        if engine.version >= Behaviour.MQTT:
+        if engine.version >= Behaviour.RELEASE_0_4:
             handler(engine, meta, data, body, end)
             engine.mqtt.refresh(meta.ts)
 

@@ -1,7 +1,7 @@
 """A lane: the ready messages of a queue that have the same priority.
 
 Messages that came back from consumers go first, in their old order. Then come the messages that were never delivered.
-Each run has a position. Before version 14, the rows in the store are named by it.
+Each run has a position. Before version 18, the rows in the store are named by it.
 """
 
 from collections import deque

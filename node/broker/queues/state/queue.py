@@ -48,7 +48,7 @@ class Queue:
     uid: int
     config: QueueConfig
     is_in_blocks: bool = False
-    """Its checkpoints have blocks (version 14). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
+    """Its checkpoints have blocks (version 18). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
     settings: Settings = field(init=False)
     skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit

@@ -43,7 +43,7 @@ class Backup(Resource, path="backup", write_tag=ADMINISTRATOR):
         A node serves one backup at a time, and answers a second one with 409.
         """
         base = _base(request.body(BackupBody))
-        await request.require(Behaviour.ROSTER)
+        await request.require(Behaviour.RELEASE_0_4)
         frames = request.node.backups.stream(request.caller.name, base)
         try:
             return ByteStream(await anext(frames), frames, STALLED_MS_MAX / 1000)
@@ -66,7 +66,7 @@ class LastBackup(Resource, path="backup/last", read_tag=Tag.MONITORING, write_ta
         body = request.body(CompletedBody)
         if body.lineage.partition("/")[0] != request.node.backups.cluster_id:
             raise errors.bad_request("this backup is of another cluster")
-        await request.require(Behaviour.ROSTER)
+        await request.require(Behaviour.RELEASE_0_4)
         host = request.node.core.host
         now_ms = max(map(host.log_time, host.groups)) + CLOSE_MS
         time_ms = min(body.time_ms, now_ms)

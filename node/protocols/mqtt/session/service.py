@@ -85,7 +85,7 @@ class MqttService:
 
     def is_ready(self, group: int) -> bool:
         """Whether a group takes MQTT's commands."""
-        return self.node.has_group(group) and self.node.has_version(group, Behaviour.MQTT)
+        return self.node.has_group(group) and self.node.has_version(group, Behaviour.RELEASE_0_4)
 
     def has_joined(self) -> bool:
         """Whether the metadata lists this node as one with MQTT clients. If not, it soon will."""

@@ -164,8 +164,8 @@ def test_only_new_syntax_waits_for_the_upgrade() -> None:
     assert [pattern for pattern in (*new, *old) if needs_new_syntax(pattern)] == new
 
 
-def test_long_pattern_is_applied_from_version_15_on() -> None:
+def test_long_pattern_is_applied_from_release_0_4_on() -> None:
     """Replicas of an older release refuse it, so all do until then."""
-    check_sizes("a" * 256, version=Behaviour.RABBITMQ_4)
+    check_sizes("a" * 256, version=Behaviour.RELEASE_0_4)
     with pytest.raises(PreconditionFailed, match="longer than 255"):
-        check_sizes("a" * 256, version=Behaviour.BLOCKS)
+        check_sizes("a" * 256, version=Behaviour.RELEASE_0_3)

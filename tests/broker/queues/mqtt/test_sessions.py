@@ -186,7 +186,7 @@ def test_sessions_are_listed_by_client_id() -> None:
 
 def test_commands_do_nothing_before_their_version() -> None:
     machine = QueueMachine(1)
-    machine.version = Behaviour.RELAY
+    machine.version = Behaviour.RELEASE_0_3
     assert machine.apply(Meta(1, 1000, 1), open_command(WILL), 0) == []
     assert machine.state_bytes() == QueueMachine(1).state_bytes()
 

@@ -348,7 +348,7 @@ def test_time_of_x_expires_begins_with_the_declaration() -> None:
     assert broker.machines[record.group].leader_tasks().expired == [record.uid]
 
 
-@pytest.mark.parametrize("version", [Behaviour.BLOCKS, Behaviour.RABBITMQ_4])
+@pytest.mark.parametrize("version", [Behaviour.RELEASE_0_3, Behaviour.RELEASE_0_4])
 def test_queue_type_undefined_is_no_type(version: Behaviour) -> None:
     """RabbitMQ exports this value. Older nodes refuse it."""
     broker = Loopback()
@@ -356,4 +356,4 @@ def test_queue_type_undefined_is_no_type(version: Behaviour) -> None:
     client = broker.connect().login().open()
     client.send(1, m.QueueDeclare(queue="q", durable=True, arguments={"x-queue-type": "undefined"}))
     record = broker.metadata.topology.queue("/", "q")
-    assert (record and record.type) == ("classic" if version >= Behaviour.RABBITMQ_4 else None)
+    assert (record and record.type) == ("classic" if version >= Behaviour.RELEASE_0_4 else None)

@@ -87,7 +87,7 @@ async def check_patterns(request: ApiRequest, patterns: Sequence[str]) -> None:
     for pattern in patterns:
         await asyncio.to_thread(check_pattern, pattern)  # caches the automaton for the command
     if needs_new_syntax(*patterns):
-        await request.require(Behaviour.RABBITMQ_4)
+        await request.require(Behaviour.RELEASE_0_4)
 
 
 def user_and_vhost(request: ApiRequest) -> tuple[str, str]:

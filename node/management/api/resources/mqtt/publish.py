@@ -36,7 +36,7 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         """Publish one message. `routed` says whether a subscriber or a queue has matched; it is null at QoS 0."""
         vhost, body = request.vhost, request.body(MqttPublishBody)
         header, payload = _header(body), read_payload(body.payload, body.payload_encoding)
-        await request.require(Behaviour.MQTT)
+        await request.require(Behaviour.RELEASE_0_4)
         async with request.mqtt(vhost) as client:
             return {"routed": await client.publish(header, payload)}
 

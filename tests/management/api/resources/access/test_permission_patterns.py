@@ -28,7 +28,7 @@ def test_new_syntax_is_refused_during_an_upgrade(path: str, monkeypatch: pytest.
     """Patterns that older nodes understand are taken meanwhile."""
 
     async def require(version: Behaviour) -> None:
-        if version > Behaviour.BLOCKS:
+        if version > Behaviour.RELEASE_0_3:
             raise PreconditionFailed("a node runs an older release")
 
     api = ApiDriver()
