@@ -305,10 +305,6 @@ class Raft:
         """Send entries to all members if a commit is late (lazy_followers.py). Returns whether to call again soon."""
         return leader.broadcast_if_stalled(self)
 
-    def report_unreachable(self, peer: int) -> None:
-        """Messages to the peer were lost, but its process may live."""
-        leader.unreachable(self, peer)
-
     def report_snapshot(self, peer: int, *, ok: bool) -> None:
         """The snapshot for a peer in `Ready.snapshots_wanted` was sent (`ok`), or could not be sent."""
         leader.snapshot_reported(self, peer, ok=ok)

@@ -509,14 +509,6 @@ def peer_lost(raft: "Raft", peer: int) -> None:
         lead.transferee = 0
 
 
-def unreachable(raft: "Raft", peer: int) -> None:
-    lead = raft.leadership
-    progress = lead.progress.get(peer) if lead is not None else None
-    if lead is not None and progress is not None and progress.flow is ProgressState.REPLICATE:
-        progress.become_probe(paused=True)
-        lead.wants_broadcast = True
-
-
 def snapshot_reported(raft: "Raft", peer: int, *, ok: bool) -> None:
     """The snapshot was sent, or could not be. Go on when the peer answers, or after a heartbeat."""
     lead = raft.leadership

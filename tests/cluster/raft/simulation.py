@@ -7,7 +7,9 @@ Everything follows from the seed. Each event is one call into one core; all inva
 import random
 from collections.abc import Callable
 
+from cluster.raft.core import Raft
 from cluster.raft.membership import Operation
+from cluster.raft.progress import ProgressState
 from cluster.raft.rpc import InstallSnapshot, RaftMessage
 from tests.cluster.raft.disk import Image
 from tests.cluster.raft.invariants import Invariants
@@ -292,6 +294,14 @@ class Simulation:
     def _lose_peer(self, member: Member) -> None:
         peer = self.rng.randint(1, NODES)
         if peer != member.id:
-            report = self.rng.choice([member.raft.peer_lost, member.raft.report_unreachable])
-            report(peer)
+            report = self.rng.choice([Raft.peer_lost, _probe_again])
+            report(member.raft, peer)
             self._after(member)
+
+
+def _probe_again(raft: Raft, peer: int) -> None:
+    """A leader forgets what is in flight to a peer that it still takes for active."""
+    progress = raft.progress.get(peer)
+    if progress is not None and progress.flow is ProgressState.REPLICATE:
+        progress.become_probe(paused=True)
+        raft.leadership.wants_broadcast = True

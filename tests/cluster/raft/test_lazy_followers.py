@@ -138,7 +138,7 @@ def test_lazy_follower_stands_in_for_one_whose_link_breaks() -> None:
     group[1].propose(b"y")
     group.settle()
     assert group[1].raft.commit < group[1].raft.last_index
-    group[1].raft.report_unreachable(asked)
+    group[1].raft.peer_lost(asked)
     group.settle()
     assert has_newest(group) == [1, lazy]
     assert group[1].raft.commit == group[1].raft.last_index
@@ -242,7 +242,7 @@ def test_member_from_behind_gets_little_at_once_where_the_others_do_without_it(i
         leader.propose(piece)
         group.settle()
     assert group[3].raft.last_index < leader.raft.last_index - 10
-    leader.raft.report_unreachable(3)
+    leader.raft.peer_lost(3)
     if is_needed:
         leader.raft.peer_lost(2)
         group.isolate(2)

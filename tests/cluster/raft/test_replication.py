@@ -264,7 +264,7 @@ def test_probe_sends_one_message_until_it_is_answered() -> None:
     """In PROBE one append is in flight; a heartbeat's answer allows the next."""
     group = Network(3)
     leader = group.elect(1)
-    leader.raft.report_unreachable(2)
+    leader.raft.peer_lost(2)
     leader.raft.step(HeartbeatReply(2, 1, 1))
     for _ in range(3):
         leader.propose(b"x")
