@@ -1,11 +1,12 @@
 """Consuming: deliveries, acknowledgements, windows, slow sockets and the end of consumers."""
 
+from collections.abc import Sequence
 from typing import Any
 
 import pytest
 
+from node.broker.effects import Cancelled, Deliver, Rewound
 from node.broker.metadata import changes
-from node.broker.queues import commands
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -348,11 +349,31 @@ def test_vhost_that_is_deleted_takes_its_connections_with_it() -> None:
 
 
 def test_unknown_consumer_effects_are_dropped() -> None:
-    """A delivery may cross with the end of its channel."""
+    """A delivery may cross with the end of its consumer. It must reach no other one."""
     broker = Loopback()
-    ready(broker)
-    broker.submit(1, commands.detach(0, 77))
+    client = ready(broker)
+    effects: list[tuple[int, object]] = []
+    dispatch = broker._dispatch_effects
+
+    def record(group: int, made: Sequence[object]) -> None:
+        effects.extend([(group, effect) for effect in made])
+        dispatch(group, made)
+
+    broker._dispatch_effects = record
+    client.call(m.BasicConsume(queue="q", consumer_tag="old"), m.BasicConsumeOk)
+    client.publish("q", b"1")
+    assert _tags_and_bodies(client) == [(1, b"1", False)]
+    ((group, delivery),) = [each for each in effects if isinstance(each[1], Deliver)]
+    client.call(m.ChannelClose(), m.ChannelCloseOk)
+    client.open()
+    client.send(1, m.BasicConsume(queue="q", consumer_tag="new"))
+    assert [item.body for item in client.take()][1:] == [b"1"]
+
+    broker.frontend.on_effects(group, [delivery, Cancelled(delivery.consumer), Rewound(delivery.consumer)])
     broker.run()
+    assert (client.take(), broker.faults) == ([], [])
+    client.publish("q", b"2")
+    assert _tags_and_bodies(client) == [(2, b"2", False)]
 
 
 def test_an_ack_is_urgent_once_half_of_the_window_is_taken() -> None:
