@@ -15,6 +15,7 @@ from node.broker.metadata.events import events_of
 from node.broker.queues import commands
 from node.message.records import pack_record
 from node.session.interfaces import EventsDropped
+from node.session.pending_requests import NoReply, Runner, Script
 from node.session.publishing.route_cache import PlanCache
 
 if TYPE_CHECKING:
@@ -70,28 +71,6 @@ class _Change(NamedTuple):
     actor: str
     time_ms: int
     row_count: int
-
-
-class _InFlight:
-    """Waits until a group has an event."""
-
-    __slots__ = ("_publisher", "_size_bytes")
-    session = None
-
-    def __init__(self, publisher: "EventPublisher", size_bytes: int) -> None:
-        self._publisher = publisher
-        self._size_bytes = size_bytes
-        publisher.in_flight_bytes += size_bytes
-
-    def answered(self, _value: object) -> None:
-        self._publisher.in_flight_bytes -= self._size_bytes
-
-    def expired(self) -> None:
-        raise AssertionError  # there is no deadline
-
-    def abandoned(self) -> None:
-        self._publisher.in_flight_bytes -= self._size_bytes
-        self._publisher.dropped += 1
 
 
 class EventPublisher:
@@ -153,8 +132,16 @@ class EventPublisher:
         self._plans.known(node.metadata.routes_version)
         plan = self._plans.to(queues)
         for group, targets in zip(plan.groups, plan.targets, strict=True):
-            request_id = self._requests.issue(_InFlight(self, len(packed)), group, has_deadline=False)
-            node.submit(group, commands.enqueue(request_id, targets, 1, (packed,)))
+            self._requests.run(self._enqueue, group, targets, packed)
+
+    def _enqueue(self, runner: Runner, group: int, targets: bytes, packed: bytes) -> Script:
+        self.in_flight_bytes += len(packed)
+        self._node.submit(group, commands.enqueue(runner.request(group), targets, 1, (packed,)))
+        try:
+            yield
+        except NoReply:
+            self.dropped += 1
+        self.in_flight_bytes -= len(packed)
 
     def on_rows_changed(self, changed: "RowsChanged") -> None:
         """Publish the events of a command, as far as the bounds allow now. Its request must still be open."""
@@ -225,6 +212,6 @@ class EventPublisher:
 
 
 def _actor(waiter: "Waiter | None") -> str:
-    if isinstance(waiter, OnBehalf):
+    if isinstance(waiter, OnBehalf) or (isinstance(waiter, Runner) and waiter.session is None):
         return waiter.user
     return INTERNAL_USER if waiter is None or waiter.session is None else waiter.session.user

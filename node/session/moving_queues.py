@@ -5,12 +5,15 @@ queue drains. Invariant: from `stop_publishing` to the end of the move, this nod
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from node.broker.metadata.records import Move, Phase
 from node.broker.queues import commands
 from node.broker.queues.commands import moving
+from node.session.pending_requests import NoReply, Runner, Script
 
 if TYPE_CHECKING:
     from node.session.delivery.consumer import ClientConsumer, Consumers
@@ -32,26 +35,13 @@ class Progress(Enum):
     CLAIMED = auto()
 
 
+@dataclass(slots=True)
 class _Hold:
-    """One move, and the waiter for its command in flight. A command that is lost with its epoch is repeated."""
+    """This node's part in one move. `is_waiting`: for the reply to a command."""
 
-    __slots__ = ("awaited", "move", "progress")
-    session = None
-
-    def __init__(self, move: Move) -> None:
-        self.move = move
-        self.progress = Progress.NOTHING
-        self.awaited: Progress | None = None
-
-    def answered(self, _value: object) -> None:
-        assert self.awaited is not None
-        self.progress, self.awaited = self.awaited, None
-
-    def expired(self) -> None:
-        raise AssertionError  # there is no deadline
-
-    def abandoned(self) -> None:
-        self.awaited = None
+    move: Move
+    progress: Progress = Progress.NOTHING
+    is_waiting: bool = False
 
 
 class MovingQueues:
@@ -107,10 +97,10 @@ class MovingQueues:
         is_ended = last.id != move.id or last.phase is Phase.ENDED
         if hold.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
             return is_ended
-        if hold.awaited is not None or not (node.has_group(move.source) and node.has_group(move.target)):
+        if hold.is_waiting or not (node.has_group(move.source) and node.has_group(move.target)):
             return False
         if hold.progress is not Progress.FLUSHED:
-            self._submit(hold, Progress.FLUSHED, move.source, commands.sync_point)
+            self._requests.run(self._reach, hold, Progress.FLUSHED, move.source, commands.sync_point)
         elif record is not None:
             self._claim(uid, hold, record.group)
         else:  # a sealed queue has been deleted, and no shard may know its consumers
@@ -122,7 +112,7 @@ class MovingQueues:
 
     def _stop_publishing(self, uid: int, hold: _Hold) -> None:
         node, move = self._node, hold.move
-        if hold.progress is not Progress.NOTHING or hold.awaited is not None:
+        if hold.progress is not Progress.NOTHING or hold.is_waiting:
             return
         if any(uid in bundle.plan.uids for bundles in self.transactions.values() for bundle in bundles):
             return
@@ -130,7 +120,8 @@ class MovingQueues:
             for consumer in self._consumers_of(uid):
                 assert consumer.writer is not None
                 consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
-            self._submit(
+            self._requests.run(
+                self._reach,
                 hold,
                 Progress.STOPPED,
                 move.source,
@@ -139,7 +130,8 @@ class MovingQueues:
 
     def _claim(self, uid: int, hold: _Hold, group: int) -> None:
         windows = [(consumer.id, consumer.move_to(group)) for consumer in self._consumers_of(uid)]
-        self._submit(
+        self._requests.run(
+            self._reach,
             hold,
             Progress.CLAIMED,
             group,
@@ -151,9 +143,19 @@ class MovingQueues:
             each for each in self._consumers.by_id.values() if each.uid == uid and each.writer is not None
         ]
 
-    def _submit(
-        self, hold: _Hold, goal: Progress, group: int, command: Callable[[int], commands.Parts]
-    ) -> None:
-        hold.awaited = goal
+    def _reach(
+        self,
+        runner: Runner,
+        hold: _Hold,
+        goal: Progress,
+        group: int,
+        command: Callable[[int], commands.Parts],
+    ) -> Script:
+        """If the command is lost with its epoch, a later step repeats it."""
+        hold.is_waiting = True
         self._consumers.submit_settlements(group)
-        self._node.submit(group, command(self._requests.issue(hold, group, has_deadline=False)))
+        self._node.submit(group, command(runner.request(group)))
+        with suppress(NoReply):
+            yield
+            hold.progress = goal
+        hold.is_waiting = False

@@ -73,7 +73,7 @@ class Runner:
         user: whom events name as the actor of its commands, if it has no session.
     """
 
-    __slots__ = ("_requests", "_script", "session", "user")
+    __slots__ = ("_requests", "script", "session", "user")
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class Runner:
         user: str,
     ) -> None:
         self._requests = requests
-        self._script = script(self, *args)
+        self.script = script(self, *args)
         self.session = session
         self.user = user
 
@@ -94,17 +94,17 @@ class Runner:
 
     def answered(self, value: object) -> None:
         try:  # noqa: SIM105 - `suppress` costs three calls
-            self._script.send(value)
+            self.script.send(value)
         except StopIteration:
             pass
 
     def expired(self) -> None:
         with suppress(StopIteration, NoReply):
-            self._script.throw(NoReply(is_expired=True))
+            self.script.throw(NoReply(is_expired=True))
 
     def abandoned(self) -> None:
         with suppress(StopIteration, NoReply):
-            self._script.throw(NoReply(is_expired=False))
+            self.script.throw(NoReply(is_expired=False))
 
 
 class PendingRequests:
@@ -130,7 +130,7 @@ class PendingRequests:
         user: str = INTERNAL_USER,
     ) -> None:
         """Start a script, which runs until it needs a reply. `session` is closed if a group never gives one."""
-        Runner(self, script, args, session, user).answered(None)
+        next(Runner(self, script, args, session, user).script, None)
 
     def issue(self, waiter: Waiter, group: int, *, has_deadline: bool) -> int:
         """Open a request to `group`, and return its id."""

@@ -1,6 +1,7 @@
 """Planted bugs in MQTT. Each counts only if the check that it is planted for finds it."""
 
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -21,6 +22,7 @@ from node.protocols.mqtt.session.session import MqttSession
 from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.pending_requests import PendingRequests
 from tests.sim.mutants.members import found_as
 
 Patch = pytest.MonkeyPatch
@@ -46,13 +48,17 @@ def pubrec_comes_before_the_number_is_committed(patch: Patch) -> None:
     patch.setattr(Publishing, "publish", publish_without_waiting)
 
 
+def _run_without_waiting(_requests, script, *args, **_owner):
+    list(script(SimpleNamespace(request=lambda _group: 0), *args))
+
+
 @found_as(MISSED)
 def pubcomp_comes_before_the_number_is_forgotten(patch: Patch) -> None:
     release = Publishing.release
 
     def release_early(self, packet_ids):
         with pytest.MonkeyPatch.context() as inner:
-            inner.setattr(MqttSession, "request_home", lambda _session, then: then() or 0)
+            inner.setattr(PendingRequests, "run", _run_without_waiting)
             release(self, packet_ids)
 
     patch.setattr(Publishing, "release", release_early)
@@ -65,7 +71,7 @@ def pubrel_comes_before_the_commit(patch: Patch) -> None:
     def acknowledged_early(self, acks):
         with pytest.MonkeyPatch.context() as inner:
             if acks.kind is PacketType.PUBREC:
-                inner.setattr(MqttSession, "request_home", lambda _session, then: then() or 0)
+                inner.setattr(PendingRequests, "run", _run_without_waiting)
             acknowledged(self, acks)
 
     patch.setattr(Outbound, "acknowledged", acknowledged_early)

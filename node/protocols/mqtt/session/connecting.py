@@ -24,7 +24,7 @@ from node.protocols.mqtt.session.stats import protocol_of
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events
 from node.session.flow_control import charges
-from node.session.pending_requests import Callback
+from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
     from collections.abc import Generator
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 
     from node.protocols.mqtt.connection.events import Connect, Will
     from node.protocols.mqtt.session.session import MqttSession
-    from node.session.sequencer import Script
 
 ASSIGNED_ID_BYTES: Final = 12
 NOT_UPGRADED: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
@@ -55,7 +54,7 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
         yield from session.admit(charges.RETAINED.times(1, size_bytes))
     charge = charges.SESSION if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SESSION
     yield from session.admit(charge.times(1, size_bytes))
-    _open_session(session, vhost, packet)
+    session.requests.run(_open_session, session, vhost, packet, 0, session=session)
     opened = yield
     if opened is Rejection.OTHER_USER:
         opened = yield from _replace_session(session, vhost, packet)
@@ -134,26 +133,18 @@ def _replace_session(session: "MqttSession", vhost: str, packet: "Connect") -> "
     old = next((each for each in found if each.user != session.user), None)
     if old is not None and not may_replace(session, vhost, old, clean_start=packet.clean_start):
         return Rejection.OTHER_USER
-    _open_session(session, vhost, packet, old.session if old is not None else 0)
+    session.requests.run(_open_session, session, vhost, packet, old.session if old else 0, session=session)
     return (yield)
 
 
-def _open_session(session: "MqttSession", vhost: str, packet: "Connect", replaces: int = 0) -> None:
-    """The reply has a waiter of its own: if the client is gone by then, its session must still be closed."""
-
-    def answered(value: object) -> None:
-        if isinstance(value, SessionOpened):
-            session.uid, session.generation = value.session, value.generation
-            session.service.sessions[session.id] = session
-        if session.ended:
-            end_connection(session, 0)
-        else:
-            session.script.answered(value)
-
+def _open_session(
+    runner: Runner, session: "MqttSession", vhost: str, packet: "Connect", replaces: int
+) -> Script:
+    """A script of its own, which resumes the client's: if the client is gone by then, its session must still close."""
     will, session.has_will = packet.will, True
     stored_user = session.user if session.grant is None else None
     command = mqtt_commands.open_session(
-        session.requests.issue(Callback(answered, session), session.home, has_deadline=False),
+        runner.request(session.home),
         session.id,
         session.node.metadata.vhosts.uid_of(vhost),
         session.client_id,
@@ -165,6 +156,14 @@ def _open_session(session: "MqttSession", vhost: str, packet: "Connect", replace
         replaces=replaces if session.node.has_version(session.home, Behaviour.RELEASE_0_5) else 0,
     )
     session.node.submit(session.home, command)
+    reply = yield
+    if isinstance(reply, SessionOpened):
+        session.uid, session.generation = reply.session, reply.generation
+        session.service.sessions[session.id] = session
+    if session.ended:
+        end_connection(session, 0)
+    else:
+        session.script.answered(reply)
 
 
 def _enter(session: "MqttSession", vhost: str) -> None:

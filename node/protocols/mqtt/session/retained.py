@@ -13,6 +13,7 @@ from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.commands.pages import decode_retained_page
 from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
+from node.session.pending_requests import NoReply, Runner, Script
 
 if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import Subscription
@@ -52,56 +53,35 @@ def store_command(
     )
 
 
-class _Read:
-    """Waits for a page, and passes it on."""
-
-    __slots__ = ("_reads", "command", "request_id", "session", "shard")
-
-    def __init__(
-        self, reads: "RetainedReads", request_id: int, shard: int, command: Callable[[int], Parts]
-    ) -> None:
-        self._reads = reads
-        self.request_id = request_id
-        self.shard = shard
-        self.command = command
-        self.session = None
-
-    def answered(self, value: object) -> None:
-        self._reads.finish(self, value)
-
-    def expired(self) -> None:
-        raise AssertionError  # there is no deadline
-
-    def abandoned(self) -> None:
-        """The request that it stands for is to the same shard, and is abandoned with it."""
-        self._reads.finish(self, None)
-
-
 class RetainedReads:
     """Lets the reads of a node take turns, when very many clients subscribe at once."""
 
     def __init__(self, context: "SessionContext") -> None:
         self._context = context
-        self._waiting: deque[_Read] = deque()
+        self._waiting: deque[tuple[int, int, Callable[[int], Parts]]] = deque()
         self._in_flight = 0
 
     def submit(self, request_id: int, shard: int, command: Callable[[int], Parts]) -> None:
-        self._waiting.append(_Read(self, request_id, shard, command))
-        self._submit_next()
-
-    def finish(self, read: _Read, page: object) -> None:
-        self._in_flight -= 1
-        self._context.requests.answer(read.request_id, page)
+        self._waiting.append((request_id, shard, command))
         self._submit_next()
 
     def _submit_next(self) -> None:
         requests = self._context.requests
         while self._waiting and self._in_flight < READS_MAX:
-            read = self._waiting.popleft()
-            if requests.waiter(read.request_id) is not None:
-                self._in_flight += 1
-                request_id = requests.issue(read, read.shard, has_deadline=False)
-                self._context.node.submit(read.shard, read.command(request_id))
+            request_id, shard, command = self._waiting.popleft()
+            if requests.waiter(request_id) is not None:
+                requests.run(self._read, request_id, shard, command)
+
+    def _read(self, runner: Runner, request_id: int, shard: int, command: Callable[[int], Parts]) -> Script:
+        self._in_flight += 1
+        self._context.node.submit(shard, command(runner.request(shard)))
+        try:
+            page = yield
+        except NoReply:
+            page = None  # nobody gets it: `request_id` was open in the same shard
+        self._in_flight -= 1
+        self._context.requests.answer(request_id, page)
+        self._submit_next()
 
 
 class Replay:

@@ -38,7 +38,6 @@ from node.session.client import ClientSession
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.interfaces import Fault, LoginRefused, RequestRefused
-from node.session.pending_requests import Callback
 from node.session.sequencer import Script, Sequencer
 
 if TYPE_CHECKING:
@@ -229,9 +228,9 @@ class MqttSession(ClientSession):
         except Refusal as refusal:
             self.leave(refusal)
         if outbound.credit > credit:
-            self._flush()
+            self.flush()
 
-    def _flush(self) -> None:
+    def flush(self) -> None:
         if self._subscriptions is not None:
             self._subscriptions.flush()
 
@@ -297,18 +296,12 @@ class MqttSession(ClientSession):
         if refusal := (yield from self.context.memory.admit(self.script, charge)):
             raise Refusal(Reason.SERVER_BUSY, refusal)
 
-    def request_home(self, then: Callable[[], None]) -> int:
-        """Open a request to the home shard beside the scripts. `then` runs if this is still the session's owner."""
-
-        def answered(value: object) -> None:
-            if value is Rejection.TAKEN_OVER:
-                self.leave(taken_over())
-            elif not self.ended:
-                then()
-                self._flush()
-                self.touch()
-
-        return self.requests.issue(Callback(answered, self), self.home, has_deadline=False)
+    def is_still_owner(self, reply: object) -> bool:
+        """Whether the connection goes on after this reply of the home shard. It leaves if another has its session."""
+        if reply is Rejection.TAKEN_OVER:
+            self.leave(taken_over())
+            return False
+        return not self.ended
 
     def stall(self, waiting: "Flushable") -> None:
         """Flush again when the client has read its output, or in the next turn if only this one's budget is spent."""

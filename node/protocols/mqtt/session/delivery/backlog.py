@@ -11,7 +11,7 @@ from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.pending_requests import Callback
+from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import Subscription
@@ -81,7 +81,8 @@ class Backlog:
                 if not self._may_write():
                     session.stall(self)
                     return False
-                self._read_page(item)
+                if not item.is_waiting:
+                    session.requests.run(self._read_page, item, session=session)
                 break
             is_expired = item.header.is_expired(session.service.node.cluster_ms())
             if is_expired or not self._outbound.readable.allows(item.header.topic):
@@ -119,24 +120,19 @@ class Backlog:
         outbound.write(header, payloads, outbound.new_ids(count) if has_ids else (), options)
         return True
 
-    def _read_page(self, replay: Replay) -> None:
-        if replay.is_waiting:
-            return
+    def _read_page(self, runner: Runner, replay: Replay) -> Script:
         replay.is_waiting = True
-        session = self.session
-
-        def received(page: object) -> None:
-            replay.is_waiting = False
-            if not session.ended:
-                self._prepend([
-                    _Waiting(header, payloads, size_of(header, payloads), options)
-                    for header, payloads, options in replay.take(page)
-                ])  # fmt: skip
-                self.flush()
-                if self._is_crowded() and self._is_full():
-                    self._give_up()
-
-        replay.request(session.requests.issue(Callback(received, session), replay.shard, has_deadline=False))
+        replay.request(runner.request(replay.shard))
+        page = yield
+        replay.is_waiting = False
+        if not self.session.ended:
+            self._prepend([
+                _Waiting(header, payloads, size_of(header, payloads), options)
+                for header, payloads, options in replay.take(page)
+            ])  # fmt: skip
+            self.flush()
+            if self._is_crowded() and self._is_full():
+                self._give_up()
 
     def _is_crowded(self) -> bool:
         service = self.session.service

@@ -7,7 +7,6 @@ message again whose id the client has forgotten.
 
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
-from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from node.broker.queues import commands
@@ -17,6 +16,7 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access_control import ReadableTopics
+from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import Subscription
@@ -181,9 +181,18 @@ class Outbound:
         consumer = self.held[packet_ids[0]][0]  # only the session's own queue delivers at QoS 2
         deliveries = [(self.held.pop(packet_id)[1], packet_id) for packet_id in packet_ids]
         consumer.settled(len(deliveries), is_returned=False)
-        request_id = session.request_home(partial(self._release, packet_ids))
-        command = mqtt_commands.release_qos2(request_id, session.id, session.uid, consumer.id, deliveries)
+        session.requests.run(self._commit_release, consumer.id, deliveries, packet_ids, session=session)
+
+    def _commit_release(
+        self, runner: Runner, consumer_id: int, deliveries: list[tuple[int, int]], packet_ids: list[int]
+    ) -> Script:
+        session = self.session
+        request_id = runner.request(session.home)
+        command = mqtt_commands.release_qos2(request_id, session.id, session.uid, consumer_id, deliveries)
         session.node.submit(session.home, command)
+        if session.is_still_owner((yield)):
+            self._release(packet_ids)
+            session.touch()
 
     def _release(self, packet_ids: list[int]) -> None:
         self.stages.update(dict.fromkeys(packet_ids, Stage.PUBCOMP))
@@ -196,6 +205,13 @@ class Outbound:
             self._complete(packet_ids)
             return
         self.stages.update(dict.fromkeys(packet_ids, Stage.END_COMMITTED))
-        request_id = session.request_home(partial(self._complete, packet_ids))
+        session.requests.run(self._commit_end, packet_ids, session=session)
+
+    def _commit_end(self, runner: Runner, packet_ids: list[int]) -> Script:
+        session = self.session
         forget = mqtt_commands.forget_released(session.id, session.uid, packet_ids)
-        session.node.submit(session.home, forget + commands.sync_point(request_id))
+        session.node.submit(session.home, forget + commands.sync_point(runner.request(session.home)))
+        if session.is_still_owner((yield)):
+            self._complete(packet_ids)
+            session.flush()
+            session.touch()

@@ -9,7 +9,7 @@ from node.broker.topics.names import is_reserved
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
-from node.session.pending_requests import Callback
+from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -42,7 +42,6 @@ class ShareConsumer(QueueConsumer):
     __slots__ = (
         "_extra_window",
         "_groups",
-        "_return_ms",
         "_returned_count",
         "_settling",
         "_withheld",
@@ -64,7 +63,7 @@ class ShareConsumer(QueueConsumer):
         self._groups = groups
         self._settling = 0  # messages on their way to the backlog
         self._withheld: list[tuple[int, int]] = []
-        self._withheld_count = self._returned_count = self._extra_window = self._return_ms = 0
+        self._withheld_count = self._returned_count = self._extra_window = 0
         self.join(queue.group)
 
     def join(self, group: int) -> None:
@@ -84,8 +83,7 @@ class ShareConsumer(QueueConsumer):
             return
         if not self._withheld:
             pause_ms = min(WITHHOLD_MS_MIN + self._returned_count, WITHHOLD_MS_MAX)
-            self._return_ms = self.session.node.now_ms() + pause_ms
-            self._return_when_due()
+            self.session.requests.run(self._return_after, pause_ms, session=self.session)
         self._withheld.append((first, last))
         self._withheld_count += last - first + 1
 
@@ -101,13 +99,13 @@ class ShareConsumer(QueueConsumer):
             self._submit(commands.resize(self.id, self.window + self._extra_window))
         return has_sent
 
-    def _return_when_due(self, _value: object = None) -> None:
-        session = self.session
-        if self.writer is not None and session.node.now_ms() < self._return_ms:
-            waiter = Callback(self._return_when_due, session)
-            session.service.await_tick(session.requests.issue(waiter, METADATA_GROUP, has_deadline=False))
-        else:
-            self._return_withheld()
+    def _return_after(self, runner: Runner, pause_ms: int) -> Script:
+        node = self.session.node
+        return_ms = node.now_ms() + pause_ms
+        while self.writer is not None and node.now_ms() < return_ms:
+            self.session.service.await_tick(runner.request(METADATA_GROUP))
+            yield
+        self._return_withheld()
 
     def _return_withheld(self) -> None:
         if self._withheld:
@@ -142,14 +140,23 @@ class ShareConsumer(QueueConsumer):
         self.settled(len(payloads), is_returned=False)
         if session.is_kept:
             session.node.submit(self.group, hand_over(self.id, ranges, session.subscriptions.queue_uid))
-            return
+        else:
+            session.requests.run(self._settle_and_send, header, payloads, options, ranges, session=session)
 
-        def settled(_value: object) -> None:
-            self._settling -= len(payloads)
-            if not session.ended:
-                session.clean_subscriptions.backlog.send(header, payloads, size_of(header, payloads), options)
-                self.flush()
-
+    def _settle_and_send(
+        self,
+        runner: Runner,
+        header: "Header",
+        payloads: list[bytes],
+        options: "Subscription | Options",
+        ranges: list[tuple[int, int]],
+    ) -> Script:
+        session = self.session
         self._settling += len(payloads)
-        request_id = session.requests.issue(Callback(settled, session), self.group, has_deadline=False)
-        session.node.submit(self.group, commands.settle(self.id, ranges) + commands.sync_point(request_id))
+        sync_point = commands.sync_point(runner.request(self.group))
+        session.node.submit(self.group, commands.settle(self.id, ranges) + sync_point)
+        yield
+        self._settling -= len(payloads)
+        if not session.ended:
+            session.clean_subscriptions.backlog.send(header, payloads, size_of(header, payloads), options)
+            self.flush()

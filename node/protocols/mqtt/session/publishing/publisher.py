@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.session import MqttSession
     from node.rate_limit import TokenBucket
+    from node.session.pending_requests import Runner, Script
     from node.session.publishing.route_cache import RoutePlan
-    from node.session.sequencer import Script
 
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
@@ -366,15 +366,20 @@ class Publishing:
         """Take PUBREL. After PUBCOMP the id may name a new message, so the home shard forgets it first."""
         session = self.session
         self._forget(EXACTLY_ONCE, packet_ids)
-
-        def complete() -> None:
-            session.mqtt.send_acks(PacketType.PUBCOMP, packet_ids)
-            session.touch()
-
         if session.is_kept:
-            command = mqtt_commands.forget_received(
-                session.request_home(complete), session.id, session.uid, packet_ids
-            )
-            session.node.submit(session.home, command)
+            session.requests.run(self._commit_release, packet_ids, session=session)
         else:
-            complete()
+            self._complete(packet_ids)
+
+    def _commit_release(self, runner: "Runner", packet_ids: list[int]) -> "Script":
+        session = self.session
+        command = mqtt_commands.forget_received(
+            runner.request(session.home), session.id, session.uid, packet_ids
+        )
+        session.node.submit(session.home, command)
+        if session.is_still_owner((yield)):
+            self._complete(packet_ids)
+
+    def _complete(self, packet_ids: list[int]) -> None:
+        self.session.mqtt.send_acks(PacketType.PUBCOMP, packet_ids)
+        self.session.touch()

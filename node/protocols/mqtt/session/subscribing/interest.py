@@ -6,14 +6,14 @@ every message from a peer that lacks its table. So a peer that has just started 
 """
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.types import transient_group_of
 from node.broker.queues.commands.mqtt import announce
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.pages import pages
-from node.session.pending_requests import Callback
+from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
     from node.broker.effects import Announced
@@ -114,9 +114,9 @@ class Interest:
         *earlier, last = list(_paged(changes)) or [[]]
         for peer in list(sent.awaited):
             for page in earlier:
-                self._announce(peer, Announcement(self.join_uid, page), None)
+                self._announce(peer, Announcement(self.join_uid, page))
             announcement = Announcement(self.join_uid, last, revision=sent.revision)
-            self._announce(peer, announcement, lambda _, peer=peer: self._arrived(sent, peer))  # type: ignore[misc]  # a default
+            self._requests.run(self._await_arrival, sent, peer, announcement)
         self._in_flight[sent] = None
         self._arrived(sent, 0)
 
@@ -159,12 +159,15 @@ class Interest:
         changes = [
             (vhost, each, True) for vhost, each, _ in page if vhost in local and local[vhost].get(each)
         ]
-        self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last), None)
+        self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last))
 
-    def _announce(self, peer: int, announcement: Announcement, done: Callable[[object], None] | None) -> None:
-        group = transient_group_of(peer)
-        request_id = self._requests.issue(Callback(done), group, has_deadline=False) if done else 0
-        self._node.submit(group, announce(request_id, json.dumps(announcement).encode()))
+    def _await_arrival(self, runner: Runner, sent: _Round, peer: int, announcement: Announcement) -> Script:
+        self._announce(peer, announcement, runner.request(transient_group_of(peer)))
+        yield
+        self._arrived(sent, peer)
+
+    def _announce(self, peer: int, announcement: Announcement, request_id: int = 0) -> None:
+        self._node.submit(transient_group_of(peer), announce(request_id, json.dumps(announcement).encode()))
 
     # Receiving
 

@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
 from node.broker.queues.commands import mqtt as mqtt_commands
-from node.session.pending_requests import Callback
+from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
     from node.session.context import SessionContext
@@ -24,13 +24,12 @@ class QueueExpiry:
     def tick(self) -> None:
         if self._suspects:
             uids, self._suspects = list(self._suspects), {}
-            waiter = Callback(lambda _: self._expire(uids))
-            self._context.node.barrier(
-                self._context.requests.issue(waiter, METADATA_GROUP, has_deadline=False)
-            )
+            self._context.requests.run(self._expire, uids)
 
-    def _expire(self, uids: list[int]) -> None:
+    def _expire(self, runner: Runner, uids: list[int]) -> Script:
         node = self._context.node
+        node.barrier(runner.request(METADATA_GROUP))
+        yield
         for uid in uids:
             record, queue = node.metadata.topology.queue_by_uid(uid), node.metadata.mqtt.queue(uid)
             if record is None or queue is None or self._context.moves.holds(uid):
