@@ -1,6 +1,11 @@
-"""Chooses the shard of a new queue: one that the client's node leads, until that has clearly more than its share."""
+"""Evens out the numbers of queues: chooses the shard of a new queue, and of one that leaves a crowded shard.
+
+A new queue gets a shard that its client's node leads, until that node has clearly more than its share. How busy a
+queue is does not count here: that is for cluster/membership/trades.py.
+"""
 
 from collections import Counter
+from collections.abc import Iterator
 
 from cluster.host import Host
 from cluster.roster import Roster, State
@@ -12,11 +17,15 @@ LOCAL_QUEUES = 3
 LOCAL_QUEUES_UNRELAYED = 64
 """The same where each member has every shard. There, another leader saves little work, and costs a hop."""
 SHARE_MAX = 1.25
-"""Beyond these, it may lead so many times the mean."""
+"""Beyond these, it may lead so many times the mean. And a shard may have so many times the mean of the shards."""
+SHARE_MIN = 2 - SHARE_MAX
+"""A shard with less gets queues from any that is above the mean."""
+MOVES_MAX = 8
+"""Queues that move at once."""
 
 
 class QueuePlacement:
-    """Balances by the number of queues. Counts its own choices at once, so that a burst of declarations spreads out."""
+    """Counts its own choices at once, so that a burst of declarations spreads out."""
 
     def __init__(self, host: Host, metadata: MetadataMachine) -> None:
         self._host = host
@@ -42,7 +51,7 @@ class QueuePlacement:
 
 
 def choose(roster: Roster, local: int, counts: dict[int, int], usable: list[int]) -> int:
-    """One of the `usable` shards, for a client of the member `local`. `counts`: the queues of each shard.
+    """One of the `usable` shards, for a client of the member `local` (0: of none). `counts`: the queues of each shard.
 
     It goes by the wanted leaders, because a queue stays for longer than a leader that stands in for another.
     """
@@ -62,6 +71,29 @@ def choose(roster: Roster, local: int, counts: dict[int, int], usable: list[int]
         return led[leader], sum([stored[node] for node in voters]), counts[shard], shard
 
     return min(usable, key=rank)
+
+
+def choose_moves(
+    roster: Roster, source: int, counts: dict[int, int], movable: Iterator[int]
+) -> dict[int, int]:
+    """The target of each queue that should leave the shard `source`, by uid. `movable` is read only as far as needed.
+
+    The moves come to rest, because each narrows the gap between two shards.
+    """
+    counts, mean, chosen = dict(counts), sum(counts.values()) / len(counts), dict[int, int]()
+    while len(chosen) < MOVES_MAX:
+        own = counts[source]
+        emptier = [
+            shard
+            for shard, count in counts.items()
+            if own >= count + 2 and (own > SHARE_MAX * mean or (count < SHARE_MIN * mean and own - 1 >= mean))
+        ]
+        if not emptier or (uid := next(movable, None)) is None:
+            break
+        chosen[uid] = target = choose(roster, 0, counts, emptier)
+        counts[source] -= 1
+        counts[target] += 1
+    return chosen
 
 
 def local_queues_max(roster: Roster, queue_count: int) -> float:

@@ -1,10 +1,13 @@
-"""Which shard a new queue gets."""
+"""Which shard a new queue gets, which queues move, and that the moves come to rest."""
 
+import random
 from collections import Counter
 from collections.abc import Iterable
 
+import pytest
+
 from cluster.roster import Roster
-from node.control.queue_placement import QueuePlacement, choose
+from node.control.queue_placement import MOVES_MAX, QueuePlacement, choose, choose_moves
 from tests.cluster.membership.test_planner import refined
 from tests.rosters import roster_of
 from tests.sim.scenarios.test_cluster import ready_cluster
@@ -49,3 +52,41 @@ def test_shard_without_a_leader_or_behind_in_version_is_the_last_choice() -> Non
     assert {placement.choose_shard("/", f"q{n}") for n in range(9)} == {3}
     groups[3].raft.leader = 0
     assert placement.choose_shard("/", "q") == 2
+
+
+def settle(homes: list[int], stuck: frozenset[int] = frozenset()) -> int:
+    """Move queues until no shard wants to. `homes`: the shard of each, by uid. Returns the number of moves."""
+    shards, moves = range(1, NINE.shard_count + 1), 0
+    while moves < 10_000:
+        before = moves
+        for source in shards:
+            movable = (uid for uid, home in enumerate(homes) if home == source and uid not in stuck)
+            chosen = choose_moves(NINE, source, {gid: homes.count(gid) for gid in shards}, movable)
+            assert len(chosen) <= MOVES_MAX
+            for uid, target in chosen.items():
+                homes[uid] = target
+            moves += len(chosen)
+        if moves == before:
+            return moves
+    raise AssertionError("no rest")
+
+
+@pytest.mark.parametrize(("queues", "counts"), [(16, {1}), (27, {1}), (160, {5, 6, 7})])
+def test_new_shards_get_their_share(queues: int, counts: set[int]) -> None:
+    homes = [1 + uid % 16 for uid in range(queues)]
+    assert settle(homes) <= queues * 11 / 27
+    assert set(Counter(homes).values()) <= counts
+
+
+def test_moved_queues_go_to_the_members_that_lead_the_fewest() -> None:
+    homes = [1] * 9
+    settle(homes)
+    assert {NINE.placements[home].leader for home in homes} == set(NINE.members)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_moves_come_to_rest(seed: int) -> None:
+    rng = random.Random(seed)
+    count = rng.randint(1, 200)
+    homes = [rng.randint(1, rng.randint(1, NINE.shard_count)) for _ in range(count)]
+    assert settle(homes, frozenset(rng.sample(range(count), count // 4))) <= 2 * count

@@ -1,21 +1,20 @@
-"""Decides when the shards that this node leads give queues away. `choice` says which, and where to.
+"""Decides when the shards that this node leads give queues away. queue_placement.py says how many, and where to.
 
-The leader of a shard decides, because only a replica knows which queues are short, and how busy each is.
+The leader of a shard decides, because only a replica knows which queues are short.
 """
 
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Mapping
 from itertools import islice
 
 from cluster.host import Host
 from cluster.roster import State
-from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Move
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
-from node.control.queue_moves.choice import BATCH_MAX, BUSY_PER_S, Shard, choose
 from node.control.queue_moves.coordinator import MoveCoordinator
+from node.control.queue_placement import choose_moves
 
 MEMBERS_MIN = 4
 STEADY_PASSES = 10
@@ -23,14 +22,12 @@ STEADY_PASSES = 10
 WAITING_MAX = 1000
 """A queue with more messages is not tried, nor one with more than its consumers take in a second."""
 EXAMINED_MAX = 500
-"""Queues of a shard that one pass examines, beside the busy ones."""
+"""Queues of a shard that one pass examines."""
 PAUSE_MS = 10_000
 """After an aborted move, which has held publishers for a second, no queue of the cluster moves for so long."""
-BACKOFF_MS_MIN = 20_000
+BACKOFF_MS_MIN = 2 * PAUSE_MS
 BACKOFF_MS_MAX = 3_600_000
 """Until the same queue is tried again. It doubles with each abort."""
-ARRIVAL_MS = 30_000
-"""A shard that has got a queue counts as busy for so long, until its measured load shows that queue."""
 
 
 class _Rates:
@@ -76,7 +73,6 @@ class MovePolicy:
         self._rates: dict[int, _Rates] = {}
         self._watched: dict[int, Move] = {}
         self._backoffs: dict[int, tuple[int, int]] = {}  # by uid: until when, and for how long
-        self._arrivals: dict[int, int] = {}  # by shard: until when it counts as busy
         self._paused_until_ms = 0
         self._passes = 0
 
@@ -115,8 +111,6 @@ class MovePolicy:
             if record is not None and record.group == move.source:
                 wait_ms = min(max(2 * before_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
                 self._backoffs[uid], self._paused_until_ms = (now_ms + wait_ms, wait_ms), now_ms + PAUSE_MS
-            else:
-                self._arrivals[move.target] = now_ms + ARRIVAL_MS
         self._backoffs = {
             uid: each for uid, each in self._backoffs.items() if topology.queue_by_uid(uid) is not None
         }
@@ -133,22 +127,14 @@ class MovePolicy:
             and all(each.leader and each.version >= Behaviour.RELEASE_0_4 for each in host.handles.values())
         )
 
-    def _choose(self, gid: int, counts: Mapping[int, int]) -> dict[int, int]:
-        measured, own = self._rates[gid].by_uid, self._metadata.topology.uids_in(gid)
-        if measured is None or len(own) < 2:
-            return {}
-        rates = {uid: rate for uid, rate in measured.items() if uid in own}
-        busy = [uid for uid, rate in rates.items() if rate >= BUSY_PER_S]
-        mean = sum(counts.values()) / len(counts)
-        if len(busy) < 2 and len(own) <= max(mean, min(counts.values()) + 1):
+    def _choose(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
+        rates, own = self._rates[gid].by_uid, self._metadata.topology.uids_in(gid)
+        if rates is None or len(own) < 2:
             return {}
         start = self._passes * EXAMINED_MAX % len(own) if len(own) > EXAMINED_MAX else 0
-        examined = dict.fromkeys([*busy[:EXAMINED_MAX], *islice(own, start, start + EXAMINED_MAX)])
-        machine = self._shards[gid]
-        movable = [uid for uid in examined if self._is_movable(machine, uid, rates.get(uid, 0))]
-        movable.sort(key=lambda uid: (uid not in busy, not machine.is_drained(uid)))
-        others = self._describe(counts)
-        return choose(others.pop(gid), mean, rates, movable[: 4 * BATCH_MAX], list(others.values()))
+        examined = islice(own, start, start + EXAMINED_MAX)
+        movable = (uid for uid in examined if self._is_movable(self._shards[gid], uid, rates.get(uid, 0)))
+        return choose_moves(self._host.roster, gid, counts, movable)
 
     def _is_movable(self, machine: QueueMachine, uid: int, rate: float) -> bool:
         record = self._metadata.topology.queue_by_uid(uid)
@@ -165,18 +151,3 @@ class MovePolicy:
         return machine.is_drained(uid) or (
             0 < ready + unacked <= min(rate, WAITING_MAX) and not machine.waiting(uid)[0]
         )
-
-    def _describe(self, counts: Mapping[int, int]) -> dict[int, Shard]:
-        host = self._host
-        measured = host.membership.lifecycle.usage.load
-        loads = {
-            gid: max(measured.get(gid, BUSY_PER_S), BUSY_PER_S * (host.now_ms < self._arrivals.get(gid, 0)))
-            for gid in host.handles
-            if gid != METADATA_GROUP
-        }
-        led: Counter[int] = Counter()
-        for gid, load in loads.items():
-            led[host.handles[gid].leader] += round(load)
-        return {
-            gid: Shard(counts[gid], led[host.handles[gid].leader], load, gid) for gid, load in loads.items()
-        }
