@@ -4,10 +4,10 @@ The broker's side is a bare `node.protocols.amqp091.connection.Connection`: logi
 and all that closes are answered at once unless a test says otherwise, all other events are the test's to answer.
 """
 
+from node.message.channel_events import ChannelClosing
 from node.protocols.amqp091.connection.channel import Channel
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
-    ChannelClosing,
     ChannelOpened,
     ConnectionClosing,
     Event,

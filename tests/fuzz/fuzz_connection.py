@@ -9,20 +9,16 @@ import struct
 import sys
 
 from node.errors import NotFound
+from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.message.codec import skip
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.content import parse_publish
 from node.protocols.amqp091.connection.events import (
-    ChannelClosed,
-    ChannelClosing,
     ChannelOpened,
     ConnectionClosed,
     ConnectionClosing,
     Login,
     Open,
-    Publish,
-    Request,
-    Settle,
 )
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import IGNORING

@@ -6,8 +6,9 @@ next slice of the run usually begins there.
 
 from typing import TYPE_CHECKING
 
-from cluster.interfaces import RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.broker.queues import commands
+from node.errors import InternalError
 from node.message import codec
 from node.message.field_types import Long
 from node.message.records import with_header
@@ -49,7 +50,8 @@ class Locator:
 
         Raises:
             RepairPending: the lease has lapsed, or the entry must come from another node. Try again after a tick.
-            LostEntry, KeyError: see `NodeInterface.entry_data`.
+            LostEntry: see `NodeInterface.entry_data`.
+            InternalError: this node is damaged. End the connection: another node can deliver the messages.
         """
         if group in self.lapsed:
             raise RepairPending
@@ -59,7 +61,12 @@ class Locator:
             return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
         read_group, read_index, data = self._entry
         if index != read_index or group != read_group:
-            data = self._node.entry_data(group, index)
+            try:
+                data = self._node.entry_data(group, index)
+            except LostEntry:
+                raise
+            except KeyError as missing:  # an entry must stay as long as a consumer holds a message of it
+                raise InternalError(f"entry {index} of group {group} is missing") from missing
             self._entry = (group, index, data)
         key = (group, index, command_offset)
         position = self._runs.get(key)

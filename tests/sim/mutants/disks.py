@@ -14,7 +14,7 @@ from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.replication.origin import HEADER
 from cluster.types import EntryKind
 from node.broker.effects import Slice
-from node.protocols.amqp091.session.channel import ChannelSession
+from node.session.channels.channel import ClientChannel
 from tests.cluster.raft.mutants import Mutant
 from tests.sim.cluster import SimCluster
 from tests.sim.disk import Disk
@@ -54,18 +54,18 @@ def recovery_ends_with_a_batch_of_an_earlier_process(patch: Patch) -> None:
 
 def damaged_message_is_passed_over(patch: Patch) -> None:
     """A consumer is taken to have got what could not be read."""
-    original = ChannelSession.write_slice
+    original = ClientChannel.write
 
-    def write(channel: ChannelSession, group: int, piece: Slice, *arguments: Any) -> None:
+    def write(channel: Any, consumer: Any, piece: Slice) -> None:
         try:
-            original(channel, group, piece, *arguments)
+            original(channel, consumer, piece)
         except RepairPending:
-            if holder := arguments[-1]:
-                channel.amqp.unacked.record(holder, piece.first_id, piece.count)
+            if consumer.no_ack:
+                channel.wire.unacked.skip(piece.count)
             else:
-                channel.amqp.unacked.skip(piece.count)
+                channel.wire.unacked.record(consumer.id, piece.first_id, piece.count)
 
-    patch.setattr(ChannelSession, "write_slice", write)
+    patch.setattr(ClientChannel, "write", write)
 
 
 def damaged_entry_is_not_applied(patch: Patch) -> None:

@@ -33,7 +33,7 @@ from node.broker.queues.commands import framing, publishing
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
-from node.protocols.amqp091.session.channel import ChannelSession
+from node.session.channels.channel import ClientChannel
 from node.session.metadata_sync import MetadataSync
 from node.session.publishing.receipt import Receipt
 from node.session.publishing.route_cache import RoutePlan
@@ -419,14 +419,14 @@ def bursts_are_sorted_whatever_queues_they_share(patch: Patch) -> None:
 def cancel_forgets_who_waits(patch: Patch) -> None:
     """The bug of seed 5: an ack that waited behind a cancel was dropped."""
 
-    original = ChannelSession.remove_consumer
+    original = ClientChannel.remove_consumer
 
     def forget_and_drop(channel: Any, consumer: Any) -> None:
         original(channel, consumer)
-        if not channel.amqp.unacked.count:
+        if not channel.has_unacked:
             channel.holders.pop(consumer.id, None)
 
-    patch.setattr(ChannelSession, "remove_consumer", forget_and_drop)
+    patch.setattr(ClientChannel, "remove_consumer", forget_and_drop)
 
 
 def connections_open_at_once(patch: Patch) -> None:

@@ -18,9 +18,8 @@ from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.queue import Queue
-from node.protocols.amqp091.session import session as amqp_session
-from node.protocols.amqp091.session import transaction as tx
-from node.protocols.amqp091.session.settle import settle
+from node.session.channels import commit as tx
+from node.session.channels.channel import ClientChannel
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.publishing.receipt import RefusableReceipt
 from tests.cluster.raft.mutants import after
@@ -293,12 +292,14 @@ def commits_come_in_pieces(patch: Patch) -> None:
 def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
     """What a transaction settles is settled at once."""
 
+    settle = ClientChannel.settle
+
     def settle_at_once(which: Any, event: Any) -> None:
         transaction, which.transaction = which.transaction, None
         settle(which, event)
         which.transaction = transaction
 
-    patch.setattr(amqp_session, "settle", settle_at_once)
+    patch.setattr(ClientChannel, "settle", settle_at_once)
 
 
 def argument_changes_are_not_reconciled(patch: Patch) -> None:

@@ -18,19 +18,12 @@ from node.errors import (
     UnexpectedFrame,
 )
 from node.limits import LEAVING_TIMEOUT_MS
+from node.message.channel_events import ACKED, ChannelClosing, Disposition, Publish, Request, Settle
 from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection import states
 from node.protocols.amqp091.connection.confirms import Confirms
 from node.protocols.amqp091.connection.content import Assembly, AssemblyBudget, check_publish, parse_publish
-from node.protocols.amqp091.connection.events import (
-    ACKED,
-    ChannelClosing,
-    Disposition,
-    Event,
-    Publish,
-    Request,
-    Settle,
-)
+from node.protocols.amqp091.connection.events import Event
 from node.protocols.amqp091.connection.states import ChannelState
 from node.protocols.amqp091.connection.unacked import UnackedWindow, unknown_tag
 from node.protocols.amqp091.wire.methods import (

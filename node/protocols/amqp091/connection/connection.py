@@ -22,12 +22,12 @@ from node.limits import (
     SILENT_CLOSE_MS,
     UNREAD_BYTES_MAX,
 )
+from node.message.channel_events import ChannelClosed
 from node.message.content_header import frame_fault
 from node.message.field_types import Table
 from node.protocols.amqp091.connection import handshake, states
 from node.protocols.amqp091.connection.channel import Channel, ChannelsShared, CloseReason
 from node.protocols.amqp091.connection.events import (
-    ChannelClosed,
     ChannelOpened,
     ConnectionClosed,
     ConnectionClosing,

@@ -7,7 +7,7 @@ not send it: the error is 504 `unexpected method in connection state ...` on cha
 **How a connection or a channel ends**
 
 Both end in the same steps. Each step is a method with this name, in the protocol core (`Connection`, `Channel`) and in
-the session (`AmqpSession`, `ChannelSession`).
+the session (`AmqpSession`, `AmqpChannel`).
 
 - `leave`: the end is certain, because the client has sent close, or has broken the protocol. The state is LEAVING.
   The core notifies the session by an event (`ConnectionClosing`, `ChannelClosing`). The session first answers all

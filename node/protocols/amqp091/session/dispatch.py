@@ -1,56 +1,198 @@
-"""The table of handlers for the methods of a channel."""
+"""Translates each method of a channel into a script of `node.session`, and its result into the answer."""
 
+import struct
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from node.broker.argument_tables import check_size_and_depth
-from node.errors import CommandInvalid
-from node.protocols.amqp091.session import consume, declare, transaction
+from node.broker.metadata.changes import strip_name
+from node.broker.metadata.records import BindingRecord
+from node.errors import AmqpNotImplemented, CommandInvalid, NotFound
+from node.message.channel_events import Disposition
+from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire import methods
+from node.session import declare
+from node.session.channels import consume, settle
+from node.session.channels.commit import commit
+from node.session.channels.holder import ConsumerOptions
+from node.session.channels.transaction import Transaction
+from node.session.lookup import generate_name
 from node.session.sequencer import Script
 
-if TYPE_CHECKING:
-    from node.protocols.amqp091.session.channel import ChannelSession
+CONSUMER_TAG_PREFIX = "amq.ctag-"
+_DELIVER = struct.pack(">HH", 60, 60)
+_GET_OK = struct.pack(">HH", 60, 71)
+_MESSAGE_COUNT = struct.Struct(">I")
 
 
-def _confirm_select(channel: "ChannelSession", method: methods.ConfirmSelect) -> None:
-    if not method.no_wait:
-        channel.send(methods.ConfirmSelectOk())
+def start(channel: AmqpChannel, method: methods.Method) -> None:
+    """Run the handler of a request. One that waits for a group runs as a script.
+
+    Raises 503 if there is no such request, and 406 if its arguments have too many values.
+    """
+    if channel.getters and type(method) is not methods.BasicGet:
+        channel.return_read_ahead()
+    handler = _HANDLERS.get(type(method))
+    if handler is None:
+        raise CommandInvalid("unimplemented method")
+    if isinstance(method, _STORING_ARGUMENTS) and method.arguments:
+        check_size_and_depth(method.arguments)
+    if (script := handler(channel, method)) is not None:
+        channel.run(script)
 
 
-def _flow(channel: "ChannelSession", method: methods.ChannelFlow) -> None:
-    channel.send(methods.ChannelFlowOk(active=method.active))
+def _exchange_declare(channel: AmqpChannel, method: methods.ExchangeDeclare) -> Script:
+    name = strip_name(method.exchange)
+    if method.passive:
+        yield from declare.check_exchange(channel, name)
+    else:
+        flags = {"durable": method.durable, "auto_delete": method.auto_delete, "internal": method.internal}
+        yield from declare.declare_exchange(channel, name, method.type, method.arguments, **flags)
+    channel.answer(methods.ExchangeDeclareOk())
 
 
-def _access(channel: "ChannelSession", _method: methods.AccessRequest) -> None:
-    """Answer access.request. It is a method of AMQP 0-8, and the ticket in the answer means nothing."""
-    channel.send(methods.AccessRequestOk(1))
+def _exchange_delete(channel: AmqpChannel, method: methods.ExchangeDelete) -> Script:
+    yield from declare.delete_exchange(channel, strip_name(method.exchange), if_unused=method.if_unused)
+    channel.answer(methods.ExchangeDeleteOk())
 
 
-_IMMEDIATE_HANDLERS: dict[type[methods.Method], Callable[..., None]] = {
-    methods.BasicQos: consume.qos,
-    methods.BasicRecover: consume.recover,
-    methods.BasicRecoverAsync: consume.recover,
-    methods.ConfirmSelect: _confirm_select,
-    methods.ChannelFlow: _flow,
-    methods.AccessRequest: _access,
-    methods.TxSelect: transaction.select,
-    methods.TxRollback: transaction.rollback,
-}
-_WAITING_HANDLERS: dict[type[methods.Method], Callable[..., Script]] = {
-    methods.ExchangeDeclare: declare.exchange_declare,
-    methods.ExchangeDelete: declare.exchange_delete,
-    methods.ExchangeBind: declare.exchange_bind,
-    methods.ExchangeUnbind: declare.exchange_unbind,
-    methods.QueueDeclare: declare.queue_declare,
-    methods.QueueBind: declare.queue_bind,
-    methods.QueueUnbind: declare.queue_unbind,
-    methods.QueuePurge: declare.queue_purge,
-    methods.QueueDelete: declare.queue_delete,
-    methods.BasicConsume: consume.consume,
-    methods.BasicCancel: consume.cancel,
-    methods.BasicGet: consume.get,
-    methods.TxCommit: transaction.commit,
+def _exchange_binding(channel: AmqpChannel, method: methods.ExchangeBind | methods.ExchangeUnbind) -> Script:
+    ends = (strip_name(method.source), strip_name(method.destination))
+    binding = BindingRecord(channel.session.vhost, *ends, True, method.routing_key, method.arguments)
+    is_bind = isinstance(method, methods.ExchangeBind)
+    yield from (declare.bind if is_bind else declare.unbind)(channel, binding)
+    channel.answer(methods.ExchangeBindOk() if is_bind else methods.ExchangeUnbindOk())
+
+
+def _queue_declare(channel: AmqpChannel, method: methods.QueueDeclare) -> Script:
+    name = strip_name(method.queue)  # as in RabbitMQ, an empty name does not stand for the last queue here
+    if method.passive:
+        state = yield from declare.inspect_queue(channel, name)
+    else:
+        flags = {"durable": method.durable, "exclusive": method.exclusive, "auto_delete": method.auto_delete}
+        name, state = yield from declare.declare_queue(channel, name, method.arguments, **flags)
+    channel.last_queue = name
+    channel.answer(methods.QueueDeclareOk(name, state.ready, state.consumers))
+
+
+def _queue_delete(channel: AmqpChannel, method: methods.QueueDelete) -> Script:
+    name = _queue_name(channel, method.queue)
+    count = yield from declare.delete_queue(
+        channel, name, if_unused=method.if_unused, if_empty=method.if_empty
+    )
+    channel.answer(methods.QueueDeleteOk(count))
+
+
+def _queue_purge(channel: AmqpChannel, method: methods.QueuePurge) -> Script:
+    count = yield from declare.purge_queue(channel, _queue_name(channel, method.queue))
+    channel.answer(methods.QueuePurgeOk(count))
+
+
+def _queue_binding(channel: AmqpChannel, method: methods.QueueBind | methods.QueueUnbind) -> Script:
+    """If the request names no queue and no routing key, the name of the queue is the routing key."""
+    queue = _queue_name(channel, method.queue)
+    key = method.routing_key or ("" if method.queue else queue)
+    binding = BindingRecord(
+        channel.session.vhost, strip_name(method.exchange), queue, False, key, method.arguments
+    )
+    is_bind = isinstance(method, methods.QueueBind)
+    yield from (declare.bind if is_bind else declare.unbind)(channel, binding)
+    channel.answer(methods.QueueBindOk() if is_bind else methods.QueueUnbindOk())
+
+
+def _qos(channel: AmqpChannel, method: methods.BasicQos) -> None:
+    """As in RabbitMQ, `global=false` sets a limit for each later consumer, and removes the limit of the channel."""
+    if method.prefetch_size:
+        raise AmqpNotImplemented(f"prefetch_size!=0 ({method.prefetch_size})")
+    # The answer goes first, then the deliveries that the new limit allows. A client may wait for the answer only.
+    channel.answer(methods.BasicQosOk())
+    if not method.global_:
+        channel.prefetch = method.prefetch_count
+    consume.share_prefetch(channel, method.prefetch_count if method.global_ else 0)
+
+
+def _consume(channel: AmqpChannel, method: methods.BasicConsume) -> Script:
+    name = _queue_name(channel, method.queue)
+    tag = method.consumer_tag or generate_name(channel.session, CONSUMER_TAG_PREFIX)
+    options, encoded = ConsumerOptions(method.arguments, method.no_ack, method.exclusive), tag.encode()
+    yield from consume.consume(channel, name, tag, options, _DELIVER + bytes((len(encoded),)) + encoded)
+    channel.answer(methods.BasicConsumeOk(tag))
+
+
+def _cancel(channel: AmqpChannel, method: methods.BasicCancel) -> Script:
+    yield from consume.cancel(channel, method.consumer_tag)
+    channel.answer(methods.BasicCancelOk(method.consumer_tag))
+
+
+def _get(channel: AmqpChannel, method: methods.BasicGet) -> Script:
+    got = yield from consume.get(channel, _queue_name(channel, method.queue), no_ack=method.no_ack)
+    if got is None:
+        channel.send(methods.BasicGetEmpty())
+        return
+    holder, result, data, offset = got
+    tail = _MESSAGE_COUNT.pack(result.remaining)
+    channel.write_records(data, offset, result.slice, _GET_OK, 0 if method.no_ack else holder, tail=tail)
+
+
+def _recover(channel: AmqpChannel, method: methods.BasicRecover | methods.BasicRecoverAsync) -> None:
+    if not method.requeue:
+        raise AmqpNotImplemented("requeue=false")
+    # The answer goes first: the client takes all deliveries that come before it for returned messages.
+    if isinstance(method, methods.BasicRecover):
+        channel.answer(methods.BasicRecoverOk())
+    returned = channel.wire.unacked.take_all()
+    settle.submit(channel, returned, Disposition.REQUEUE)
+    settle.resume_deliveries(channel, returned)
+
+
+def _tx_select(channel: AmqpChannel, _method: methods.TxSelect) -> None:
+    channel.transaction = channel.transaction or Transaction(channel.session)
+    channel.answer(methods.TxSelectOk())
+
+
+def _tx_commit(channel: AmqpChannel, _method: methods.TxCommit) -> Script:
+    assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
+    yield from commit(channel, channel.transaction)
+    channel.answer(methods.TxCommitOk())
+
+
+def _tx_rollback(channel: AmqpChannel, _method: methods.TxRollback) -> None:
+    """The protocol core has made the deliveries unacked again."""
+    assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
+    channel.transaction.clear()
+    channel.answer(methods.TxRollbackOk())
+
+
+def _queue_name(channel: AmqpChannel, name: str) -> str:
+    """The queue that a request means. An empty name is the one last declared on the channel; 404 if there is none."""
+    name = strip_name(name) or channel.last_queue
+    if not name:
+        raise NotFound("no previously declared queue")
+    return name
+
+
+_HANDLERS: dict[type[methods.Method], Callable[..., Script | None]] = {
+    methods.ExchangeDeclare: _exchange_declare,
+    methods.ExchangeDelete: _exchange_delete,
+    methods.ExchangeBind: _exchange_binding,
+    methods.ExchangeUnbind: _exchange_binding,
+    methods.QueueDeclare: _queue_declare,
+    methods.QueueBind: _queue_binding,
+    methods.QueueUnbind: _queue_binding,
+    methods.QueuePurge: _queue_purge,
+    methods.QueueDelete: _queue_delete,
+    methods.BasicQos: _qos,
+    methods.BasicConsume: _consume,
+    methods.BasicCancel: _cancel,
+    methods.BasicGet: _get,
+    methods.BasicRecover: _recover,
+    methods.BasicRecoverAsync: _recover,
+    methods.TxSelect: _tx_select,
+    methods.TxCommit: _tx_commit,
+    methods.TxRollback: _tx_rollback,
+    methods.ConfirmSelect: lambda channel, _: channel.answer(methods.ConfirmSelectOk()),
+    methods.ChannelFlow: lambda channel, method: channel.answer(methods.ChannelFlowOk(method.active)),
+    # A method of AMQP 0-8. The ticket in the answer means nothing.
+    methods.AccessRequest: lambda channel, _: channel.answer(methods.AccessRequestOk(1)),
 }
 
 _STORING_ARGUMENTS = (
@@ -61,21 +203,3 @@ _STORING_ARGUMENTS = (
     methods.BasicConsume,
 )
 """An unbind is not among them: it must be able to name any binding that an earlier release has stored."""
-
-
-def start(channel: "ChannelSession", method: methods.Method) -> None:
-    """Run the handler of a request. One that waits for a group runs as a script.
-
-    Raises 503 if there is no such request, and 406 if its arguments have too many values.
-    """
-    channel.method = method
-    immediate = _IMMEDIATE_HANDLERS.get(type(method))
-    if immediate is not None:
-        immediate(channel, method)
-        return
-    script = _WAITING_HANDLERS.get(type(method))
-    if script is None:
-        raise CommandInvalid("unimplemented method")
-    if isinstance(method, _STORING_ARGUMENTS) and method.arguments:
-        check_size_and_depth(method.arguments)
-    channel.run(script(channel, method))

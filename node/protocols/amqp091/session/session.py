@@ -1,6 +1,6 @@
 """The session of one AMQP connection, from its login to its end.
 
-It takes the events of the protocol core, and gives the events of a channel to its `ChannelSession`. It handles itself
+It takes the events of the protocol core, and gives the events of a channel to its `AmqpChannel`. It handles itself
 what concerns the whole connection: login, vhost, bounds, exclusive queues, and the end.
 """
 
@@ -13,10 +13,9 @@ from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_
 from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.errors import AmqpError, CommandInvalid, InternalError, NotAllowed, ResourceError
+from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
-    ChannelClosed,
-    ChannelClosing,
     ChannelOpened,
     ConnectionClosed,
     ConnectionClosing,
@@ -24,16 +23,11 @@ from node.protocols.amqp091.connection.events import (
     Login,
     NewSecret,
     Open,
-    Publish,
-    Request,
-    Settle,
 )
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.session import events as amqp_events
 from node.protocols.amqp091.session import stats
-from node.protocols.amqp091.session.channel import ChannelHooks, ChannelSession
+from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.session.dispatch import start
-from node.protocols.amqp091.session.settle import settle
 from node.protocols.amqp091.wire.methods import (
     ChannelOpen,
     ConnectionBlocked,
@@ -44,6 +38,8 @@ from node.protocols.amqp091.wire.methods import (
 )
 from node.session import client_events, connection_limits
 from node.session.access_control import vhost_error
+from node.session.channels import events as channel_events
+from node.session.channels.channel import ClientChannel
 from node.session.client import ClientSession
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import charged_bytes
@@ -77,16 +73,28 @@ class AmqpSession(ClientSession):
     ) -> None:
         self.amqp = Connection(options or AmqpOptions(), certified_user)
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.amqp)
-        self.channels: dict[int, ChannelSession] = {}
+        self.channels: dict[int, AmqpChannel] = {}
         self._closing: ConnectionClosing | None = None
         self._releases = 0  # replies of groups that `close` waits for
-        self._starting: deque[ChannelSession] = deque()
+        self._starting: deque[AmqpChannel] = deque()
         self.is_updating_secret = False  # a new token is being checked
 
     @property
     def host(self) -> str:
         """Address of the client, without its port."""
         return self.peer.rpartition(":")[0]
+
+    @property
+    def handshake(self) -> client_events.Handshake:
+        amqp = self.amqp
+        return client_events.Handshake(
+            "{0,9,1}",
+            amqp.mechanism,
+            amqp.client_properties,
+            amqp.heartbeat_s,
+            amqp.frame_max,
+            amqp.channel_max,
+        )
 
     # Events
 
@@ -105,7 +113,7 @@ class AmqpSession(ClientSession):
                 break
             kind = type(event)
             if kind is Publish or kind is Settle or kind is Request:
-                channel: ChannelSession | None = event.channel.session  # type: ignore[union-attr]  # narrowed by `kind`
+                channel: AmqpChannel | None = event.channel.session  # type: ignore[union-attr]  # narrowed by `kind`
                 if channel is None:
                     continue
                 if kind is Publish:
@@ -140,7 +148,7 @@ class AmqpSession(ClientSession):
             if self._violates_loopback():  # a token names its user only now
                 self._refuse(NOT_LOOPBACK)
                 return
-            client_events.login_checked(self, amqp_events.handshake_of(self.amqp))
+            client_events.login_checked(self, self.handshake)
             self.amqp.login_accepted(self.user)
             self.receive(b"")
         self.touch()
@@ -216,10 +224,10 @@ class AmqpSession(ClientSession):
 
     def end(self) -> None:
         if not self.ended and self.vhost:
-            client_events.connection_closed(self, amqp_events.handshake_of(self.amqp))
+            client_events.connection_closed(self, self.handshake)
         super().end()
 
-    def channel_closed(self, channel: ChannelSession) -> None:
+    def channel_closed(self, channel: ClientChannel) -> None:
         """Remove a channel that has ended, and free what the groups hold for it."""
         if self.channels.pop(channel.id, None) is None:
             return
@@ -228,10 +236,10 @@ class AmqpSession(ClientSession):
         self.context.counters.churn.channel_closed += 1
         self.context.counters.publishers -= channel.traffic.publish > 0
         channel.free(is_awaited=False)
-        amqp_events.channel_closed(self, channel.id, channel.amqp.number)
+        channel_events.channel_closed(self, channel.id, channel.wire.number)
         self._finish_when_done()
 
-    def begin(self, channel: ChannelSession) -> None:
+    def begin(self, channel: AmqpChannel) -> None:
         """Let a channel begin that has waited until its number was free.
 
         It may end at once, and so let the next channel begin. The loop keeps such calls from nesting.
@@ -304,13 +312,14 @@ class AmqpSession(ClientSession):
             error.class_id, error.method_id = ChannelOpen.class_id, ChannelOpen.method_id
             self.fail(error)
             return
-        hooks = ChannelHooks(start, settle, self.channel_closed, self.begin)
-        opened = ChannelSession(self, self.amqp, event.channel, hooks)
+        opened = AmqpChannel(
+            self, self.amqp, event.channel, start=start, begin=self.begin, on_end=self.channel_closed
+        )
         event.channel.session = opened
         self.channels[opened.id] = opened
         self.context.count_channel(self.user, 1)
         self.context.counters.churn.channel_created += 1
-        amqp_events.channel_created(self, opened.id, opened.amqp.number)
+        channel_events.channel_created(self, opened.id, opened.wire.number)
         opened.open(event.before.session if event.before is not None else None)
 
     def _set_timer(self) -> None:
@@ -362,7 +371,7 @@ class AmqpSession(ClientSession):
 
     def _refuse(self, reason: str) -> None:
         self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
-        client_events.login_checked(self, amqp_events.handshake_of(self.amqp), reason)
+        client_events.login_checked(self, self.handshake, reason)
         self.amqp.login_refused()
         self.touch()
         self._set_timer()
@@ -393,7 +402,7 @@ class AmqpSession(ClientSession):
         self.reset_plans()
         self.traffic = self.context.counters.vhost(vhost)
         self.context.counters.churn.connection_created += 1
-        client_events.connection_created(self, amqp_events.handshake_of(self.amqp))
+        client_events.connection_created(self, self.handshake)
         self.context.throttles.apply_limits(self)
         self.amqp.open_accepted()
         self.receive(b"")
@@ -405,7 +414,7 @@ class AmqpSession(ClientSession):
         is_clean = closing.error is None
         channels = list(self.channels.values())
         for channel in channels:
-            channel.handle(ChannelClosing(channel.amqp, None) if is_clean else ChannelClosed(channel.amqp))
+            channel.handle(ChannelClosing(channel.wire, None) if is_clean else ChannelClosed(channel.wire))
         if not channels:
             self._finish_when_done()
 

@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from node.protocols.amqp091.connection.connection import Connection
-    from node.protocols.amqp091.session.channel import ChannelSession
+    from node.protocols.amqp091.session.channel import AmqpChannel
     from node.session.client import ClientSession, Row
 
-    Channels = dict[int, ChannelSession]
+    Channels = dict[int, AmqpChannel]
 
 UNACKED_RUNS_SCANNED_MAX = 1000
 """Bounds the search for the oldest delivery of each consumer. If a client acks out of order, some may be missed."""
@@ -54,7 +54,7 @@ def connection_rows(session: "ClientSession", amqp: "Connection", channels: "Cha
 def channel_rows(session: "ClientSession", channels: "Channels") -> "Iterator[Row]":
     now_ms = session.node.now_ms()
     for channel in list(channels.values()):
-        amqp, confirms = channel.amqp, channel.amqp.confirms
+        amqp, confirms = channel.wire, channel.wire.confirms
         channel.traffic.sample_if_due(now_ms)
         limit = channel.limit.prefetch if channel.limit is not None else 0
         yield {
@@ -81,26 +81,25 @@ def consumer_rows(channels: "Channels") -> "Iterator[Row]":
         yield from _consumers_of(channel)
 
 
-def _consumers_of(channel: "ChannelSession") -> "Iterator[Row]":
-    oldest = channel.amqp.unacked.oldest_tags(UNACKED_RUNS_SCANNED_MAX)
+def _consumers_of(channel: "AmqpChannel") -> "Iterator[Row]":
+    oldest = channel.wire.unacked.oldest_tags(UNACKED_RUNS_SCANNED_MAX)
     for tag, consumer in list(channel.consumers.items()):
         if channel.consumers.get(tag) is not consumer:
             continue  # it was cancelled meanwhile
         holder = channel.holders[consumer.id]
-        assert holder.consume_method is not None, "it was made by basic.consume"
         yield {
             "consumer_tag": tag,
             "consumer_id": consumer.id,
             "ack_required": not consumer.no_ack,
-            "exclusive": holder.consume_method.exclusive,
+            "exclusive": holder.options.exclusive,
             "active": True,
             "activity_status": "up",
             "prefetch_count": consumer.prefetch,
             "messages_unacknowledged": 0 if consumer.no_ack else consumer.unacked,
             **({"held_since_ms": channel.sent_at.of(oldest[consumer.id])} if consumer.id in oldest else {}),
-            "arguments": shown(holder.consume_method.arguments),
+            "arguments": shown(holder.options.arguments),
             "queue": {"name": holder.queue, "vhost": channel.session.vhost},
-            "channel_number": channel.amqp.number,
+            "channel_number": channel.wire.number,
             "user": channel.session.user,
         }
 

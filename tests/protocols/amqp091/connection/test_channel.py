@@ -5,18 +5,10 @@ import struct
 import pytest
 
 from node.errors import NotAllowed, NotFound, PreconditionFailed
+from node.message.channel_events import ChannelClosing, Disposition, Publish, Request, Settle
 from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection.content import parse_publish
-from node.protocols.amqp091.connection.events import (
-    ChannelClosing,
-    ChannelOpened,
-    ConnectionClosing,
-    Disposition,
-    Event,
-    Publish,
-    Request,
-    Settle,
-)
+from node.protocols.amqp091.connection.events import ChannelOpened, ConnectionClosing, Event
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import ConnectionState
 from node.protocols.amqp091.wire.methods import (

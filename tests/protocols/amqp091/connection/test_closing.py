@@ -6,14 +6,8 @@ from types import FrameType
 import pytest
 
 from node.errors import ConnectionForced, NotFound
-from node.protocols.amqp091.connection.events import (
-    ChannelClosed,
-    ChannelClosing,
-    ChannelOpened,
-    ConnectionClosed,
-    ConnectionClosing,
-    Request,
-)
+from node.message.channel_events import ChannelClosed, ChannelClosing, Request
+from node.protocols.amqp091.connection.events import ChannelOpened, ConnectionClosed, ConnectionClosing
 from node.protocols.amqp091.connection.states import ConnectionState
 from node.protocols.amqp091.wire.methods import (
     BasicAck,

@@ -5,18 +5,16 @@ import random
 import pytest
 
 from node.errors import ConnectionForced, NotAllowed
+from node.message.channel_events import Disposition, Publish, Settle
 from node.message.codec import skip
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import (
     ChannelOpened,
     ConnectionClosed,
     ConnectionClosing,
-    Disposition,
     Event,
     Login,
     Open,
-    Publish,
-    Settle,
 )
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import ConnectionState

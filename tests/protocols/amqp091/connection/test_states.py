@@ -5,7 +5,7 @@ import pytest
 from node.protocols.amqp091.connection.channel import Channel
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.states import CONNECTION_STEPS, ChannelState, ConnectionState
-from node.protocols.amqp091.session.channel import ChannelSession
+from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.session.session import AmqpSession
 
 
@@ -18,7 +18,7 @@ def test_each_state_has_its_transitions() -> None:
     assert set(CONNECTION_STEPS) == set(ConnectionState)
 
 
-@pytest.mark.parametrize("owner", [Connection, Channel, AmqpSession, ChannelSession])
+@pytest.mark.parametrize("owner", [Connection, Channel, AmqpSession, AmqpChannel])
 @pytest.mark.parametrize("step", ["leave", "finish", "fail", "end"])
 def test_end_goes_by_the_steps_that_the_states_describe(owner: type, step: str) -> None:
     """See `node.protocols.amqp091.connection.states`. A step that others do not call is private."""

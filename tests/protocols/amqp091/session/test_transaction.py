@@ -4,8 +4,8 @@ import pytest
 
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
-from node.protocols.amqp091.session.transaction_buffer import SETTLEMENT_BYTES
 from node.protocols.amqp091.wire import methods as m
+from node.session.channels.transaction import SETTLEMENT_BYTES
 from tests.session.client import Client
 from tests.session.loopback import SHARDS, Loopback
 

@@ -3,7 +3,7 @@
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Final
 
-from cluster.interfaces import LostEntry, RepairPending
+from cluster.interfaces import RepairPending
 from node.errors import InternalError
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.refusal import Refusal
@@ -118,13 +118,9 @@ class QueueConsumer(ClientConsumer, ABC):
         session = self.session
         try:
             data, offset = session.context.locator.locate(self.group, piece)
-        except LostEntry:
-            raise
-        except KeyError as missing:  # this node is damaged, and another one can deliver the messages
-            error = InternalError(f"entry {piece.index} of group {self.group} is missing")
-            error.__cause__ = missing
+        except InternalError as error:
             session.leave(session.refusal_for(error))
-            raise RepairPending from missing
+            raise RepairPending from error
         return unpack_records(data, offset, piece.count)
 
     def _write_with_ids(

@@ -3,13 +3,21 @@
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.wire.methods import BasicConsume
+    from node.message.field_types import Table
     from node.session.counters import Traffic
     from node.session.delivery.getter import Getter
 
 
+class ConsumerOptions(NamedTuple):
+    """What a client asks of a consumer. `no_ack`: its messages are settled when they are sent."""
+
+    arguments: "Table"
+    no_ack: bool = False
+    exclusive: bool = False
+
+
 class Holder(NamedTuple):
-    """A consumer (`consume_method`), or basic.get on one queue (`getter`): unacked messages are held under its id.
+    """A consumer, or the `getter` of one queue: unacked messages are held under its id.
 
     `traffic` has the counters of the channel, the queue and the vhost.
     """
@@ -17,7 +25,7 @@ class Holder(NamedTuple):
     group: int
     queue: str
     traffic: "tuple[Traffic, Traffic, Traffic]"
-    consume_method: "BasicConsume | None" = None
+    options: ConsumerOptions
     getter: "Getter | None" = None
     is_single_active: bool = False
 

@@ -1,11 +1,11 @@
-"""The uncommitted publishes and settlements of a transactional channel. `transaction.py` commits them."""
+"""The uncommitted publishes and settlements of a transactional channel. `commit.py` commits them."""
 
 from typing import TYPE_CHECKING
 
 from node.errors import ContentTooLarge
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.connection.events import Settle
+    from node.message.channel_events import Settle
     from node.session.client import ClientSession
     from node.session.publishing.bundle import Bundle
 

@@ -1,21 +1,14 @@
-"""The events of AMQP's channels and consumers for `amq.rabbitmq.event`; see also node/session/client_events.py."""
+"""The events of channels and consumers for `amq.rabbitmq.event`; see also node/session/client_events.py."""
 
 from typing import TYPE_CHECKING, Any
 
 from node.broker.events import pid, table_terms
-from node.session.client_events import Handshake, connection_name, emits_events, publish
+from node.session.client_events import connection_name, emits_events, publish
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.connection.connection import Connection
-    from node.protocols.amqp091.session.holder import Holder
+    from node.session.channels.holder import Holder
     from node.session.client import ClientSession
     from node.session.delivery.consumer import ClientConsumer
-
-
-def handshake_of(amqp: "Connection") -> Handshake:
-    return Handshake(
-        "{0,9,1}", amqp.mechanism, amqp.client_properties, amqp.heartbeat_s, amqp.frame_max, amqp.channel_max
-    )
 
 
 def channel_created(session: "ClientSession", channel_id: int, number: int) -> None:
@@ -29,27 +22,25 @@ def channel_closed(session: "ClientSession", channel_id: int, number: int) -> No
 
 
 def consumer_created(
-    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
+    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holder: "Holder"
 ) -> None:
     if not emits_events(session):
         return
-    method = holders[consumer.id].consume_method
-    assert method is not None, "it was made by basic.consume"
-    headers = _consumer(session, channel_id, consumer, holders) | {
-        "exclusive": method.exclusive,
-        "ack_required": not method.no_ack,
+    headers = _consumer(session, channel_id, consumer, holder) | {
+        "exclusive": holder.options.exclusive,
+        "ack_required": not holder.options.no_ack,
         "prefetch_count": consumer.prefetch,
-        "arguments": table_terms(method.arguments),
+        "arguments": table_terms(holder.options.arguments),
     }
     publish(session, "consumer.created", headers)
 
 
 def consumer_deleted(
-    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
+    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holder: "Holder"
 ) -> None:
     """consumer.deleted, however the consumer has ended."""
     if emits_events(session):
-        publish(session, "consumer.deleted", _consumer(session, channel_id, consumer, holders))
+        publish(session, "consumer.deleted", _consumer(session, channel_id, consumer, holder))
 
 
 def _channel(session: "ClientSession", channel_id: int, number: int) -> dict[str, Any]:
@@ -63,10 +54,10 @@ def _channel(session: "ClientSession", channel_id: int, number: int) -> dict[str
 
 
 def _consumer(
-    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holders: "dict[int, Holder]"
+    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holder: "Holder"
 ) -> dict[str, Any]:
     return {
         "consumer_tag": consumer.tag,
-        "queue": holders[consumer.id].queue,
+        "queue": holder.queue,
         "channel": pid(session.node.node_name, channel_id),
     }

@@ -1,9 +1,8 @@
-"""Transactions (tx.select, tx.commit, tx.rollback): messages and acks of a channel take effect together, or not at all.
+"""The commit of a transaction: messages and acks of a channel take effect together, or not at all.
 
 A message is routed when it is published, and then buffered until the commit. So are acks. A commit sends each group
 all that concerns it, the messages first, as part of one log entry. A transaction is atomic for each group, but not over
-several groups: see docs/concepts/transactions.md. The protocol core keeps the delivery tags
-(`node.protocols.amqp091.connection.unacked`).
+several groups: see docs/concepts/transactions.md.
 """
 
 from typing import TYPE_CHECKING
@@ -11,14 +10,13 @@ from typing import TYPE_CHECKING
 from node.broker.effects import Overflowed
 from node.broker.queues import commands
 from node.errors import PreconditionFailed
-from node.protocols.amqp091.session.settle import by_consumer, command, release, resume_deliveries
-from node.protocols.amqp091.session.transaction_buffer import Transaction
-from node.protocols.amqp091.wire import methods
+from node.session.channels.settle import by_consumer, command, release, resume_deliveries
+from node.session.channels.transaction import Transaction
 from node.session.sequencer import Script
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.connection.events import Settle
-    from node.protocols.amqp091.session.channel import ChannelSession
+    from node.message.channel_events import Settle
+    from node.session.channels.channel import ClientChannel
 
 
 class Commit:
@@ -26,7 +24,7 @@ class Commit:
 
     __slots__ = ("_awaited", "_channel", "_is_partial", "_size_bytes", "session")
 
-    def __init__(self, channel: "ChannelSession", size_bytes: int) -> None:
+    def __init__(self, channel: "ClientChannel", size_bytes: int) -> None:
         self.session = channel.session
         self._channel = channel
         self._size_bytes = size_bytes
@@ -60,34 +58,17 @@ class Commit:
             self.session.release(self._size_bytes)
 
 
-def select(channel: "ChannelSession", _method: methods.TxSelect) -> None:
-    if channel.transaction is None:
-        channel.transaction = Transaction(channel.session)
-    channel.send(methods.TxSelectOk())
-
-
-def commit(channel: "ChannelSession", _method: methods.TxCommit) -> Script:
-    """tx.commit. The client gets its answer when every group has its part on a majority of disks.
+def commit(channel: "ClientChannel", transaction: Transaction) -> Script:
+    """It ends when every group has its part on a majority of disks.
 
     Raises 406 if full queues have refused messages. Everything else is committed then.
     """
-    assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
-    channel.transaction.check()
-    if submit(channel, channel.transaction) is not None:
-        is_partial = yield
-        if is_partial:
-            raise PreconditionFailed("partial tx completion")
-    channel.send(methods.TxCommitOk())
+    transaction.check()
+    if submit(channel, transaction) is not None and (yield):
+        raise PreconditionFailed("partial tx completion")
 
 
-def rollback(channel: "ChannelSession", _method: methods.TxRollback) -> None:
-    """tx.rollback: discard what was published and settled. The protocol core has made the deliveries unacked again."""
-    assert channel.transaction is not None, "the protocol core knows that the channel is transactional"
-    channel.transaction.clear()
-    channel.send(methods.TxRollbackOk())
-
-
-def submit(channel: "ChannelSession", transaction: Transaction) -> Commit | None:
+def submit(channel: "ClientChannel", transaction: Transaction) -> Commit | None:
     """Submit the transaction to its groups. Returns None if no group has to answer."""
     session = channel.session
     bundles, returned, settled = transaction.bundles, transaction.returned, transaction.settled
@@ -116,7 +97,7 @@ def submit(channel: "ChannelSession", transaction: Transaction) -> Commit | None
 
 
 def _add_settled(
-    channel: "ChannelSession", settled: "list[Settle]", by_group: dict[int, list[bytes]]
+    channel: "ClientChannel", settled: "list[Settle]", by_group: dict[int, list[bytes]]
 ) -> dict[int, None]:
     """Add commands for what was settled to `by_group`. Returns the groups that have such commands."""
     groups: dict[int, None] = {}

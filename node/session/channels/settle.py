@@ -1,33 +1,25 @@
 """Acks, rejects and requeues of a client. They reach the group of the queue as ranges of delivery ids."""
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from node.broker.queues import commands
-from node.protocols.amqp091.connection.events import ACKED, Disposition
+from node.message.channel_events import Deliveries, Disposition
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.connection.events import Settle
-    from node.protocols.amqp091.session.channel import ChannelSession
-
-Delivered = tuple[int, int, int]
-"""The id of a consumer, and the first and last delivery id."""
+    from node.session.channels.holder import Holder
+    from node.session.client import ClientSession
+    from node.session.delivery.shared_prefetch import SharedPrefetch
 
 
-def settle(channel: "ChannelSession", event: "Settle") -> None:
-    """Submit a settlement, or buffer it if the channel is transactional."""
-    if channel.transaction is not None:
-        channel.transaction.add_settled(event)
-    elif event.outcome is ACKED:
-        _ack(channel, event.deliveries)
-    else:
-        for consumer, ranges in by_consumer(event.deliveries).items():
-            if (holder := channel.holders.get(consumer)) is not None:
-                channel.session.node.submit(holder.group, command(event.outcome, consumer, ranges))
-        release(channel, event.deliveries, event.outcome)
-        resume_deliveries(channel, event.deliveries)
+class Settler(Protocol):
+    """What these functions need of a `ClientChannel`, which calls them."""
+
+    session: "ClientSession"
+    holders: "dict[int, Holder]"
+    limit: "SharedPrefetch | None"
 
 
-def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
+def ack(channel: Settler, deliveries: Deliveries) -> None:
     """Free the prefetch credit at once. The acks reach the groups later, in batches."""
     consumers, limit = channel.session.context.consumers, channel.limit
     for consumer_id, first_id, last_id in deliveries:
@@ -52,6 +44,14 @@ def _ack(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
         limit.flush()
 
 
+def submit(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> None:
+    """Submit a settlement at once, and free its credit. Call `resume_deliveries` next."""
+    for consumer, ranges in by_consumer(deliveries).items():
+        if (holder := channel.holders.get(consumer)) is not None:
+            channel.session.node.submit(holder.group, command(outcome, consumer, ranges))
+    release(channel, deliveries, outcome)
+
+
 def command(outcome: Disposition, consumer: int, ranges: list[tuple[int, int]]) -> commands.Parts:
     if outcome is Disposition.ACK:
         return commands.settle(consumer, ranges)
@@ -60,7 +60,7 @@ def command(outcome: Disposition, consumer: int, ranges: list[tuple[int, int]]) 
     return commands.requeue(consumer, ranges, failed=True)
 
 
-def release(channel: "ChannelSession", deliveries: list[Delivered], outcome: Disposition) -> None:
+def release(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> None:
     """Free the credit of deliveries whose settlement is submitted. Call `resume_deliveries` next."""
     consumers = channel.session.context.consumers
     for consumer_id, first_id, last_id in deliveries:
@@ -76,10 +76,10 @@ def release(channel: "ChannelSession", deliveries: list[Delivered], outcome: Dis
         elif holder is not None and holder.getter is not None:
             holder.getter.unacked -= count
             if outcome is Disposition.REQUEUE:
-                holder.getter.return_read_ahead()  # the next basic.get finds what was returned
+                holder.getter.return_read_ahead()  # the next get finds what was returned
 
 
-def resume_deliveries(channel: "ChannelSession", deliveries: list[Delivered]) -> None:
+def resume_deliveries(channel: Settler, deliveries: Deliveries) -> None:
     """Deliver read-ahead messages with the credit that `release` has freed."""
     if channel.limit is not None:
         channel.limit.flush()
@@ -90,7 +90,7 @@ def resume_deliveries(channel: "ChannelSession", deliveries: list[Delivered]) ->
             consumer.flush()
 
 
-def by_consumer(deliveries: list[Delivered]) -> dict[int, list[tuple[int, int]]]:
+def by_consumer(deliveries: Deliveries) -> dict[int, list[tuple[int, int]]]:
     """Sort deliveries by consumer. Each consumer has its ranges in the order of delivery."""
     grouped: dict[int, list[tuple[int, int]]] = {}
     for consumer, first, last in deliveries:

@@ -1,4 +1,4 @@
-"""Name generation and queue lookups that the request handlers share."""
+"""Steps that the scripts of requests share: names, the current metadata, and the way to a queue."""
 
 from base64 import urlsafe_b64encode
 from collections.abc import Generator
@@ -7,13 +7,12 @@ from typing import TYPE_CHECKING, Any
 from cluster.types import METADATA_GROUP
 from node.broker.effects import QueueState, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.metadata.changes import strip_name
 from node.broker.metadata.records import Owner, QueueRecord
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
 
 if TYPE_CHECKING:
-    from node.protocols.amqp091.session.channel import ChannelSession
     from node.session.client import ClientSession
+    from node.session.sequencer import Sequencer
 
 RANDOM_BYTES = 17
 """Random bytes in a server-generated name. As URL-safe base64, the first 22 characters hold 132 bits of them."""
@@ -24,61 +23,51 @@ def generate_name(session: "ClientSession", prefix: str) -> str:
     return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
 
 
-def queue_name(channel: "ChannelSession", name: str) -> str:
-    """The queue that a request means. An empty name is the one last declared on the channel; 404 if there is none."""
-    name = strip_name(name)
-    if name:
-        return name
-    if not channel.last_queue:
-        raise NotFound("no previously declared queue")
-    return channel.last_queue
-
-
-def await_metadata(channel: "ChannelSession") -> Generator[None, Any, None]:
+def await_metadata(script: "Sequencer[Any]") -> Generator[None, Any, None]:
     """A read barrier: wait until the local metadata has all that was committed before now."""
-    channel.session.node.barrier(channel.request(METADATA_GROUP))
+    script.session.node.barrier(script.request(METADATA_GROUP))
     yield
 
 
-def await_move(channel: "ChannelSession", record: QueueRecord) -> Generator[None, Any, QueueRecord]:
+def await_move(script: "Sequencer[Any]", record: QueueRecord) -> Generator[None, Any, QueueRecord]:
     """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
-    session = channel.session
+    session = script.session
     while session.context.moves.holds(record.uid):
-        session.context.moves.wait(channel.request(METADATA_GROUP))
+        session.context.moves.wait(script.request(METADATA_GROUP))
         yield
     return session.node.metadata.topology.queue_by_uid(record.uid) or record
 
 
-def query_state(channel: "ChannelSession", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
+def query_state(script: "Sequencer[Any]", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
     """Query a queue in its group, or where it has moved meanwhile. None: the group does not have it."""
-    node = channel.session.node
-    node.query_queue(group, uid, channel.request(group))
+    node = script.session.node
+    node.query_queue(group, uid, script.request(group))
     value = yield
     while value is Rejection.MOVED:
-        yield from await_metadata(channel)
+        yield from await_metadata(script)
         record = node.metadata.topology.queue_by_uid(uid)
         if record is None:
             return None
-        group = (yield from await_move(channel, record)).group
-        node.query_queue(group, uid, channel.request(group))
+        group = (yield from await_move(script, record)).group
+        node.query_queue(group, uid, script.request(group))
         value = yield
     return value if isinstance(value, QueueState) else None
 
 
-def find_queue(channel: "ChannelSession", name: str) -> Generator[None, Any, QueueRecord]:
+def find_queue(script: "Sequencer[Any]", name: str) -> Generator[None, Any, QueueRecord]:
     """Find a queue that the connection may use. Raises 404, or 405 if it belongs to another connection.
 
     Another node may have declared the queue a moment ago, so the error comes only after a read barrier.
     """
-    session = channel.session
+    session = script.session
     owner = Owner(session.node.node_id, session.id)
     result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
     if isinstance(result, AmqpError):
-        yield from await_metadata(channel)
+        yield from await_metadata(script)
         result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
         if isinstance(result, AmqpError):
             raise result
-    record = yield from await_move(channel, result)
+    record = yield from await_move(script, result)
     session.context.queue_creator.ensure(record)
     return record
 

@@ -1,0 +1,1 @@
+"""Clients that work with queues by name: their channels, consumers, settlements and transactions."""

@@ -1,0 +1,380 @@
+"""The broker's side of one channel: a stream of a client's requests, which take effect in their order.
+
+While a channel waits for an answer, other channels go on. A channel is the `Publisher` of its messages, and the
+`DeliveryWriter` of its consumers. A protocol translates its requests into scripts, and its subclass writes the frames.
+"""
+
+from abc import abstractmethod
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from cluster.types import METADATA_GROUP
+from node.broker.queues import commands
+from node.errors import AmqpError, HardError, InternalError, NotFound
+from node.message.channel_events import (
+    ACKED,
+    ChannelClosed,
+    ChannelClosing,
+    ChannelEvent,
+    ChannelHandle,
+    Publish,
+    Request,
+    Settle,
+)
+from node.session.channels.events import consumer_deleted
+from node.session.channels.settle import ack, resume_deliveries, submit
+from node.session.counters import Traffic
+from node.session.flow_control import charges
+from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
+from node.session.pending_requests import Callback
+from node.session.publishing.publish import publish
+from node.session.sequencer import Script, Sequencer
+
+if TYPE_CHECKING:
+    from node.broker.effects import Slice
+    from node.message.published_run import PublishedRun
+    from node.rate_limit import TokenBucket
+    from node.session.channels.holder import Holder, ReplyConsumer
+    from node.session.channels.transaction import Transaction
+    from node.session.client import ClientSession
+    from node.session.delivery.consumer import ClientConsumer
+    from node.session.delivery.getter import Getter
+    from node.session.delivery.shared_prefetch import SharedPrefetch
+
+
+class ClientChannel(Sequencer[ChannelEvent]):
+    """Executes the events of one channel.
+
+    Args:
+        wire: the same channel in the protocol core.
+        start: gets this channel and the method of a `Request`, and executes it: at once, or by `run`.
+        on_end: gets this channel when it has ended, and calls `free`.
+    """
+
+    __slots__ = (
+        "_awaits_move", "_deferred_bytes", "_is_leaving", "_on_end", "_start", "attaching", "consumers", "free_rate",
+        "getters", "groups", "holders", "id", "in_flight", "is_silenced", "limit", "method", "prefetch",
+        "reply_consumer", "traffic", "transaction", "wire",
+    )  # fmt: skip
+
+    def __init__(
+        self,
+        session: "ClientSession",
+        wire: ChannelHandle,
+        start: Callable[[Any, Any], None],
+        on_end: "Callable[[ClientChannel], None]",
+    ) -> None:
+        super().__init__(session)
+        self._start = start
+        self._on_end = on_end
+        self.wire = wire
+        self.id = session.node.next_id()
+        self.traffic = Traffic(session.node.now_ms())
+        self.is_silenced = False  # True: the client gets no more answers on this channel
+        self.prefetch = 0  # of each consumer that starts from now on
+        self.limit: SharedPrefetch | None = None
+        self.transaction: Transaction | None = None
+        self.reply_consumer: ReplyConsumer | None = None
+        self.consumers: dict[str, ClientConsumer] = {}
+        self.attaching: ClientConsumer | None = None  # a new consumer whose group has not answered yet
+        self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
+        self.getters: dict[int, Getter] = {}  # by the uid of the queue
+        self.groups: dict[int, None] = {}  # the groups that hold state for this channel
+        self.in_flight = 0  # outstanding replies of groups, to publishes or to the close
+        self.free_rate: TokenBucket | None = None
+        self._deferred_bytes = 0  # bytes of the burst that waits for the topology
+        self._awaits_move = False  # True: only publishes wait, for a queue that moves
+        self._is_leaving = False  # True: the channel ends when nothing is in flight
+        self.method: Any = None  # of the running `Request`; None: a publish
+
+    # What the subclass of a protocol does
+
+    @abstractmethod
+    def _subject(self) -> str:
+        """The queue, exchange or consumer of the running request, as error texts name it."""
+
+    @abstractmethod
+    def write_records(self, data: bytes, offset: int, piece: "Slice", head: bytes, holder: int) -> None:
+        """Send the messages of a slice, and call `count_output`. `Settle` names `holder`; 0: none will follow."""
+
+    @property
+    @abstractmethod
+    def has_unacked(self) -> bool:
+        """Whether the client has deliveries for which no `Settle` has come."""
+
+    def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
+        """See `DeliveryWriter`. Only a protocol with consumers that use no acks needs it."""
+        raise NotImplementedError
+
+    def send_returned(self, count: int, packed: bytes) -> None:
+        """Send messages back that no queue takes. Only a protocol with mandatory messages needs it."""
+        raise NotImplementedError
+
+    # The end
+
+    def lose(self) -> None:
+        """The client is gone: execute its earlier requests without replies, and then free everything."""
+        if self.is_silenced:
+            return
+        self.silence()
+        if self._is_leaving:
+            self.end()
+            return
+        self.handle(ChannelClosed(self.wire))
+
+    def fail(self, error: AmqpError) -> None:
+        """Close the channel with an error, and free all that it holds. A hard error closes the connection."""
+        error.drop_traceback()
+        if isinstance(error, HardError):
+            self.session.fail(error)
+            return
+        if not self.is_silenced:
+            self.session.touch()
+            self.wire.fail(error)
+        self.end()
+
+    def silence(self) -> None:
+        """Send the client nothing more on this channel, and take no more events from it."""
+        self.is_silenced = True
+        self.wire.session = None  # otherwise both objects keep each other in memory for a while
+        for consumer in self.consumers.values():
+            consumer.suspend()
+
+    def end(self) -> None:
+        """Free everything: waiting events, pending requests, consumers, and what the groups hold for this session."""
+        self.silence()
+        self._drop_script()
+        for event in self._waiting:
+            burst_bytes = charged_bytes(event.runs) if type(event) is Publish else 0
+            self.session.release(self._waiting_bytes(event) + burst_bytes)
+        self._waiting.clear()
+        self.session.release(self._deferred_bytes)
+        self._deferred_bytes = 0
+        if self.transaction is not None:
+            self.transaction.clear()
+        self._on_end(self)
+
+    def free(self, *, is_awaited: bool) -> None:
+        """Release what the channel holds, here and in the groups. If `is_awaited`, their replies count as in flight."""
+        session = self.session
+        if self.limit is not None:
+            session.context.timers.drop(self.limit)
+            self.limit = None
+        leaving: dict[int, list[bytes]] = {}  # by group
+        for consumer in self.consumers.values():
+            consumer.end()
+            self._release_consumer(consumer)
+            leaving.setdefault(consumer.group, []).extend(consumer.leaving())
+        self.consumers.clear()
+        # These come last, because a request that has no answer yet may get messages that the consumers give back.
+        for receiver in (*self.getters.values(), self.attaching):
+            if receiver is not None:
+                leaving.setdefault(receiver.group, []).extend(receiver.leaving())
+        for group in self.groups:
+            session.context.consumers.submit_settlements(group)
+            request_id = 0
+            if is_awaited:
+                self.in_flight += 1
+                release = Callback(lambda _: self.answer_received(), session)
+                request_id = session.requests.issue(release, group, has_deadline=False)
+            session.node.submit(
+                group, (*leaving.get(group, ()), *commands.close_session(request_id, self.id))
+            )
+        self.groups.clear()
+
+    def evict_holders(self) -> None:
+        """Drop the holders of ended consumers, unless an ack for one of them may still be waiting or to come."""
+        if self._waiting or self.has_unacked or (self.transaction and self.transaction.size_bytes):
+            return
+        kept = [consumer.id for consumer in self.consumers.values()]
+        kept += [getter.id for getter in self.getters.values()]
+        self.holders = {holder: self.holders[holder] for holder in kept}
+
+    def return_read_ahead(self) -> None:
+        """Requeue what the getters have read ahead, because the next request may query the message count."""
+        for getter in self.getters.values():
+            getter.return_read_ahead()
+
+    # As a publisher
+
+    @property
+    def reply_to(self) -> str:
+        """The address for direct replies to this channel. "": the channel has no consumer for them."""
+        return self.reply_consumer.address if self.reply_consumer is not None else ""
+
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        count = sum([last - first + 1 for first, last in ranges])
+        self.traffic.confirm += count
+        self.session.traffic.confirm += count
+        if not self.is_silenced:
+            self.wire.confirm(ranges, ok=ok)
+            self.session.touch()
+
+    def return_unroutable(self, count: int, packed: bytes) -> None:
+        """In a transaction, the messages wait for its commit."""
+        if self.transaction is not None:
+            self.transaction.add_returned(count, packed)
+        else:
+            self.send_returned(count, packed)
+
+    def answer_received(self) -> None:
+        """Count down `in_flight`, and resume a close that waits for it."""
+        self.in_flight -= 1
+        if self._is_leaving and not self.in_flight and self.is_busy:
+            self.answered(None)
+
+    # As a writer
+
+    def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
+        try:
+            data, offset = self.session.context.locator.locate(consumer.group, piece)
+        except InternalError as error:
+            self.fail_to_write(piece, error)
+            return
+        self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
+        count = piece.count
+        counters = self.holders[consumer.id].traffic
+        if consumer.no_ack:
+            for traffic in counters:
+                traffic.deliver_no_ack += count
+        else:
+            for traffic in counters:
+                traffic.deliver += count
+        if piece.redelivered:
+            for traffic in counters:
+                traffic.redeliver += count
+
+    def fail_to_write(self, piece: "Slice", error: InternalError) -> None:
+        error.add_note(f"channel {self.wire.number} was to get {piece}")
+        self.session.fail(error)
+
+    def count_output(self, size_bytes: int) -> None:
+        """Charge deliveries that were just written to the budgets of this turn."""
+        session = self.session
+        session.budget_bytes -= size_bytes
+        session.context.output_budget.built_bytes += size_bytes
+        session.context.dirty[session.conn] = session
+
+    def cancelled(self, consumer: "ClientConsumer") -> None:
+        self.remove_consumer(consumer)
+        consumer.read_ahead.keep(0)
+
+    def join(self, group: int) -> None:
+        self.groups[group] = None
+
+    def moved(self, consumer: "ClientConsumer") -> None:
+        self.join(consumer.group)
+        self.holders[consumer.id] = self.holders[consumer.id]._replace(group=consumer.group)
+
+    def remove_consumer(self, consumer: "ClientConsumer") -> None:
+        consumer.end()
+        if self.consumers.get(consumer.tag) is consumer:
+            del self.consumers[consumer.tag]
+            self._release_consumer(consumer)
+            if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
+                self.reply_consumer = None
+
+    def _release_consumer(self, consumer: "ClientConsumer") -> None:
+        session, holder = self.session, self.holders[consumer.id]
+        session.context.memory.release(session, charges.CONSUMER.with_table(holder.options.arguments))
+        consumer_deleted(session, self.id, consumer, holder)
+
+    # Events
+
+    def settle(self, event: Settle) -> None:
+        """Submit a settlement, or buffer it if the channel is transactional."""
+        if self.transaction is not None:
+            self.transaction.add_settled(event)
+        elif event.outcome is ACKED:
+            ack(self, event.deliveries)
+        else:
+            submit(self, event.deliveries, event.outcome)
+            resume_deliveries(self, event.deliveries)
+
+    def expired(self) -> None:
+        """Close the channel with 404, because the running request got no answer in time."""
+        self.fail(NotFound(f"failed to perform operation on {self._subject()} due to timeout"))
+
+    def _dispatch(self, event: ChannelEvent) -> None:
+        kind = type(event)
+        try:
+            self.method = None
+            if kind is Publish:
+                # mypy cannot see that `kind` decides the type. isinstance would be slower here.
+                runs, first_seq = event.runs, event.first_seq  # type: ignore[union-attr]
+                done = publish(self, runs, first_seq)
+                if done < len(runs):
+                    self.run(self._publish_when_current(runs, done, first_seq))
+            elif kind is Settle:
+                self.settle(event)  # type: ignore[arg-type]
+            elif kind is Request:
+                self.method = event.method  # type: ignore[union-attr]
+                self._start(self, self.method)
+            elif kind is ChannelClosing:
+                self._leave(event.error)  # type: ignore[union-attr]
+            else:
+                self.end()
+            if self.transaction is not None:
+                self.transaction.check()
+        except AmqpError as error:
+            self.fail(error)
+
+    def _publish_when_current(self, runs: "list[PublishedRun]", done: int, first_seq: int) -> Script:
+        """Publish all but the first `done` runs of a burst, after a read barrier on the metadata and any move."""
+        wait = self.session.node.barrier
+        while done < len(runs):
+            if first_seq:
+                first_seq += sum([count for _, count, _ in runs[:done]])
+            runs = runs[done:]
+            self._deferred_bytes = charged_bytes(runs)
+            # There is no deadline: a slow cluster is no reason to drop or to return a message.
+            wait(self.request(METADATA_GROUP, has_deadline=False))
+            yield
+            self._deferred_bytes, self._awaits_move = 0, False
+            done = publish(self, runs, first_seq, is_current=True)
+            wait = self._await_move
+
+    def _await_move(self, request_id: int) -> None:
+        """The queue must drain to move. So acks overtake the publishes that wait for it, but never a request."""
+        self.session.context.moves.wait(request_id)
+        self._awaits_move = self.transaction is None
+        waiting = list(self._waiting)
+        self._waiting.clear()
+        for event in waiting:
+            if not self._overtakes(event):
+                self._waiting.append(event)
+            else:
+                self.session.release(EVENT_BYTES)
+
+    def _overtakes(self, event: ChannelEvent) -> bool:
+        if self._awaits_move and type(event) is Settle:
+            self.settle(event)
+            return True
+        self._awaits_move = self._awaits_move and type(event) is Publish
+        return False
+
+    def _leave(self, error: AmqpError | None) -> None:
+        """End the channel, now that all requests of the client are answered."""
+        if self.is_silenced:
+            self.end()
+        elif error is None:
+            self.run(self._finish_when_done())
+        else:
+            self._finish()
+
+    def _finish_when_done(self) -> Script:
+        """End the channel once its publishes and requeues are applied: after the answer, they are in their queues."""
+        self._is_leaving = True
+        self.free(is_awaited=True)
+        if self.in_flight:
+            yield
+        self._finish()
+
+    def _finish(self) -> None:
+        self.wire.finish()
+        self.session.touch()
+        self.end()
+
+    def _drop_script(self) -> None:
+        super()._drop_script()
+        self._awaits_move = False

@@ -1,0 +1,251 @@
+"""Scripts that start and cancel the consumers of a channel, and get single messages."""
+
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import Any
+
+from cluster.interfaces import LostEntry, RepairPending
+from cluster.types import transient_group_of
+from node.broker.effects import GetResult, Rejection
+from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.records import OUTSIDE_METADATA
+from node.broker.queues import commands
+from node.errors import (
+    AmqpError,
+    InternalError,
+    NotAllowed,
+    PreconditionFailed,
+    ResourceError,
+    ResourceLocked,
+)
+from node.message.field_types import Table, type_name
+from node.session import direct_reply
+from node.session.access_control import check_access
+from node.session.channels.channel import ClientChannel
+from node.session.channels.events import consumer_created
+from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
+from node.session.counters import Traffic
+from node.session.delivery.consumer import ClientConsumer, window_of
+from node.session.delivery.getter import Getter
+from node.session.delivery.shared_prefetch import SharedPrefetch
+from node.session.flow_control import charges
+from node.session.lookup import find_queue, rejection_error
+from node.session.sequencer import Script
+
+Got = tuple[int, GetResult, bytes, int]
+"""The id of the getter that holds a message, the message, bytes with its record, and the offset of that."""
+
+
+def share_prefetch(channel: ClientChannel, prefetch: int) -> None:
+    """Set one limit for all consumers of the channel together. It applies at once. 0: there is none."""
+    if channel.limit is None and prefetch:
+        channel.limit = SharedPrefetch(channel.consumers, channel.session.context.timers)
+    if channel.limit is not None and channel.limit.prefetch != prefetch:
+        channel.limit.set(prefetch)
+
+
+def consume(
+    channel: ClientChannel, name: str, tag: str, options: ConsumerOptions, head: bytes = b""
+) -> Script:
+    """Start a consumer of a queue. Its first delivery comes after the script's turn. See `ClientConsumer.head`."""
+    session = channel.session
+    if tag in channel.consumers:
+        raise NotAllowed(f"attempt to reuse consumer tag '{tag}'")
+    charge = charges.CONSUMER.with_table(options.arguments)
+    if refusal := (yield from session.context.memory.admit(channel, charge)):
+        raise ResourceError(refusal)
+    try:
+        yield from _start_consumer(channel, name, tag, options, head)
+    except AmqpError:
+        session.context.memory.release(session, charge)
+        raise
+
+
+def _start_consumer(
+    channel: ClientChannel, name: str, tag: str, options: ConsumerOptions, head: bytes
+) -> Script:
+    session = channel.session
+    if name == direct_reply.QUEUE:
+        group, uid = _open_reply_queue(channel, tag, no_ack=options.no_ack)
+        priority, timeout_ms, is_single_active = 0, 0, False
+    else:
+        check_access(session, "read", "queue", name)
+        record = yield from find_queue(channel, name)
+        is_single_active = record.settings.single_active
+        if options.exclusive and is_single_active:
+            raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
+        group, uid = record.group, record.uid
+        priority = _int_argument(channel, options.arguments, name, "x-priority")
+        timeout_ms = _int_argument(channel, options.arguments, name, "x-consumer-timeout")
+    limit = channel.limit.prefetch if channel.limit is not None else 0
+    consumer = ClientConsumer(
+        session.context.consumers,
+        session.node.next_id(),
+        group,
+        channel,
+        tag,
+        head,
+        no_ack=options.no_ack,
+        # Read from the module `commands`, so that tests can patch it there.
+        window=commands.NO_ACK_WINDOW if options.no_ack else window_of(channel.prefetch, limit),
+        prefetch=channel.prefetch,
+        uid=uid,
+    )
+    command = partial(
+        commands.attach,
+        session=channel.id,
+        consumer=consumer.id,
+        prefetch=consumer.window,
+        no_ack=options.no_ack,
+        exclusive=options.exclusive,
+        priority=priority,
+        timeout_ms=timeout_ms,
+    )
+    value = yield from _attach_in_turn(channel, consumer, name, command)
+    group, uid = consumer.group, consumer.uid
+    if isinstance(value, Rejection):
+        raise rejection_error(session, value, name)
+    # The first delivery comes after the reply of the group. So none of them was missed.
+    channel.consumers[tag] = consumer
+    of_queue = (
+        Traffic(session.node.now_ms()) if name == direct_reply.QUEUE else session.context.counters.queue(uid)
+    )
+    traffic = (channel.traffic, of_queue, session.traffic)
+    holder = channel.holders[consumer.id] = Holder(
+        group, name, traffic, options, is_single_active=is_single_active
+    )
+    session.context.consumers.by_id[consumer.id] = consumer
+    consumer_created(session, channel.id, consumer, holder)
+    if channel.is_silenced:  # without acks, messages that are written to nobody would be lost
+        consumer.suspend()
+
+
+def _open_reply_queue(channel: ClientChannel, tag: str, *, no_ack: bool) -> tuple[int, int]:
+    """Create the queue for direct replies to a channel. Returns its group and uid. Attach the consumer next."""
+    if not no_ack:
+        raise PreconditionFailed("reply consumer cannot acknowledge")
+    if channel.reply_consumer is not None:
+        raise PreconditionFailed("reply consumer already set")
+    node = channel.session.node
+    group = transient_group_of(node.node_id)
+    uid = OUTSIDE_METADATA | int.from_bytes(node.random_bytes(direct_reply.UID_BYTES), "big")
+    # With auto-delete, the queue ends with its consumer, however the consumer ends.
+    config = commands.QueueConfig(durable=False, exclusive=True, auto_delete=True).encode()
+    node.submit(group, commands.create_queue(0, uid, config))
+    channel.reply_consumer = ReplyConsumer(tag, direct_reply.address(node.node_id, uid))
+    return group, uid
+
+
+def _attach_in_turn(
+    channel: ClientChannel, consumer: ClientConsumer, name: str, command: Callable[..., commands.Parts]
+) -> Generator[None, Any, object]:
+    """Attach a consumer once it can overtake no predecessor; see succession.py. Returns the group's reply."""
+    successions = channel.session.context.successions
+    with successions.arriving(consumer.id) as newcomer:
+        while True:
+            group = consumer.group
+            in_turn = not channel.is_silenced and successions.must_wait(newcomer, group)
+            channel.groups[group] = None
+            channel.session.node.submit(
+                group, command(channel.request(group), uid=consumer.uid, in_turn=in_turn)
+            )
+            channel.attaching = consumer
+            value = yield
+            channel.attaching = None
+            if value is not Rejection.PRECEDED:
+                return value
+            if not newcomer.is_vouched_for:
+                successions.pause(newcomer, channel.request(group, has_deadline=False))
+                yield
+            record = yield from find_queue(channel, name)  # it may have moved meanwhile
+            consumer.group, consumer.uid = record.group, record.uid
+
+
+def cancel(channel: ClientChannel, tag: str) -> Script:
+    """End a consumer, if there is one. What the client holds, it may still settle."""
+    consumer = channel.consumers.get(tag)
+    if consumer is not None:
+        submit, group = channel.session.node.submit, consumer.group
+        # As in RabbitMQ, the client still gets the messages that came to the queue before its cancel.
+        # Close the window, so that new messages go to other consumers.
+        # The window of a single active consumer stays open, because the next consumer is not active yet.
+        closing = () if channel.holders[consumer.id].is_single_active else consumer.closing()
+        submit(group, closing + commands.sync_point(channel.request(group)))
+        yield
+        channel.remove_consumer(consumer)
+        group = consumer.group  # the queue may have moved
+        submit(group, consumer.detaching(channel.request(group)))
+        yield
+        channel.evict_holders()
+
+
+def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, Any, Got | None]:
+    """Take the next message of a queue, which the caller must write at once. None: there is nothing to write."""
+    session = channel.session
+    check_access(session, "read", "queue", name)
+    record = yield from find_queue(channel, name)
+    if record.settings.single_active:
+        raise ResourceLocked(
+            f"cannot obtain access to locked {resource_name('queue', name, session.vhost)}. basic.get operations "
+            f"are not supported by {record.settings.type} queues with single active consumer"
+        )
+    getter = channel.getters.get(record.uid)
+    if getter is None or getter.group != record.group:  # after a move, the old one holds nothing
+        getter = Getter(session.context.consumers, record.group, record.uid, channel.id)
+        channel.getters[record.uid] = getter
+        traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
+        channel.holders[getter.id] = Holder(record.group, name, traffic, ConsumerOptions({}), getter)
+    channel.groups[record.group] = None
+    result = None
+    while True:
+        if result is None and (result := getter.take()) is None:
+            getter.request(channel.request(record.group))
+            value = yield
+            if isinstance(value, Rejection):
+                raise rejection_error(session, value, name)
+            if not isinstance(value, GetResult):
+                for counted in channel.holders[getter.id].traffic:
+                    counted.get_empty += 1
+                return None
+            result = getter.keep(value)
+        if channel.is_silenced:
+            return None
+        try:
+            data, offset = session.context.locator.locate(getter.group, result.slice)
+        except LostEntry:
+            session.node.submit(record.group, commands.settle(getter.id, [result.slice.ids]))
+            result = None
+        except RepairPending:
+            getter.fetch(result)
+            session.context.repair_waits.append(channel.request(getter.group, has_deadline=False))
+            yield
+        except InternalError as error:
+            channel.fail_to_write(result.slice, error)
+            return None
+        else:
+            _sent(channel.holders[getter.id], getter, result, no_ack=no_ack)
+            return getter.id, result, data, offset
+
+
+def _sent(holder: Holder, getter: Getter, result: GetResult, *, no_ack: bool) -> None:
+    getter.sent(result, no_ack=no_ack)
+    for traffic in holder.traffic:
+        if no_ack:
+            traffic.get_no_ack += 1
+        else:
+            traffic.get += 1
+        if result.slice.redelivered:
+            traffic.redeliver += 1
+
+
+def _int_argument(channel: ClientChannel, arguments: Table, name: str, argument: str) -> int:
+    """Return a numeric argument of a consumer, 0 if it is missing. Raises 406 if it has the wrong type."""
+    value = arguments.get(argument, 0)
+    if not isinstance(value, int) or isinstance(value, bool):
+        reason = f'"expected integer, got {type_name(value)}"'
+    elif value < 0 and argument != "x-priority":
+        reason = f"{{value_negative,{value}}}"
+    else:
+        return value
+    queue = resource_name("queue", name, channel.session.vhost)
+    raise PreconditionFailed(f"invalid arg '{argument}' for {queue}: {reason}")
