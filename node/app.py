@@ -51,7 +51,8 @@ from node.runtime.monitor import ClusterMonitor
 from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import Participant
 from node.runtime.processes.siblings import Siblings, process_config
-from node.runtime.protocols import amqp_sessions, configured_ports, protocol_of, sessions_of
+from node.runtime.protocols import configured_ports, protocol_of, sessions_of
+from node.runtime.protocols.amqp091 import amqp_sessions
 from node.runtime.rabbitmq_compat.image import announce_start, publish_addresses
 from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.resync import restart, resync

@@ -7,6 +7,7 @@ go from the sessions to the host's origin streams, and the effects of applied en
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
+from typing import TypeVar
 
 from cluster.cluster_time import TICK_MS
 from cluster.host import Host, HostOptions
@@ -28,26 +29,25 @@ from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.memory_reports import MemoryReports
-from node.control.mqtt_cleanup import MqttCleanup
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
 from node.control.usage_reports import UsageReports
-from node.protocols.mqtt.options import MqttOptions
-from node.protocols.mqtt.session.publishing.wills import WillSender
-from node.protocols.mqtt.session.service import MqttService
 from node.relay.endpoint import NoteKind, RelayEndpoint
 from node.relay.postbox import Postbox
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
+from node.session.service import Service
 
 RECONCILE_TICKS = 20
 """About once a second."""
 QUOTA_CHECK_TICKS = 5
 """Four times a second."""
+
+S = TypeVar("S", bound=Service)
 
 
 class NodeCore:
@@ -69,9 +69,13 @@ class NodeCore:
         draw: Callable[[int, int], int],
         draw_bytes: Callable[[int], bytes],
         now_ms: int,
-        mqtt: MqttOptions | None = None,
+        services: Callable[["NodeCore"], Iterable[Service]],
     ) -> None:
-        """Args: draw: a random integer within bounds; draw_bytes: so many random bytes."""
+        """Args:
+        draw: a random integer within bounds.
+        draw_bytes: so many random bytes.
+        services: makes those of the client protocols.
+        """
         self.node_id = options.node
         self.metadata = MetadataMachine(options.node)
         self._transient = TransientQueueMachine(options.node)
@@ -87,14 +91,13 @@ class NodeCore:
         self.names: Mapping[int, str] = self.host.membership.names
         self.frontend = Frontend(sessions, self)
         self.frontend.watch_leases(self.host.leases.lapsed)
-        self.mqtt = MqttService(mqtt or MqttOptions(), self, self.frontend)
-        self._mqtt_cleanup = MqttCleanup(self.host, self.metadata, self.shards, self.mqtt)
+        self._services = tuple(services(self))
         self.relay = self.host.relay.port = RelayEndpoint(self.host, self.frontend.on_records)
         self._open_reports()
         self._placement = QueuePlacement(self.host, self.metadata)
         self._reconciler = Reconciler(self.host, self.metadata, self.queues)
         self._leader_tasks = LeaderTaskRunner(
-            self.host, self.queues, self._reconciler, self.frontend.dead_lettering, WillSender(self.mqtt)
+            self.host, self.queues, self._reconciler, self.frontend.dead_lettering, self._services
         )
         self.mover = MoveCoordinator(self.host, self.metadata, self.shards, self.frontend)
         self.move_policy = MovePolicy(self.host, self.metadata, self.shards, self.mover)
@@ -120,6 +123,9 @@ class NodeCore:
         handlers[NoteKind.STORED_BYTES] = self._quotas.receive
         handlers[NoteKind.FLOWS] = self._flows.receive_flows
         handlers[NoteKind.SUBSCRIBE] = self._flows.receive_subscription
+
+    def service(self, kind: type[S]) -> S:
+        return next(service for service in self._services if isinstance(service, kind))
 
     def _follow_handle(self, gid: int) -> None:
         if gid in self.relayed:
@@ -212,8 +218,6 @@ class NodeCore:
     def random_bytes(self, size_bytes: int) -> bytes:
         return self._draw_bytes(size_bytes)
 
-    # -- MqttInterface --------------------------------------------------------------------------------------
-
     @property
     def shard_count(self) -> int:
         return self.host.roster.shard_count
@@ -255,8 +259,8 @@ class NodeCore:
         propagate_alarms(self.host, self.frontend, self.node_id, self.names)
         self.relay.tick()
         self.frontend.tick()
-        self.mqtt.tick()
-        self._mqtt_cleanup.tick()
+        for service in self._services:
+            service.tick()
         self._flows.tick()
         self._leader_tasks.tick()
         self._ticks += 1
@@ -266,7 +270,8 @@ class NodeCore:
             self._placement.recount()
             self.usage_reports.report()
             self._reconciler.start_pass()
-            self._mqtt_cleanup.start_pass()
+            for service in self._services:
+                service.start_pass()
             self.mover.sweep()
             self.move_policy.start_pass()
         self._reconciler.sync_queues()
@@ -278,15 +283,15 @@ class NodeCore:
 
     def has_pending_work(self) -> bool:
         has_flows = self._flows.is_urgent and bool(self._flows.arrived)
-        return (
-            has_flows
-            or self.frontend.has_pending_work()
-            or self.host.has_pending_work()
-            or self.mqtt.has_pending_work()
-        )
+        has_work = has_flows or self.frontend.has_pending_work() or self.host.has_pending_work()
+        for service in self._services:
+            has_work = has_work or (service.is_active and service.has_pending_work())
+        return has_work
 
     def take_output(self) -> list[Output]:
-        self.mqtt.step()
+        for service in self._services:
+            if service.is_active:
+                service.step()
         return self.frontend.take_output()
 
     def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:
@@ -327,26 +332,21 @@ class NodeCore:
         self.host.transient.evict_dead()
         turn = self.host.close_turn()
         turn.resets, turn.outputs = resets, outputs
-        turn.more = turn.more or self.frontend.has_work or self.mqtt.has_pending_work()
+        turn.more = turn.more or self.frontend.has_work
+        for service in self._services:
+            turn.more = turn.more or (service.is_active and service.has_pending_work())
         return turn
 
     def _dispatch(self, turn: Turn) -> None:
         frontend = self.frontend
         for group in turn.lost:
-            self._forwarded.pop(group, None)
-            self.mqtt.on_link_restarted(group)
+            self._restart_link(group)
             frontend.on_group_lost(group)
         for group in turn.unreachable:
-            self._forwarded.pop(group, None)
-            self.mqtt.on_link_restarted(group)
+            self._restart_link(group)
             frontend.on_group_unreachable(group)
         for group in turn.resets:
-            self._queue_queries = {
-                request_id: query for request_id, query in self._queue_queries.items() if query[0] != group
-            }
-            self.relay.cache.clear()  # a recovery may give the indexes to other entries
-            frontend.on_group_reset(group)
-            self.mqtt.on_group_reset(group)
+            self._reset(group)
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
                 for effect in effects:
@@ -365,9 +365,24 @@ class NodeCore:
                 else:
                     self.host.submit(group, commands.probe(request_id, uid))
             else:
-                self.mqtt.interest.catch_up()
+                for service in self._services:
+                    service.on_barrier()
                 frontend.on_barrier(request_id)
         turn.lost, turn.unreachable, turn.resets, turn.effects, turn.passed = [], [], [], [], []
+
+    def _reset(self, group: int) -> None:
+        self._queue_queries = {
+            request_id: query for request_id, query in self._queue_queries.items() if query[0] != group
+        }
+        self.relay.cache.clear()  # a recovery may give the indexes to other entries
+        self.frontend.on_group_reset(group)
+        for service in self._services:
+            service.on_group_reset(group)
+
+    def _restart_link(self, group: int) -> None:
+        self._forwarded.pop(group, None)
+        for service in self._services:
+            service.on_link_restarted(group)
 
     def _reply_to_forwarded(self) -> None:
         for group, forwarded in list(self._forwarded.items()):

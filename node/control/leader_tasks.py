@@ -1,18 +1,18 @@
 """The work that a queue machine leaves to the leader of its group, because `apply` cannot submit commands."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from cluster.host import Host
 from node.broker.backfill import Backfiller
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.control.reconciler import Reconciler
-from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.session.dead_lettering import DeadLetterForwarders
+from node.session.service import Service
 
 
 class LeaderTaskRunner:
-    """Fires timers, deletes expired queues, forwards dead letters and wills, resumes assignments, and backfills."""
+    """Fires timers, deletes expired queues, forwards dead letters, resumes assignments, and backfills."""
 
     def __init__(
         self,
@@ -20,13 +20,13 @@ class LeaderTaskRunner:
         queues: Mapping[int, QueueMachine],
         reconciler: Reconciler,
         dead_lettering: DeadLetterForwarders,
-        wills: WillSender,
+        services: Sequence[Service],
     ) -> None:
         self._host = host
         self._queues = queues
         self._reconciler = reconciler
         self._dead_lettering = dead_lettering
-        self._wills = wills
+        self._services = services
         self._backfiller = Backfiller(host.repair.entry, host.submit)
         self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
 
@@ -71,6 +71,7 @@ class LeaderTaskRunner:
             )
         else:
             self._dead_lettering.leave(group)
-        self._wills.send(group, machine.mqtt.due_wills())
+        for service in self._services:
+            service.lead(group)
         if tasks.unfinished and not self._host.stream(group).is_busy:
             self._host.submit(group, commands.tick())

@@ -10,7 +10,8 @@ from node.net.sockets import listen
 from node.net.tls.contexts import TlsContexts
 from node.net.tls.transport import ProtocolFactory
 from node.net.websocket.transport import WebSockets
-from node.runtime.protocols import ClientPort, configured_ports
+from node.runtime.protocols import configured_ports
+from node.runtime.protocols.client_protocol import ClientPort
 
 BoundPorts = Mapping[ClientPort, list[socket.socket]]
 

@@ -3,6 +3,7 @@
 import random
 import secrets
 from collections.abc import Mapping
+from functools import partial
 
 from cluster.cluster_time import TICK_MS
 from cluster.host import HostOptions
@@ -11,8 +12,8 @@ from node.broker.version import NEWEST
 from node.config.settings import Config
 from node.core import NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
-from node.protocols.mqtt.options import MqttOptions
 from node.runtime.local_roster import LocalRoster
+from node.runtime.protocols import services_of
 from node.session.context import SessionOptions
 from node.system.memory import usable_bytes
 from node.system.processor import processor_ms
@@ -43,25 +44,10 @@ def make_core(
         draw=rng.randint,
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
-        mqtt=mqtt_options(config),
+        services=partial(services_of, config),
     )
     core.move_policy.is_enabled = config.move_queues
     return core
-
-
-def mqtt_options(config: Config) -> MqttOptions:
-    user = config.mqtt_anonymous_user
-    return MqttOptions(
-        packet_bytes_max=min(config.mqtt_packet_size_bytes_max, config.message_size_bytes_max),
-        anonymous_login=(user, config.mqtt_anonymous_password) if user else None,
-        logs_in_by_certificate=config.mqtt_certificate_login,
-        vhost=config.mqtt_vhost,
-        session_expiry_s_max=config.mqtt_session_expiry_s_max,
-        session_messages_max=config.mqtt_session_messages_max,
-        backlog_bytes_max=config.mqtt_backlog_bytes_max,
-        retained_count_max=config.mqtt_retained_messages_max,
-        retained_bytes_max=config.mqtt_retained_bytes_max,
-    )
 
 
 def session_options(config: Config) -> SessionOptions:

@@ -38,6 +38,9 @@ class NodeInterface(Protocol):
     def relayed(self) -> "Container[int]":
         """The shards that no local replica serves now."""
 
+    @property
+    def shard_count(self) -> int: ...
+
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit commands to `group`. They are applied exactly once, in the order of the calls.
 
@@ -131,6 +134,15 @@ class NodeInterface(Protocol):
 
     def now_ms(self) -> int:
         """The time of this turn in ms. It is monotonic. Use it for timeouts and heartbeats only."""
+
+    def cluster_ms(self) -> int:
+        """The time on which the nodes agree. Messages expire by it."""
+
+    def applied_index(self, group: int) -> int:
+        """The index of the last entry of a shard whose effects this node has."""
+
+    def reachable_peers(self) -> dict[int, int]:
+        """The boot epoch of each node whose transient group this node reaches now, directly or through a third."""
 
     def next_id(self) -> int:
         """Return the next id for a request, a session or a consumer. Ids are unique while the process runs."""

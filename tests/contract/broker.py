@@ -17,11 +17,13 @@ from node.broker.metadata.records import Scope
 from node.config.settings import Config, load
 from node.core import NodeCore
 from node.net.listener import Listener
-from node.runtime.core_factory import mqtt_options, session_options
+from node.runtime.core_factory import session_options
 from node.runtime.login_gate import LoginGate
-from node.runtime.protocols import PROTOCOLS, amqp_sessions, sessions_of
+from node.runtime.protocols import PROTOCOLS, services_of, sessions_of
+from node.runtime.protocols.amqp091 import amqp_sessions
 from node.session.context import SessionOptions
 from node.session.interfaces import CheckLogin
+from node.session.service import Service
 from tests.auth.oauth.signer import AUDIENCE
 from tests.contract.client import DONE, Client
 from tests.contract.driver import Dialect, Login
@@ -64,7 +66,7 @@ class Broker(SimCluster):
     def __init__(self, dialect: Dialect, nodes: int, settings: dict[str, Any]) -> None:
         self.config = _config(**settings)
         self.dialect = dialect
-        super().__init__(1, nodes, 1, Limits(silent_ms_max=GRACE_MS, mqtt=mqtt_options(self.config)))
+        super().__init__(1, nodes, 1, Limits(silent_ms_max=GRACE_MS))
         for core in self.cores.values():
             core.frontend = (
                 core.frontend._frontend
@@ -85,6 +87,9 @@ class Broker(SimCluster):
 
     def session_options(self) -> SessionOptions:
         return session_options(self.config)
+
+    def services(self, core: NodeCore) -> list[Service]:
+        return services_of(self.config, core)
 
     def _carry_out(self, sim: SimNode, output: Any) -> None:
         self.shells[sim.id].listener.execute([output])

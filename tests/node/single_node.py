@@ -1,12 +1,15 @@
 """A `NodeCore` that is its own cluster, driven tick by tick."""
 
 import random
+from functools import partial
 
 from cluster.host import HostOptions
 from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP, Configuration, GroupId
 from node.broker.metadata import changes
 from node.core import NodeCore
+from node.protocols.mqtt.options import MqttOptions
+from node.runtime.protocols.mqtt import mqtt_services
 from node.session.context import SessionOptions
 from node.session.interfaces import Output
 from tests.rosters import roster_of
@@ -34,6 +37,7 @@ class SingleNode:
             draw=random.Random(1).randint,
             draw_bytes=bytes,
             now_ms=START_MS,
+            services=partial(mqtt_services, MqttOptions()),
         )
         self.now_ms = START_MS
         self.wait(40)

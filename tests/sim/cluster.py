@@ -16,9 +16,12 @@ from node.broker.version import NEWEST
 from node.core import NodeCore
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
+from node.runtime.protocols.mqtt import mqtt_services
 from node.session.context import SessionOptions
 from node.session.interfaces import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
+from node.session.service import Service
 from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
 from tests.protocols.mqtt.client import Decoder, Packet
@@ -92,7 +95,7 @@ class SimMqttClient(SimSocket):
         self._decoder = Decoder(version)
 
     def session_type(self, core: NodeCore) -> Callable[..., MqttSession]:
-        return partial(MqttSession, service=core.mqtt)
+        return partial(MqttSession, service=core.service(MqttService))
 
     def received(self, data: bytes) -> None:
         for packet in self._decoder.feed(data):
@@ -234,7 +237,7 @@ class SimCluster:
             draw=rng.randint,
             draw_bytes=rng.randbytes,
             now_ms=world.now_ms + sim.clock_ms,
-            mqtt=limits.mqtt,
+            services=self.services,
         )
         core.frontend = WatchedFrontend(core)  # type: ignore[assignment]  # it stands in for a Frontend
         self.cores[sim.id] = core
@@ -243,6 +246,9 @@ class SimCluster:
         if core.host.membership.member is None:
             self._plan_stop(sim)
         return core
+
+    def services(self, core: NodeCore) -> list[Service]:
+        return mqtt_services(self.limits.mqtt, core)
 
     def session_options(self) -> SessionOptions:
         limits = self.limits

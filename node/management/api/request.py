@@ -22,6 +22,7 @@ from node.management.api.parsing.models import Model
 from node.management.backups import Backups
 from node.management.interfaces import AdminInterface, Caller, StatusSource, UnansweredError
 from node.management.stats.cluster import ClusterStats
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 
 M = TypeVar("M", bound=Model)
@@ -177,7 +178,7 @@ class ApiRequest:
     async def mqtt(self, vhost: str) -> AsyncIterator[InternalMqttClient]:
         """Like `amqp`, for MQTT. It needs no listener."""
         client = InternalMqttClient(
-            self.node.accept(partial(MqttSession, service=self.node.core.mqtt)), self.host
+            self.node.accept(partial(MqttSession, service=self.node.core.service(MqttService))), self.host
         )
         try:
             async with asyncio.timeout(AMQP_TIMEOUT_S):

@@ -6,6 +6,7 @@ from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.interfaces import Metric
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.stats import PROTOCOLS
 
 
@@ -129,7 +130,11 @@ def _relay(core: NodeCore) -> list[Metric]:
 
 def _mqtt(core: NodeCore) -> list[Metric]:
     """What shards hold is reported by their leaders, so the sum over all nodes is that of the cluster."""
-    service, counters, handles = core.mqtt, core.mqtt.counters, core.host.handles
+    service, counters, handles = (
+        core.service(MqttService),
+        core.service(MqttService).counters,
+        core.host.handles,
+    )
     led = [machine.mqtt.counts() for gid, machine in core.shards.items() if handles[gid].leads]
     connected = sum([each.connected for each in led])
     protocols = [web + name for web in ("", "Web ") for name in PROTOCOLS.values()]

@@ -16,6 +16,7 @@ from node.management.stats.message_stats import churn_rates
 from node.management.stats.replicas import Replicas
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
+from node.protocols.mqtt.session.service import MqttService
 from node.session.client import ClientSession, Kind, Row
 from node.system.cooperative import yield_if_due
 from node.system.log_buffer import LogBuffer, LogQuery
@@ -128,9 +129,9 @@ class LocalStats:
             case {"about": "connections" | "channels" | "consumers" as kind}:
                 return self._of_clients(kind, query.get("connection"))
             case {"about": "mqtt connections", "sessions": list(named)}:
-                return mqtt.connections(self.core.mqtt, named, self.name_of)
+                return mqtt.connections(self.core.service(MqttService), named, self.name_of)
             case {"about": "mqtt filters", "sessions": list(named)}:
-                return mqtt.filters(self.core.mqtt, named)
+                return mqtt.filters(self.core.service(MqttService), named)
             case {"close": str(name), "reason": str(reason)}:
                 return self._close(name, reason)
             case {"close user": str(user), "reason": str(reason)}:

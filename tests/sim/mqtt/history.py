@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 from cluster.types import transient_group_of
 from node.broker.topics.names import matches, split_share
+from node.protocols.mqtt.session.service import MqttService
 from tests.sim.checks.history import Violation, require
 
 if TYPE_CHECKING:
@@ -152,7 +153,7 @@ class MqttHistory:
             return False
         core = cores[span.socket.node]
         stream = core.host.stream(transient_group_of(publisher.node))
-        interest = core.mqtt.interest
+        interest = core.service(MqttService).interest
         is_sent = interest._followers.get(publisher.node) == publisher.boot and not interest._pages
         return is_sent and stream.applied == stream.submitted
 

@@ -11,6 +11,7 @@ from node.broker.queues.mqtt import lifecycle, queries
 from node.core import NodeCore
 from node.protocols.mqtt.session.delivery import fan_out, outbound, session_consumer, share_consumer
 from node.protocols.mqtt.session.publishing import publisher, wills
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import interest
 from tests.sim.checks.history import Violation, require
 from tests.sim.faults.injector import BadTopology
@@ -109,7 +110,7 @@ class MqttRun(Run):
     def _cast_wills(self) -> None:
         self._devices = [Device(self, f"device{number}") for number in range(3)]
         assert self._witness.socket is not None
-        service = self.cluster.cores[self._witness.socket.node].mqtt
+        service = self.cluster.cores[self._witness.socket.node].service(MqttService)
         self._homes = {device.name: service.shard_of("/", device.name) for device in self._devices}
         Subscriber(self, "watcher", ("w/#",), expiry_s=0).restlessness = 0
         Subscriber(self, "brief", ("w/+",), expiry_s=1, qos=2)
@@ -226,7 +227,9 @@ class MqttRun(Run):
             for uid in machine.queue_uids()
             if core.metadata.mqtt.queue(uid) is not None and sum(machine.counts(uid)[:2])
         ]
-        return queues + [f"n{core.node_id}" for core in cores if core.mqtt.counters.backlog_bytes]
+        return queues + [
+            f"n{core.node_id}" for core in cores if core.service(MqttService).counters.backlog_bytes
+        ]
 
     def _check_wills(self) -> None:
         self._await("no progress", self._busy)
@@ -264,7 +267,7 @@ class MqttRun(Run):
 
 def _left(core: NodeCore) -> Iterator[str]:
     """What a node still has of MQTT's clients. `Run` looks for requests, charged bytes and consumers in the shards."""
-    service, topics, metadata = core.mqtt, core.frontend.context.topics, core.metadata
+    service, topics, metadata = core.service(MqttService), core.frontend.context.topics, core.metadata
     remains = {
         "connections": service.sessions,
         "subscriptions": service.subscription_count or topics.local,

@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.types import METADATA_GROUP
+from node.protocols.mqtt.session.service import MqttService
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import KEPT, Fleet
 from tests.sim.cluster import SimMqttClient
@@ -48,7 +49,9 @@ def test_an_old_value_in_the_queue_does_not_hide_the_retained_one() -> None:
 def at_home_in(fleet: Fleet, node: int) -> str:
     """A client id whose shard that node leads."""
     core = fleet.cores[node]
-    return next(name for name in "abcdefghijklmn" if core.leads(core.mqtt.shard_of("/", name)))
+    return next(
+        name for name in "abcdefghijklmn" if core.leads(core.service(MqttService).shard_of("/", name))
+    )
 
 
 def answers(fleet: Fleet, node: int, *packets: bytes) -> SimMqttClient:
@@ -71,7 +74,9 @@ def test_a_node_floods_a_peer_that_has_joined_while_it_was_down() -> None:
     fleet.kept("other").subscribe(("t", 1))
     fleet.world.rules[2, 3].delay_ms = (200, 200)
     fleet.world.start(3)
-    fleet.cores[3].mqtt.interest.tick = lambda: None  # all that follows may happen between two ticks
+    fleet.cores[3].service(MqttService).interest.tick = lambda: (
+        None
+    )  # all that follows may happen between two ticks
     answers(fleet, 3, wire.connect("publisher"), wire.publish("t", b"x", qos=1))
     fleet.wait(500)
     assert subscriber.messages() == [("t", b"x")]

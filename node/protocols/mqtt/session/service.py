@@ -16,10 +16,10 @@ from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Callback
+from node.session.service import Service
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.options import MqttOptions
-    from node.protocols.mqtt.session.interfaces import MqttInterface
     from node.protocols.mqtt.session.session import MqttSession
     from node.session.frontend import Frontend
 
@@ -44,7 +44,7 @@ class MqttCounters:
     connections: Counter[str] = field(default_factory=Counter)
 
 
-class MqttService:
+class MqttService(Service):
     """One for each node. It does nothing until the cluster has had an MQTT client.
 
     Attributes:
@@ -52,14 +52,14 @@ class MqttService:
         subscription_count: of the clean sessions of this node.
     """
 
-    def __init__(self, options: "MqttOptions", node: "MqttInterface", frontend: "Frontend") -> None:
+    def __init__(self, options: "MqttOptions", frontend: "Frontend") -> None:
         self.options = options
-        self.node = node
         self.context = context = frontend.context
+        self.node = context.node
         self.counters = MqttCounters()
         self.sessions: dict[int, MqttSession] = {}
         self.subscription_count = 0
-        self.interest = Interest(node, context)
+        self.interest = Interest(context)
         self.fan_out = FanOut(context, self.counters)
         self.retained_reads = RetainedReads(context)
         self.queue_expiry = QueueExpiry(context)
@@ -89,6 +89,7 @@ class MqttService:
 
     def has_joined(self) -> bool:
         """Whether the metadata lists this node as one with MQTT clients. If not, it soon will."""
+        self.is_active = True  # each client asks this before it does anything
         if not (self.interest.join_uid or self._is_joining) and self.is_ready(METADATA_GROUP):
             self._is_joining = True
             request_id = self.context.requests.issue(
@@ -126,7 +127,6 @@ class MqttService:
         return bool(self.fan_out.pending or self.interest.has_changes or self._next_turn)
 
     def step(self) -> None:
-        """Call this once a turn, before the output is taken."""
         if self._next_turn:
             waiting, self._next_turn = self._next_turn, []
             for request_id in waiting:
@@ -136,14 +136,16 @@ class MqttService:
         if self.interest.has_changes:
             self.interest.send()
 
+    def on_barrier(self) -> None:
+        self.interest.catch_up()
+
     def on_group_reset(self, group: int) -> None:
-        """The end of this node's epoch in the metadata has ended its join. The frontend closes the clients."""
+        """The end of this node's epoch in the metadata has ended its join."""
         if group == METADATA_GROUP:
             self._is_joining = False
             self.interest.begin(0)
 
     def on_link_restarted(self, group: int) -> None:
-        """Commands for the transient group of another node were given up."""
         self.interest.forget(owner_of(group))
 
     def _on_taken_over(self, effect: TakenOver) -> None:

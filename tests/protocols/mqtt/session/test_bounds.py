@@ -11,6 +11,7 @@ from node.broker.queues.mqtt import queries
 from node.broker.topics.topic_tree import TopicTree
 from node.protocols.mqtt.session.delivery import backlog, fan_out
 from node.protocols.mqtt.session.publishing.batch import BATCH_RUNS_MAX
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import subscriptions
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
@@ -89,7 +90,7 @@ def test_no_retained_message_is_read_for_a_client_that_does_not_read(fleet: Flee
     device = fleet.connect()
     device.socket.set_writable(is_writable=False)
     device.subscribe(("r", 0))
-    assert fleet.cores[1].mqtt.counters.backlog_bytes < 1_000
+    assert fleet.cores[1].service(MqttService).counters.backlog_bytes < 1_000
     device.socket.set_writable(is_writable=True)
     assert len(device.send()) == 1
 
@@ -99,7 +100,7 @@ def test_unacknowledged_retained_messages_end_a_session_on_a_crowded_node(
 ) -> None:
     monkeypatch.setattr(backlog, "CROWDED_BYTES_MAX", 1_000)
     fleet.connect().send(*[wire.publish(topic, bytes(10_000), qos=1, retain=True) for topic in "ab"])
-    device, service = fleet.connect(properties={"receive_maximum": 1}), fleet.cores[1].mqtt
+    device, service = fleet.connect(properties={"receive_maximum": 1}), fleet.cores[1].service(MqttService)
     service.counters.backlog_bytes += service.context.options.budget_bytes_max
     assert kinds(device.send(wire.subscribe(1, ("#", 1))))[-1] == ("DISCONNECT", 0x97)
 

@@ -4,6 +4,7 @@ import pytest
 
 from cluster.replication.envelope import Health
 from node.protocols.mqtt.session.delivery import fan_out, outbound
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import interest, subscriptions
 from node.relay import record_cache
 from tests.protocols.mqtt import client as wire
@@ -94,7 +95,7 @@ def test_full_backlog_drops_qos_0_and_ends_qos_1() -> None:
     device.socket.set_writable(is_writable=False)
     for _ in range(3):
         publisher.publish("t")
-    counters = fleet.cores[1].mqtt.counters
+    counters = fleet.cores[1].service(MqttService).counters
     assert (counters.dropped, device.socket.is_open) == (2, True)
     publisher.publish("t", qos=1)
     assert (kinds(device.take()), counters.backlog_bytes) == ([("DISCONNECT", 0x97)], 0)

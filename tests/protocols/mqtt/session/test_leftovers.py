@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from node.protocols.mqtt.session.service import MqttService
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Packet, Will
 from tests.protocols.mqtt.session.fleet import Fleet
@@ -64,7 +65,7 @@ class Careless:
 def leftovers(fleet: Fleet) -> dict[tuple[int, str], object]:
     found = {}
     for node, core in fleet.cores.items():
-        frontend, service = core.frontend, core.mqtt
+        frontend, service = core.frontend, core.service(MqttService)
         state = {
             "connections": frontend.connection_count + len(service.sessions),
             "requests": frontend.open_requests,

@@ -6,6 +6,7 @@ from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
 from node.protocols.mqtt.session.publishing import publisher
+from node.protocols.mqtt.session.service import MqttService
 from tests.amqp_client import Received
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
@@ -75,7 +76,11 @@ def test_qos_2_goes_nowhere_before_its_number_is_committed(
 ) -> None:
     publisher, core, late = fleet.kept("p"), fleet.cores[1], []
     publisher.publish("first", qos=2, packet_id=1)
-    subscriber, home, submit = fleet.subscriber("t", 2), core.mqtt.shard_of("/", "p"), core.submit
+    subscriber, home, submit = (
+        fleet.subscriber("t", 2),
+        core.service(MqttService).shard_of("/", "p"),
+        core.submit,
+    )
     with monkeypatch.context() as patch:
         patch.setattr(
             core, "submit", lambda to, parts: late.append(parts) if to == home else submit(to, parts)

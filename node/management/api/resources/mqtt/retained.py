@@ -22,6 +22,7 @@ from node.message import codec
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, unpack_records
 from node.protocols.mqtt.session.retained import store_command
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire import properties
 from node.session.access_control import access_error, topic_rights
 from node.session.client import Row
@@ -75,7 +76,7 @@ class RetainedMessage(Resource, path="mqtt/retained/{vhost}/{topic}", is_long=Tr
         """Delete it, with the permission to publish to the topic. Subscribers are sent nothing."""
         topics = _Topics(request, "write")
         await _find(topics, 0)
-        vhost, topic, service = topics.vhost, request["topic"], request.node.core.mqtt
+        vhost, topic, service = topics.vhost, request["topic"], request.node.core.service(MqttService)
         await request.node.changes.submit(
             request.caller,
             f"delete the retained message of topic {topic!r} in vhost {vhost!r}",
@@ -110,7 +111,9 @@ class _Topics:
         if error := access_error(self.node, identity, self.vhost, action, kind="exchange", name=EXCHANGE):
             raise error
         self.uid = request.metadata.vhosts.uid_of(self.vhost)
-        self.shard = self.node.mqtt.shard_of(self.vhost) if request.metadata.mqtt.shard_count else 0
+        self.shard = (
+            self.node.service(MqttService).shard_of(self.vhost) if request.metadata.mqtt.shard_count else 0
+        )
         self._rights = topic_rights(self.node, identity, self.vhost, action, None)
 
     def error_for(self, topic_filter: str) -> AccessRefused | None:

@@ -26,6 +26,7 @@ from node.management.api.resources.mqtt.paging import PageParams, Rows, check_te
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.interfaces import UnansweredError
 from node.management.stats.mqtt import FILTERS_MAX
+from node.protocols.mqtt.session.service import MqttService
 from node.session.access_control import access_error
 from node.session.client import Row
 from node.session.token_scopes import Identity
@@ -71,7 +72,7 @@ class MqttSession(Resource, path="mqtt/sessions/{vhost}/{client_id}"):
         if not await request.node.changes.submit(
             request.caller,
             f"delete the MQTT session {client_id!r} in vhost {vhost!r}",
-            core.mqtt.shard_of(vhost, client_id),
+            core.service(MqttService).shard_of(vhost, client_id),
             partial(mqtt_commands.delete_session, vhost=session.vhost, client_id=client_id),
         ):
             raise errors.not_found()
@@ -111,7 +112,7 @@ async def _find(request: ApiRequest, vhost: str, client_id: str) -> list[Session
         mqtt_commands.find_session, vhost=request.metadata.vhosts.uid_of(vhost), client_id=client_id
     )
     return decode_sessions(
-        await read_page(request, request.node.core.mqtt.shard_of(vhost, client_id), command)
+        await read_page(request, request.node.core.service(MqttService).shard_of(vhost, client_id), command)
     )
 
 

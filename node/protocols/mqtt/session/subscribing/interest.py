@@ -17,7 +17,6 @@ from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
     from node.broker.effects import Announced
-    from node.protocols.mqtt.session.interfaces import MqttInterface
     from node.session.context import SessionContext
 
 PAGE_FILTERS_MAX: Final = 2_000
@@ -72,8 +71,8 @@ class Interest:
         has_changes: `send` is due.
     """
 
-    def __init__(self, node: "MqttInterface", context: "SessionContext") -> None:
-        self._node = node
+    def __init__(self, context: "SessionContext") -> None:
+        self._node = context.node
         self._requests = context.requests
         self._topics = context.topics
         self.join_uid = 0

@@ -9,6 +9,7 @@ from node.broker.metadata import changes
 from node.management.api.resources.mqtt import retained, sessions
 from node.management.metrics.core import _mqtt
 from node.management.stats import mqtt
+from node.protocols.mqtt.session.service import MqttService
 from tests.management.api.client import ApiDriver
 from tests.management.api.simulated import apis_of
 from tests.protocols.mqtt import client as wire
@@ -61,7 +62,7 @@ def test_pages_merge_all_home_shards(fleet: Fleet, api: ApiDriver, monkeypatch: 
         device = (fleet.kept if number % 3 == 0 else fleet.connect)(name, node=1 + number % 2)
         if number != 4:
             device.subscribe(("b", 1), ("a/#", 0))
-    assert len({fleet.cores[1].mqtt.shard_of("/", name) for name in names}) > 1
+    assert len({fleet.cores[1].service(MqttService).shard_of("/", name) for name in names}) > 1
     assert read_all(api, "sessions/%2F?count=5", "client_id") == names
     expected = [(name, *each) for name in names if name != "d04" for each in (("a/#", 0), ("b", 1))]
     assert read_all(api, "subscriptions/%2F?count=7", "client_id", "filter", "qos") == expected

@@ -1,4 +1,4 @@
-"""What the leader of a shard does for MQTT: it ends what has lost its owner.
+"""What the leader of a shard does for MQTT: it sends the wills, and ends what has lost its owner.
 
 A session and its queue are in two groups, and so are a vhost and its retained messages. The node that changes one may
 die before it has changed the other.
@@ -12,7 +12,9 @@ from cluster.host import Host
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.machine import QueueMachine
+from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.protocols.mqtt.session.service import MqttService
+from node.session.service import Service
 
 if TYPE_CHECKING:
     from node.broker.metadata.subscriptions import MqttQueue
@@ -21,7 +23,7 @@ SWEPT_MAX = 100
 """Queues that one tick looks at."""
 
 
-class MqttCleanup:
+class MqttLeader(Service):
     def __init__(
         self, host: Host, metadata: MetadataMachine, shards: Mapping[int, QueueMachine], service: MqttService
     ) -> None:
@@ -29,9 +31,14 @@ class MqttCleanup:
         self._metadata = metadata
         self._shards = shards
         self._service = service
+        self._wills = WillSender(service)
         self._sweep: Iterator[MqttQueue] | None = None
         self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
         self._unused_before: dict[int, None] = {}
+
+    def lead(self, group: int) -> None:
+        if group in self._shards:
+            self._wills.send(group, self._shards[group].mqtt.due_wills())
 
     def start_pass(self) -> None:
         """Drop the state of deleted vhosts and, if the last sweep has ended, begin the next."""

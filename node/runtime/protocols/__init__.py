@@ -1,0 +1,44 @@
+"""The table of client protocols. Each has a module here, which joins its package in node/protocols/ to a node.
+
+A node serves no protocol that is missing here, and each one here must pass the contract suite (tests/contract/).
+
+The command line and the supervisor need only the ports, and must load without a node's compiled dependencies. So each
+factory imports its protocol itself.
+"""
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final
+
+from node.config.addresses import Address
+from node.config.settings import Config
+from node.runtime.protocols.amqp091 import AMQP
+from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
+from node.runtime.protocols.mqtt import MQTT
+
+if TYPE_CHECKING:
+    from node.core import NodeCore
+    from node.net.client_socket import SessionFactory
+    from node.session.service import Service
+
+PROTOCOLS: Final = {"amqp091": AMQP, "mqtt": MQTT}
+"""By the name of its package in node/protocols/."""
+
+
+def protocol_of(port: ClientPort) -> ClientProtocol:
+    return next(protocol for protocol in PROTOCOLS.values() if port in protocol.ports)
+
+
+def sessions_of(config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
+    return protocol_of(port).sessions(config, core, port)
+
+
+def services_of(config: Config, core: "NodeCore") -> "list[Service]":
+    """Also of protocols without a port: the other nodes may have their clients, and this one may lead their shards."""
+    return [service for protocol in PROTOCOLS.values() for service in protocol.services(config, core)]
+
+
+def configured_ports(config: Config) -> Iterator[tuple[ClientPort, Address]]:
+    for protocol in PROTOCOLS.values():
+        for port in protocol.ports:
+            if (address := getattr(config, port.setting)) is not None:
+                yield port, address

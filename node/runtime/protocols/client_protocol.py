@@ -1,0 +1,35 @@
+"""What a node must know of a protocol to serve it: a row of `PROTOCOLS`."""
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, NamedTuple
+
+from node.config.settings import Config
+
+if TYPE_CHECKING:
+    from node.core import NodeCore
+    from node.net.client_socket import SessionFactory
+    from node.session.service import Service
+
+
+class ClientPort(NamedTuple):
+    """A kind of port. `setting` has its address, and `api_name` is its protocol in the HTTP API."""
+
+    setting: str
+    api_name: str
+    is_websocket: bool = False
+    has_tls: bool = False
+
+
+class ClientProtocol(NamedTuple):
+    """A protocol that clients may speak.
+
+    Args:
+        name: for people.
+        sessions: makes the session factory of a port.
+        services: makes its services while the core is built. By then the core has its groups and its frontend.
+    """
+
+    name: str
+    ports: tuple[ClientPort, ...]
+    sessions: "Callable[[Config, NodeCore, ClientPort], SessionFactory]"
+    services: "Callable[[Config, NodeCore], Iterable[Service]]" = lambda _config, _core: ()

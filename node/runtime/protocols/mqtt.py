@@ -1,0 +1,56 @@
+"""MQTT on a node: its ports, its options from the settings, and its services."""
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from node.config.settings import Config
+from node.protocols.mqtt.options import MqttOptions
+from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
+
+if TYPE_CHECKING:
+    from node.core import NodeCore
+    from node.net.client_socket import SessionFactory
+    from node.session.service import Service
+
+
+def mqtt_services(options: MqttOptions, core: "NodeCore") -> "list[Service]":
+    from node.control.mqtt import MqttLeader  # noqa: PLC0415
+    from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
+
+    service = MqttService(options, core.frontend)
+    return [service, MqttLeader(core.host, core.metadata, core.shards, service)]
+
+
+def _sessions(_config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
+    from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
+    from node.protocols.mqtt.session.session import MqttSession  # noqa: PLC0415
+
+    return partial(MqttSession, service=core.service(MqttService), is_websocket=port.is_websocket)
+
+
+def _options(config: Config) -> MqttOptions:
+    user = config.mqtt_anonymous_user
+    return MqttOptions(
+        packet_bytes_max=min(config.mqtt_packet_size_bytes_max, config.message_size_bytes_max),
+        anonymous_login=(user, config.mqtt_anonymous_password) if user else None,
+        logs_in_by_certificate=config.mqtt_certificate_login,
+        vhost=config.mqtt_vhost,
+        session_expiry_s_max=config.mqtt_session_expiry_s_max,
+        session_messages_max=config.mqtt_session_messages_max,
+        backlog_bytes_max=config.mqtt_backlog_bytes_max,
+        retained_count_max=config.mqtt_retained_messages_max,
+        retained_bytes_max=config.mqtt_retained_bytes_max,
+    )
+
+
+MQTT: Final = ClientProtocol(
+    "MQTT",
+    (
+        ClientPort("mqtt", "mqtt"),
+        ClientPort("mqtts", "mqtt/ssl", has_tls=True),
+        ClientPort("web_mqtt", "http/web-mqtt", is_websocket=True),
+        ClientPort("web_mqtts", "https/web-mqtt", is_websocket=True, has_tls=True),
+    ),
+    _sessions,
+    lambda config, core: mqtt_services(_options(config), core),
+)

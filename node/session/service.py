@@ -1,0 +1,37 @@
+"""How a protocol takes part in the life of its node, beyond the sessions of its clients."""
+
+
+class Service:
+    """State and work of a protocol that belong to no connection. The core calls each hook on all services, in order.
+
+    Attributes:
+        is_active: turns call `step` and `has_pending_work` only if this is set. So a protocol that nobody speaks costs
+            a turn nothing.
+    """
+
+    is_active = False
+
+    def step(self) -> None:
+        """Once a turn, before the output is taken."""
+
+    def has_pending_work(self) -> bool:
+        """Whether `step` needs another turn, even without input."""
+        return False
+
+    def tick(self) -> None:
+        """With each tick of the node, after the sessions' own."""
+
+    def start_pass(self) -> None:
+        """About once a second, when the reconciler begins its pass."""
+
+    def lead(self, group: int) -> None:
+        """In each turn and tick while this node leads a group whose machine has tasks for its leader."""
+
+    def on_barrier(self) -> None:
+        """A read barrier of the metadata has passed. What has waited for it goes on after this call."""
+
+    def on_group_reset(self, group: int) -> None:
+        """This node's epoch in a group has ended. The clients that had something there are closed already."""
+
+    def on_link_restarted(self, group: int) -> None:
+        """Commands for the transient group of another node were given up."""
