@@ -5,6 +5,7 @@ import logging
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from cluster.membership.roster_changes import ChangeRefused
@@ -24,6 +25,7 @@ from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, UnansweredError
 from node.session.flow_control import charges
+from node.session.pending_requests import NoReply, Runner, Script
 from node.session.queue_creation import arguments_command
 from node.session.token_scopes import Identity
 from node.system.cooperative import yield_if_due, yield_to_loop
@@ -45,6 +47,8 @@ VERSION_S_MAX = 10.0
 ROSTER_S_MAX = 10.0
 """How long a request waits for its change of the roster to commit."""
 POLL_S = 0.05
+NO_QUORUM = "no quorum responded; the change may still be applied"
+CUT_OFF = "this node was cut off from the others; check whether the change was applied"
 NO_SESSION = 0
 """No session has this number, so closing it is a no-op command, which serves as a barrier."""
 
@@ -120,9 +124,9 @@ class Administration:
     async def _admit(self, charge: charges.Charge, note: str = "") -> None:
         """Raises ResourceError if the memory guard refuses the charge."""
         guard = self._core.frontend.context.memory
-        waiter = _Waiter()
-        guard.when_due(charge, lambda: waiter.answered(guard.take(None, charge)))
-        if refusal := await waiter.future:
+        taken: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+        guard.when_due(charge, lambda: taken.set_result(guard.take(None, charge)))
+        if refusal := await asyncio.shield(taken):
             raise ResourceError(f"{refusal}{note}")
 
     async def change_queue(
@@ -205,11 +209,8 @@ class Administration:
         host = self._core.host
         if host.membership.member is None or not host.availability.has_majority:
             return False
-        waiter = _Waiter()
-        self._core.frontend.barrier(waiter)
-        self._wake()
         try:
-            await asyncio.wait_for(waiter.future, METADATA_WAIT_S_MAX)
+            await asyncio.wait_for(self._ask(METADATA_GROUP, self._core.barrier), METADATA_WAIT_S_MAX)
         except (TimeoutError, UnansweredError):
             return False
         return True
@@ -232,7 +233,7 @@ class Administration:
         finally:
             host.membership.requests.cancel(request)
         if not done.done():
-            raise UnansweredError("no quorum responded; the change may still be applied")
+            raise UnansweredError(NO_QUORUM)
         if isinstance(outcome := done.result(), ChangeRefused):
             raise outcome
         return outcome
@@ -251,44 +252,35 @@ class Administration:
 
     async def await_moves(self, uids: Collection[int]) -> None:
         while self._core.frontend.moves.holds_any(uids):
-            waiter = _Waiter()
-            self._core.frontend.await_move(waiter)
-            self._wake()
-            await waiter.future
+            await self._ask(METADATA_GROUP, self._core.frontend.moves.wait)
 
     async def query_queue(self, record: QueueRecord) -> object:
-        waiter = _Waiter()
-        self._core.frontend.query_queue(waiter, record.group, record.uid)
-        self._wake()
-        return await waiter.future
+        return await self._ask(record.group, partial(self._core.query_queue, record.group, record.uid))
 
     def _request(
         self, group: int, command: Callable[[int], commands.Parts], user: str = INTERNAL_USER
     ) -> asyncio.Future[object]:
-        waiter = _Waiter()
-        self._core.frontend.submit_request(waiter, group, command, user)
+        return self._ask(group, lambda request_id: self._core.submit(group, command(request_id)), user)
+
+    def _ask(
+        self, group: int, send: Callable[[int], None], user: str = INTERNAL_USER
+    ) -> asyncio.Future[object]:
+        """The reply to the request whose id `send` gets. Events name `user` as their actor."""
+        reply: asyncio.Future[object] = asyncio.get_running_loop().create_future()
+        self._core.frontend.context.requests.run(_pass_reply, group, send, reply, user=user)
         self._wake()
-        return waiter.future
+        return reply
 
 
-class _Waiter:
-    """Waits for a reply in place of a client; see `node.session.pending_requests.Waiter`."""
-
-    session = None
-
-    def __init__(self) -> None:
-        self.future: asyncio.Future[object] = asyncio.get_running_loop().create_future()
-
-    def answered(self, value: object) -> None:
-        if not self.future.done():  # else the caller was cancelled
-            self.future.set_result(value)
-
-    def expired(self) -> None:
-        self._fail("no quorum responded; the change may still be applied")
-
-    def abandoned(self) -> None:
-        self._fail("this node was cut off from the others; check whether the change was applied")
-
-    def _fail(self, reason: str) -> None:
-        if not self.future.done():
-            self.future.set_exception(UnansweredError(reason))
+def _pass_reply(
+    runner: Runner, group: int, send: Callable[[int], None], reply: asyncio.Future[object]
+) -> Script:
+    send(runner.request(group, has_deadline=True))
+    try:
+        value = yield
+    except NoReply as error:
+        if not reply.cancelled():
+            reply.set_exception(UnansweredError(NO_QUORUM if error.is_expired else CUT_OFF))
+    else:
+        if not reply.cancelled():
+            reply.set_result(value)
