@@ -12,6 +12,7 @@ On a busy cluster no round succeeds by luck, so the leaders are asked to freeze 
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum, auto
 
+from cluster.backoff import Backoff
 from cluster.backup.export import Pause
 from cluster.backup.hold import AnyHold, Step, positions_in
 from cluster.backup.stream import BackupFailed, Position
@@ -89,6 +90,8 @@ class CutSearch:
         self._holders: dict[int, int] = {}
         self._round = Round((), Step.SAVE, {})
         self._attempts = 0
+        self._freeze = Backoff(FIRST_FREEZE_MS, FREEZE_MS_MAX)
+        self._freeze.grow()
         self._failure = ""  # that has ended the last attempt
         self.pause_ms = 0
 
@@ -111,10 +114,6 @@ class CutSearch:
             self.pause_ms = self._clock.now_ms - self._since_ms
             self._broadcast(Freeze(0))
         self._enter(Phase.BACKING_OFF)
-
-    @property
-    def _freeze_ms(self) -> int:
-        return min(FIRST_FREEZE_MS << self._attempts // ATTEMPTS_PER_DURATION, FREEZE_MS_MAX)
 
     def _enter(self, phase: Phase) -> None:
         self._phase, self._since_ms = phase, self._clock.now_ms
@@ -157,16 +156,18 @@ class CutSearch:
         elif self._phase is Phase.CATCHING_UP:
             self._failure = ""
             self._enter(Phase.FROZEN)
-            self._broadcast(Freeze(self._freeze_ms))
+            self._broadcast(Freeze(self._freeze.delay_ms))
         self._round = Round(self._holds, Step.PROBE, self._round.positions)
         if self._phase is Phase.FROZEN:
             self._limit_freeze()
         return False
 
     def _limit_freeze(self) -> None:
-        if self._clock.now_ms - self._since_ms >= self._freeze_ms:
+        if self._clock.now_ms - self._since_ms >= self._freeze.delay_ms:
             self._back_off()
             self._attempts += 1
+            if self._attempts % ATTEMPTS_PER_DURATION == 0:
+                self._freeze.grow()
 
     def _back_off(self) -> None:
         self.close()

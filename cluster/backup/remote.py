@@ -8,6 +8,7 @@ the other one falls silent.
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from cluster.backoff import Backoff
 from cluster.backup.export import Pause
 from cluster.backup.hold import Answer, Hold, Replicas, Step
 from cluster.backup.stream import Aborted, BackupFailed, decode, encode
@@ -50,13 +51,15 @@ class RemoteHold:
         self._is_waiting = self._is_released = False
         self._reply = b""
         self._failure = ""
-        self._heard_ms = self._kept_ms = self._sent_ms = clock.now_ms
-        self._resend_ms = RESEND_MS
+        self._heard_ms = self._kept_ms = clock.now_ms
+        self._resend = Backoff(RESEND_MS, RESEND_MS_MAX)
 
     def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
         gids = tuple(self.gids) if step is Step.SAVE else ()
         self._request = BackupRequest(self.number, self._request.seq + 1, step, gids, tuple(indexes), time_ms)
-        self._is_waiting, self._sent_ms, self._resend_ms = True, self._clock.now_ms, RESEND_MS
+        self._is_waiting = True
+        self._resend.reset()
+        self._resend.start(self._clock.now_ms)
         self._send(self._request)
 
     def poll(self) -> Answer | Pause:
@@ -86,8 +89,8 @@ class RemoteHold:
         now_ms = self._clock.now_ms
         if self._is_released:
             return
-        if self._is_waiting and now_ms - self._sent_ms >= self._resend_ms:
-            self._sent_ms, self._resend_ms = now_ms, min(2 * self._resend_ms, RESEND_MS_MAX)
+        if self._is_waiting and self._resend.is_due(now_ms):
+            self._resend.start(now_ms)
             self._send(self._request)
         if now_ms - self._kept_ms >= KEEP_MS:
             self._kept_ms = now_ms

@@ -6,6 +6,7 @@ Every node keeps this, since any may come to lead the metadata. It is not replic
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from cluster.backoff import Backoff
 from cluster.membership.usage import Usage
 
 EVACUATE_AFTER_MS = 5_000
@@ -21,7 +22,7 @@ MARGIN_BYTES = 32 << 20
 class _Episode:
     began_ms: int
     tight_ms: int  # when the member last lacked room
-    backoff_ms: int
+    backoff: Backoff
 
 
 class LowDisks:
@@ -35,14 +36,18 @@ class LowDisks:
         """`low`: the members whose disk alarm is on."""
         usage, episodes = self._usage, self._episodes
         for node in low:
-            if node not in episodes:
-                episodes[node] = _Episode(now_ms, now_ms, BACKOFF_MS_MIN)
-            elif node not in usage.backing_off:
-                episodes[node] = _Episode(now_ms, now_ms, min(2 * episodes[node].backoff_ms, BACKOFF_MS_MAX))
+            if node not in usage.backing_off:
+                backoff = (
+                    episodes[node].backoff if node in episodes else Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
+                )
+                backoff.grow()
+                episodes[node] = _Episode(now_ms, now_ms, backoff)
         for node, episode in list(episodes.items()):
             if node in low or (node in usage.backing_off and usage.free.get(node, 0) < MARGIN_BYTES):
                 episode.tight_ms = now_ms
             elif now_ms - episode.tight_ms > 2 * BACKOFF_MS_MAX:
                 del episodes[node]
         usage.evacuating = frozenset([n for n in low if now_ms - episodes[n].began_ms >= EVACUATE_AFTER_MS])
-        usage.backing_off = frozenset([n for n, e in episodes.items() if now_ms - e.tight_ms < e.backoff_ms])
+        usage.backing_off = frozenset(
+            [n for n, e in episodes.items() if now_ms - e.tight_ms < e.backoff.delay_ms]
+        )

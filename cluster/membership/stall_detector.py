@@ -11,8 +11,9 @@ another node ends it, so it does not flap.
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from cluster.backoff import Backoff
 from cluster.cluster_time import TICK_MS
 from cluster.replication.envelope import Health
 
@@ -45,19 +46,20 @@ class _Bucket:
     size_ms: int
     level_ms: float = 0
     is_on: bool = False
-    recovery_ms: int = RECOVERY_MS
+    recovery: Backoff = field(default_factory=lambda: Backoff(RECOVERY_MS, RECOVERY_MS_MAX))
     off_ms: int = RECOVERY_MS_MAX
 
     def fill(self, step_ms: int) -> None:
         """One pause does not fill it, however long: that may be the migration of a virtual machine."""
         self.level_ms = min(self.size_ms, self.level_ms + min(step_ms, self.size_ms * 3 // 5))
         if self.level_ms == self.size_ms and not self.is_on:
-            is_relapse = self.off_ms < RECOVERY_MS_MAX
-            self.recovery_ms = min(2 * self.recovery_ms, RECOVERY_MS_MAX) if is_relapse else RECOVERY_MS
+            if self.off_ms >= RECOVERY_MS_MAX:
+                self.recovery.reset()
+            self.recovery.grow()
             self.is_on, self.off_ms = True, 0
 
     def leak(self, step_ms: int) -> None:
-        leaked_ms = step_ms * self.size_ms / (self.recovery_ms if self.is_on else RECOVERY_MS)
+        leaked_ms = step_ms * self.size_ms / (self.recovery.delay_ms if self.is_on else RECOVERY_MS)
         self.level_ms = max(0, self.level_ms - leaked_ms)
         self.is_on = self.is_on and self.level_ms > 0
         self.off_ms = 0 if self.is_on else self.off_ms + step_ms

@@ -3,7 +3,9 @@
 import asyncio
 from collections.abc import Callable
 from functools import partial
+from itertools import count
 
+from cluster.backoff import Backoff
 from cluster.host import Host
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Outcome
@@ -14,8 +16,8 @@ from cluster.types import METADATA_GROUP
 from node.runtime.local_roster import LocalRoster
 from node.runtime.monitor import log_roster_change
 
-POLL_S = 1.0
-INQUIRY_POLLS_MAX = 16
+POLL_MS = 1_000
+INQUIRY_MS_MAX = 16 * POLL_MS
 """The longest backoff between two inquiries at the seeds, while the same links stay down."""
 COMMIT_TIMEOUT_S = ADMISSION_TIMEOUT_S / 2
 
@@ -65,14 +67,16 @@ class RosterFollower:
     async def run(self, seeds: Seeds) -> None:
         """Retry what could not be saved. While a link is down, ask the seeds for a newer roster and for addresses."""
         down: list[int] = []
-        backoff = polls = 0
-        while True:
-            await asyncio.sleep(POLL_S)
+        backoff = Backoff(POLL_MS, INQUIRY_MS_MAX)
+        for polled_ms in count(step=POLL_MS):
+            await asyncio.sleep(POLL_MS / 1000)
             self._save()
             before, down = down, [node for node, peer in self._host.peers.items() if not peer.up]
-            backoff, polls = (backoff, polls + 1) if down == before else (1, 0)
-            if down and polls >= backoff:
-                backoff, polls = min(2 * backoff, INQUIRY_POLLS_MAX), 0
+            if down != before:
+                backoff.reset()
+                backoff.start(polled_ms)
+            if down and backoff.is_due(polled_ms):
+                backoff.start(polled_ms)
                 self._learn(await seeds.inquire(self._local.addresses.seeds(self._host.roster)))
 
     async def close(self) -> None:

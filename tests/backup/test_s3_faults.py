@@ -111,7 +111,7 @@ def test_a_store_that_stays_down_is_waited_for_once(
     begin_outage(store, clock, at="-entries-", duration_s=FOR_EVER)
     with pytest.raises(BackupError, match="gave up after"):
         cluster.backup(target)
-    assert retries.OUTAGE_S_MAX <= clock.now_s < retries.OUTAGE_S_MAX + 2 * retries.DELAY_S_MAX
+    assert retries.OUTAGE_S_MAX <= clock.now_s < retries.OUTAGE_S_MAX + 2 * retries.BACKOFF_MS_MAX / 1000
 
 
 def test_a_writer_that_was_replaced_during_an_outage_changes_nothing_more(

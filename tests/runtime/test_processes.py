@@ -11,7 +11,7 @@ from cluster.roster import Departure
 from node.config.addresses import Address
 from node.config.settings import Config, ConfigError, load
 from node.runtime.processes.channel import ORDERS_VARIABLE, Orders, read_orders
-from node.runtime.processes.child import BACKOFFS_S, STABLE_S, Child
+from node.runtime.processes.child import RESTARTS_MAX, STABLE_S, Child
 from node.runtime.processes.directories import directory_of, is_member, retire, stored_processes
 from node.runtime.processes.ports import claim_ports
 from node.runtime.processes.shares import check_shares, further_process, share_of
@@ -117,5 +117,5 @@ def test_two_nodes_that_do_not_listen_yet_cannot_claim_one_port(tmp_path: Path) 
 
 def test_a_process_that_keeps_ending_is_given_up(tmp_path: Path) -> None:
     child = Child(config_of(tmp_path), 2)
-    assert [child.back_off(1.0) for _ in range(len(BACKOFFS_S) + 1)] == [True] * len(BACKOFFS_S) + [False]
+    assert [child.back_off(1.0) for _ in range(RESTARTS_MAX + 1)] == [True] * RESTARTS_MAX + [False]
     assert child.back_off(STABLE_S)

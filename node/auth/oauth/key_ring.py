@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
+from cluster.backoff import Backoff
 from node.auth.oauth.key_sources import KeySource
 from node.auth.oauth.keys import Key, KeysError
 
@@ -16,7 +17,7 @@ logger = logging.getLogger(__name__)
 
 READS_PER_INTERVAL_MAX: Final = 3
 """Rate limit for the reads that unknown keys cause. More than one, so that a key is found right after a rotation."""
-BACKOFF_S_MIN: Final = 0.5
+BACKOFF_MS_MIN: Final = 500
 """After a failed read. It doubles with each further failure, up to the refresh interval of the source."""
 
 
@@ -37,8 +38,7 @@ class KeyRing:
         self._clock = clock
         # When the last successful reads began.
         self._reads_s = deque([-math.inf] * READS_PER_INTERVAL_MAX, READS_PER_INTERVAL_MAX)
-        self._backoff_s = 0.0
-        self._retry_s = -math.inf  # no read begins before
+        self._backoff = Backoff(BACKOFF_MS_MIN, int(source.refresh_interval_s * 1000))
         self._reading: asyncio.Task[None] | None = None
         self._thread = ThreadPoolExecutor(1, "oauth-keys")
 
@@ -59,7 +59,7 @@ class KeyRing:
         await self._wait()
 
     def _begin_read(self) -> None:
-        if self._reading is None and self._clock() >= self._retry_s:
+        if self._reading is None and self._backoff.is_due(int(self._clock() * 1000)):
             self._reading = asyncio.create_task(self._read())
 
     async def _wait(self) -> None:
@@ -75,10 +75,10 @@ class KeyRing:
             if str(error) != self.error:
                 logger.warning("no new keys for tokens, the old ones stay: %s", error)
             self.error = str(error)
-            self._backoff_s = min(max(BACKOFF_S_MIN, 2 * self._backoff_s), self._source.refresh_interval_s)
-            self._retry_s = self._clock() + self._backoff_s
+            self._backoff.start(int(self._clock() * 1000))
         else:
-            self.error, self._backoff_s = "", 0.0
+            self.error = ""
+            self._backoff.reset()
             self._reads_s.append(began_s)
         finally:
             self._reading = None

@@ -8,6 +8,7 @@ from typing import Final, Protocol
 
 import aiohttp
 
+from cluster.backoff import Backoff
 from node.auth.oauth.keys import Key, KeysError, read_keys
 from node.auth.oauth.proxy import proxy_for
 from node.config.pem import as_file, clean_pem, read_pem
@@ -16,8 +17,10 @@ from node.config.textfile import TextError
 KEYS_BYTES_MAX: Final = 256 << 10
 FETCH_S_MAX: Final = 5.0
 """Logins wait for the answer, and clients give up after ten seconds."""
-RETRY_DELAYS_S: Final = (0.1, 0.4)
-"""Before the second and the third request. Behind a load balancer, the next one often reaches a healthy server."""
+RETRIES_MAX: Final = 2
+"""Behind a load balancer, the next request often reaches a healthy server."""
+BACKOFF_MS_MIN: Final = 100
+BACKOFF_MS_MAX: Final = 400
 _TRANSIENT_STATUSES: Final = (408, 429, 500, 502, 503, 504)
 
 
@@ -122,11 +125,12 @@ class _TransientError(KeysError):
 
 
 async def _fetch(session: aiohttp.ClientSession, url: str) -> bytes:
-    for delay_s in RETRY_DELAYS_S:
+    backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, factor=4)
+    for _ in range(RETRIES_MAX):
         try:
             return await _request(session, url)
         except _TransientError:
-            await asyncio.sleep(delay_s)
+            await asyncio.sleep(backoff.grow() / 1000)
     return await _request(session, url)
 
 

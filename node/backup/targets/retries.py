@@ -5,12 +5,13 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
+from cluster.backoff import Backoff
 from node.backup.errors import BackupError
 
 OUTAGE_S_MAX = 600.0
 """A node waits longer than this for the client of its backup."""
-DELAY_S_FIRST = 0.1
-DELAY_S_MAX = 10.0
+BACKOFF_MS_MIN = 100
+BACKOFF_MS_MAX = 10_000
 NOTE_INTERVAL_S = 10.0
 BRIEF_ATTEMPTS = 3
 
@@ -59,7 +60,7 @@ class Retries:
         return result
 
     def _repeat(self, attempt: Callable[[], T], began: float) -> T:
-        attempts, delay_s = 0, DELAY_S_FIRST
+        attempts, backoff = 0, Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         while True:
             attempts += 1
             try:
@@ -67,7 +68,8 @@ class Retries:
             except Transient as error:
                 now = time.monotonic()
                 if error.has_advanced:
-                    began, delay_s = now, DELAY_S_FIRST
+                    began = now
+                    backoff.reset()
                 self._raise_if_exhausted(error, attempts, now - began)
                 if self._noted_at is None or now - self._noted_at >= NOTE_INTERVAL_S:
                     self._noted_at = now
@@ -75,8 +77,7 @@ class Retries:
             else:
                 self._has_answered = True
                 return result
-            time.sleep(delay_s * random.uniform(0.5, 1))  # noqa: S311  # jitter
-            delay_s = min(2 * delay_s, DELAY_S_MAX)
+            time.sleep(backoff.grow() / 1000 * random.uniform(0.5, 1))  # noqa: S311  # jitter
 
     def _raise_if_exhausted(self, error: Transient, attempts: int, waited_s: float) -> None:
         if isinstance(error, UnknownHost) and not self._has_answered:

@@ -9,13 +9,16 @@ import sys
 from dataclasses import dataclass, field
 from functools import partial
 
+from cluster.backoff import Backoff
 from cluster.roster import member_name
 from node.config.settings import Config
 from node.runtime.processes.channel import ORDERS_VARIABLE, Orders, Report, make_channel
 
 PR_SET_PDEATHSIG = 1
-BACKOFFS_S = (0.0, 1.0, 2.0, 4.0)
-"""Before the restarts of a process that keeps ending. After the last one the node stops."""
+RESTARTS_MAX = 4
+"""Of a process that keeps ending; then the node stops. The first restart comes at once."""
+BACKOFF_MS_MIN = 1_000
+BACKOFF_MS_MAX = 4_000
 STABLE_S = 60.0
 """A process that has run for so long has its backoff reset."""
 
@@ -46,6 +49,7 @@ class Child:
     )
     _started_s: float = 0.0
     _restarts: int = 0
+    _backoff: Backoff = field(default_factory=lambda: Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX))
 
     @property
     def name(self) -> str:
@@ -88,8 +92,9 @@ class Child:
         """Set the time of the next start. False: it has ended too often."""
         if now_s - self._started_s >= STABLE_S:
             self._restarts = 0
-        if self._restarts == len(BACKOFFS_S):
+            self._backoff.reset()
+        if self._restarts == RESTARTS_MAX:
             return False
-        self.due_s = now_s + BACKOFFS_S[self._restarts]
+        self.due_s = now_s + self._backoff.grow() / 1000 if self._restarts else now_s
         self._restarts += 1
         return True

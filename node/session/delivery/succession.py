@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from cluster.backoff import Backoff
 from node.broker.effects import Challenged, Vouched
 from node.broker.queues import commands
 from node.broker.version import Behaviour
@@ -21,8 +22,7 @@ if TYPE_CHECKING:
     from node.session.delivery.consumer import Consumers
     from node.session.pending_requests import PendingRequests
 
-PAUSE_MS_MIN = 20
-PAUSE_MS_MAX = 500
+PAUSES = Backoff(20, 500)
 
 
 @dataclass(slots=True)
@@ -72,7 +72,7 @@ class Successions:
         """Answer a request when the next attach is due. Each pause is about as long as all before it."""
         now_ms = self._node.now_ms()
         newcomer.request_id = request_id
-        newcomer.due_ms = now_ms + min(max(now_ms - newcomer.since_ms, PAUSE_MS_MIN), PAUSE_MS_MAX)
+        newcomer.due_ms = now_ms + PAUSES.bound(now_ms - newcomer.since_ms)
 
     def _vouched(self, effect: Vouched) -> None:
         if (newcomer := self._newcomers.get(effect.newcomer)) is not None:

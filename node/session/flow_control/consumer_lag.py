@@ -20,6 +20,7 @@ from collections.abc import Callable, Mapping
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from cluster.backoff import Backoff
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
 from node.rate_limit import TokenBucket
@@ -104,7 +105,7 @@ class Lag:
     """
 
     __slots__ = (
-        "_backoff_ms", "_capped", "_has_helped", "_hold_count", "_holds", "_is_lagging", "_passed_ms", "_probe_ms",
+        "_capped", "_has_helped", "_hold_count", "_holds", "_is_lagging", "_passed_ms", "_probes",
         "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms", "target_depth", "wait_ms",
     )  # fmt: skip
 
@@ -119,7 +120,7 @@ class Lag:
         # Sums over the last ticks: time, settled messages, and new messages of this node's publishers.
         self._passed_ms = self._settled = self._published = 0
         self._capped = 0  # the sum of settled messages times 1,000; TICK_CAP limits what each tick adds
-        self._probe_ms = self._backoff_ms = 0  # when the last probe began, and the time from then to the next
+        self._probes = Backoff(PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX)  # a probe begins with each delay
         self._holds: list[Hold] = []  # a heap
         self._hold_count = 0
 
@@ -195,15 +196,14 @@ class Lag:
         """Whether the consumers are fast, or are being probed."""
         if self._capped < FAST_PER_S * self._passed_ms:
             return self._settled * 1000 >= STARVED_PER_S * self._passed_ms and self._is_probing(now_ms)
-        self._probe_ms = self._backoff_ms = 0
+        self._probes.reset()
         return True
 
     def _is_probing(self, now_ms: int) -> bool:
-        """Whether publishers wait for slow consumers now, to measure how fast these can be. Exponential backoff."""
-        if now_ms >= self._probe_ms + self._backoff_ms:
-            self._probe_ms = now_ms
-            self._backoff_ms = min(max(2 * self._backoff_ms, PROBE_BACKOFF_MS_MIN), PROBE_BACKOFF_MS_MAX)
-        return now_ms < self._probe_ms + PROBE_MS
+        """Whether publishers wait for slow consumers now, to measure how fast these can be."""
+        if self._probes.is_due(now_ms):
+            self._probes.start(now_ms)
+        return now_ms < self._probes.due_ms - self._probes.delay_ms + PROBE_MS
 
 
 class LagControl:
