@@ -153,11 +153,7 @@ wheel: install ## build dist/warren_broker-*.whl, which pip installs on a server
 	$(PIP) wheel --quiet --no-deps --no-build-isolation --wheel-dir dist .
 	@ls dist/*.whl
 
-# No prerequisite: the file is the user's, and `deploy/compose/scale` writes to it.
-deploy/compose/.env:
-	cp deploy/compose/default.env $@
-
-image: $(PAGE_STAMP) deploy/compose/.env ## build the image warren:dev
+image: $(PAGE_STAMP) ## build the image warren:dev
 	docker build -f deploy/docker/Dockerfile -t warren:dev $(BUILD_ARGS) .
 
 compose: image ## start three containers

@@ -50,7 +50,7 @@ class Project:
         self.name, self.base = new_name(), base
         self._engine = engine
         # The file .env names the project.
-        settings = (DIRECTORY / "default.env").read_text()
+        settings = (DIRECTORY / ".env").read_text()
         assert settings.count("COMPOSE_PROJECT_NAME=warren\n") == 1
         shutil.copytree(DIRECTORY, place)
         (place / ".env").write_text(settings.replace("NAME=warren", f"NAME={self.name}"))
