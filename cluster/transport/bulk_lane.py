@@ -1,9 +1,15 @@
-"""The sending end of the bulk lane. While gRPC keeps up, an envelope is written at once, within the turn."""
+"""The sending end of the bulk lane. While gRPC keeps up, an envelope is handed to it at once, within the turn."""
 
+import asyncio
+import contextlib
 import time
+
+import grpc
 
 from cluster.replication.envelope import Envelope
 from cluster.transport.codec import to_bytes
+from cluster.transport.dialer import CONNECTION_ERRORS
+from cluster.transport.handshake import Call
 from cluster.transport.polled import PolledCall
 from cluster.transport.send_queue import SendQueue
 from cluster.wire import peer_pb2 as pb
@@ -16,9 +22,9 @@ CONGESTED_S = 1.0
 class BulkLane:
     """One stream. `run` must be running."""
 
-    def __init__(self, call: PolledCall[pb.HelloReply]) -> None:
+    def __init__(self, call: Call) -> None:
         self.queue = SendQueue()
-        self._call = call
+        self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
         self._congested_until_s = 0.0
         self._error: Exception | None = None
 
@@ -59,3 +65,27 @@ class BulkLane:
         except Exception as error:  # noqa: BLE001 - it is raised in the link's task, not in the turn
             self._error = error
             self.queue.filled.set()
+
+
+class _TaskWriter:
+    """The writes of a `PolledCall`, through the public API: each is a task, which begins when the turn is over."""
+
+    def __init__(self, call: grpc.aio.StreamStreamCall[bytes, pb.HelloReply]) -> None:
+        self._call = call
+        self._writing: asyncio.Task[None] | None = None
+
+    def is_writable(self) -> bool:
+        return self._writing is None or self._writing.done()
+
+    def begin_write(self, message: bytes) -> None:
+        if self._call.done():
+            raise ConnectionResetError("the stream has ended")
+        self._writing = asyncio.create_task(self._write(message))
+
+    async def writable(self) -> None:
+        while self._writing is not None and not self._writing.done():
+            await asyncio.wait([self._writing])
+
+    async def _write(self, message: bytes) -> None:
+        with contextlib.suppress(*CONNECTION_ERRORS):  # then the call is done, which the next write finds
+            await self._call.write(message)

@@ -7,6 +7,7 @@ import re
 
 import grpc
 
+from cluster.transport import polled
 from cluster.transport.certificate import PeerCertificate
 from cluster.transport.hello import (
     BULK,
@@ -39,8 +40,12 @@ def open_channel(
     return grpc.aio.secure_channel(target, credentials, options=options)
 
 
-def open_bulk_channel(identity: PeerIdentity, address: str, port: int, *, name: str) -> PolledChannel:
+def open_bulk_channel(
+    identity: PeerIdentity, address: str, port: int, *, name: str
+) -> grpc.aio.Channel | PolledChannel:
     """As `open_channel`, for the bulk lane."""
+    if not polled.IS_USED:
+        return open_channel(identity, address, port, BULK, name=name)
     target = target_of(address, port)
     credentials, options = _channel_settings(identity, address, BULK, name)
     if credentials is None:

@@ -18,9 +18,8 @@ from cluster.transport.bulk_lane import BulkLane
 from cluster.transport.channels import open_bulk_channel, open_channel, target_of
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS, Dialer, UnreachableError
-from cluster.transport.handshake import Call, OnHint, RefusedError, handshake
+from cluster.transport.handshake import Call, Channel, OnHint, RefusedError, handshake
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity
-from cluster.transport.polled import PolledCall, PolledChannel
 from cluster.transport.probe import CONNECT_TIMEOUT_MS, ProbeResult
 from cluster.transport.query import query
 from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, bulk_bytes, split_by_lane
@@ -55,10 +54,10 @@ class LinkEvents:
 
 class _Channels(NamedTuple):
     control: grpc.aio.Channel
-    bulk: PolledChannel
+    bulk: Channel
 
     async def close(self) -> None:
-        self.bulk.close()
+        await self.bulk.close()
         await self.control.close()
 
 
@@ -202,7 +201,6 @@ class Link:
         except BaseException:
             await channels.close()
             raise
-        assert isinstance(bulk, PolledCall)
         return _Streams(channels, control, SendQueue(), BulkLane(bulk), answer)
 
     async def _has_ended(self) -> bool:

@@ -4,8 +4,9 @@ With `grpc.aio`, a completed write wakes gRPC's poller thread, which wakes the e
 ended before the function that began it returns. Here each call has a completion queue of its own, on which no thread
 waits. Only a coroutine that finds its operation incomplete polls on a timer.
 
-This is the only module that uses the private API of grpcio, the one below its blocking calls. It reads no socket:
-the poller thread of `grpc.aio` does that for the whole process, so a channel or server of `grpc.aio` must be open, too.
+This is an optimisation, and the only module that uses the private API of grpcio, the one below its blocking calls.
+It reads no socket: the poller thread of `grpc.aio` does that for the whole process, so a channel or server of
+`grpc.aio` must be open, too.
 """
 
 import asyncio
@@ -17,7 +18,11 @@ from typing import Any, Generic, TypeVar
 import grpc
 from google.protobuf.message import DecodeError
 
-_cygrpc = importlib.import_module("grpc._cython.cygrpc")
+TESTED_RELEASES = ("1.85.5",)
+"""Of grpcio: those with which tests/cluster/transport/ has passed through this module. Any other uses `grpc.aio`."""
+IS_USED = grpc.__version__ in TESTED_RELEASES
+
+_cygrpc: Any = importlib.import_module("grpc._cython.cygrpc") if IS_USED else None
 
 POLL_S_MIN, POLL_S_MAX = 0.001, 0.05
 """Between two polls lies a quarter of the time waited so far, within these bounds."""
@@ -147,10 +152,13 @@ class PolledChannel:
         self._calls.append(call)
         return call
 
-    def close(self) -> None:
+    async def close(self) -> None:
+        self._close()
+
+    def _close(self) -> None:
         """Cancel all calls, and close when they have ended. A write to a frozen peer ends only with its connection."""
         self._calls = [call for call in self._calls if not call.cancel()]
         if self._calls:
-            asyncio.get_running_loop().call_later(POLL_S_MAX, self.close)
+            asyncio.get_running_loop().call_later(POLL_S_MAX, self._close)
         else:
             self._channel.close()

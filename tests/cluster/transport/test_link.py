@@ -22,6 +22,8 @@ from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import pair, until
 
+pytestmark = pytest.mark.usefixtures("_each_api")
+
 
 class Peer:
     """Answers the hello; ends the first streams with a status of its choice."""
@@ -109,5 +111,17 @@ def test_a_commit_index_does_not_overtake_the_entries_before_it() -> None:
             await until(lambda: sum(len(envelope.messages) for envelope in two.received) == 9)
             appends = [message for envelope in two.received for _, message in envelope.messages]
             assert [message.prev_log_index for message in appends] == list(range(9))  # type: ignore[union-attr]
+
+    asyncio.run(run())
+
+
+def test_a_link_that_closes_during_a_write_leaves_no_task() -> None:
+    async def run() -> None:
+        async with pair() as (one, _):
+            await until(lambda: bool(one.ups))
+            append = AppendEntries(1, 2, 1, 0, 1, 0, (Entry(1, 1, 1, 0, bytes(16 << 20)),))
+            assert one.network.send(2, Envelope(1, 11, 22, [(1, append)]))
+            await asyncio.sleep(0)
+        await until(lambda: len(asyncio.all_tasks()) == 1)
 
     asyncio.run(run())

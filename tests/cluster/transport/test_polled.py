@@ -7,8 +7,10 @@ from contextlib import asynccontextmanager
 import grpc
 import pytest
 
-from cluster.transport.polled import PolledCall, PolledChannel
-from tests.cluster.transport.test_network import until
+from cluster.transport.polled import IS_USED, TESTED_RELEASES, PolledCall, PolledChannel
+from tests.cluster.transport.test_network import ROOT, until
+
+if_used = pytest.mark.skipif(not IS_USED, reason="this grpcio is used through its public API alone")
 
 WINDOW_BYTES = 64 << 10
 OPTIONS = [("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WINDOW_BYTES)]
@@ -49,7 +51,7 @@ async def connected() -> AsyncIterator[tuple[Reader, PolledChannel, PolledCall[b
         assert await call.read() == b"hello"
         yield reader, channel, call
     finally:
-        channel.close()
+        await channel.close()
         await server.stop(None)
 
 
@@ -64,6 +66,7 @@ async def fill_window(call: PolledCall[bytes]) -> int:
     raise AssertionError("there is no flow control")
 
 
+@if_used
 def test_headers_messages_and_status_arrive() -> None:
     async def run() -> None:
         async with connected() as (reader, _, call):
@@ -80,6 +83,7 @@ def test_headers_messages_and_status_arrive() -> None:
     asyncio.run(run())
 
 
+@if_used
 def test_a_peer_that_does_not_read_never_blocks_the_loop() -> None:
     """The peer shares this loop, so a poll that waited for the write would wait for ever."""
 
@@ -94,11 +98,18 @@ def test_a_peer_that_does_not_read_never_blocks_the_loop() -> None:
     asyncio.run(run())
 
 
+@if_used
 def test_close_ends_a_call_whose_write_is_stuck() -> None:
     async def run() -> None:
         async with connected() as (reader, channel, call):
             await fill_window(call)
-            channel.close()
+            await channel.close()
             await until(lambda: reader.has_ended and call.has_ended and call.is_writable())
 
     asyncio.run(run())
+
+
+def test_the_locked_grpcio_is_a_tested_one() -> None:
+    """Otherwise `make lock` would make every link dearer unnoticed. ADR 62 says what to do."""
+    lock = (ROOT / "requirements.lock").read_text()
+    assert any(f"\ngrpcio=={release} " in lock for release in TESTED_RELEASES)
