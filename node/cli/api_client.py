@@ -157,7 +157,7 @@ class ApiClient:
             raise RequestError(
                 f"the node at {target.where} cannot do this: it has no {method} /api/{path[0]}"
             )
-        if path[0] == "mqtt":
+        if "/".join(path[:2]) in _ENTITY_NAMES:
             path = ("/".join(path[:2]), *path[2:])
         entity = _ENTITY_NAMES.get(path[0])
         if response.status == 404 and reason == "Not Found" and entity:

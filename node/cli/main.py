@@ -15,6 +15,7 @@ from node.backup.errors import BackupError
 from node.cli.certs import add_certs
 from node.cli.commands.backup import TARGET_HELP, add_backup_choice
 from node.cli.commands.registry import add_commands
+from node.cli.dev.optional_ports import OPTIONAL_PORTS
 from node.cli.http_client import RequestError
 from node.cli.output import printable
 from node.cli.status import run_status
@@ -104,12 +105,10 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--amqp-port", type=_port, default=5672, help="AMQP port of the first node (5672)")
     parser.add_argument("--http-port", type=_port, default=15672, help="HTTP port of the first node (15672)")
-    parser.add_argument("--mqtt-port", type=_port, help="MQTT port of the first node, such as 1883 (none)")
-    parser.add_argument(
-        "--web-mqtt-port",
-        type=_port,
-        help="port of the first node for MQTT over WebSocket, such as 8083 (none)",
-    )
+    for port in OPTIONAL_PORTS:
+        parser.add_argument(
+            f"--{port.setting.replace('_', '-')}-port", type=_port, help=f"{port.help} (none)"
+        )
     parser.add_argument(
         "--cluster-port", type=_port, default=7672, help="cluster port of the first node (7672)"
     )
@@ -179,8 +178,11 @@ def _dev(options: argparse.Namespace) -> int:
         options.http_port,
         options.cluster_port,
         has_tls=options.tls,
-        mqtt=options.mqtt_port,
-        web_mqtt=options.web_mqtt_port,
+        optional={
+            port.setting: number
+            for port in OPTIONAL_PORTS
+            if (number := getattr(options, f"{port.setting}_port")) is not None
+        },
     )
     return run_dev(options.data, options.nodes, ports, options.processes)
 

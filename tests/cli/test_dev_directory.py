@@ -12,11 +12,11 @@ from node.cli.dev.directory import DevDirectory, Ports
 from node.config.settings import ConfigError, load
 from node.storage.roster_file import StoredRoster, write_roster
 
-PORTS = Ports(5672, 15672, 7672, has_tls=False, mqtt=1883)
+PORTS = Ports(5672, 15672, 7672, has_tls=False, optional={"mqtt": 1883})
 
 
 def test_no_two_nodes_share_a_port() -> None:
-    ports = Ports(5672, 15672, 7672, has_tls=True, mqtt=1883, web_mqtt=8083)
+    ports = Ports(5672, 15672, 7672, has_tls=True, optional={"mqtt": 1883, "web_mqtt": 8083})
     taken = [
         each.rpartition(":")[2] for number in range(1, 100) for each in ports.listeners(f"n{number}").values()
     ]
@@ -24,7 +24,7 @@ def test_no_two_nodes_share_a_port() -> None:
 
 
 def test_ports_for_mqtt_that_run_into_others_are_refused() -> None:
-    ports = Ports(5672, 15672, 7672, has_tls=False, web_mqtt=15675)
+    ports = Ports(5672, 15672, 7672, has_tls=False, optional={"web_mqtt": 15675})
     ports.check_distinct(["n1", "n2", "n3"])
     with pytest.raises(ConfigError, match="port 15675 would be both web_mqtt of n1 and http of n4"):
         ports.check_distinct(["n1", "n2", "n3", "n4"])

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
 
+from node.cli.dev.optional_ports import OPTIONAL_SETTINGS
 from node.cli.http_client import RequestError, Target, send_request
 from node.cli.status import fetch
 from node.config.settings import Config, load
@@ -22,7 +23,7 @@ START_FILE = "warren.restart"
 # Settings of one node: a variable of the shell must not give all nodes the same name or port.
 OWN_SETTINGS = (
     *("NAME", "FORMER_NAME", "CLUSTER_NAME", "DATA", "AMQP", "HTTP", "CLUSTER", "CONFIG"),
-    *("MQTT", "MQTTS", "WEB_MQTT", "WEB_MQTTS"),
+    *map(str.upper, OPTIONAL_SETTINGS),
     *("PEERS", "SEEDS", "ADVERTISE", "CLUSTER_SECRET", "CLUSTER_SECRET_FILE"),
 )
 

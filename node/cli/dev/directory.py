@@ -7,13 +7,14 @@ import contextlib
 import re
 import secrets
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
 
 from cluster.roster import Roster, Tombstone
 from node.cli.certs import link_ca
+from node.cli.dev.optional_ports import OPTIONAL_PORTS, OPTIONAL_SETTINGS
 from node.config.settings import Config, ConfigError
 from node.net.tls.ca import CertificateAuthority
 from node.storage.data_directory import write_file
@@ -30,23 +31,26 @@ NAME = re.compile(r"n[1-9][0-9]*")
 
 @dataclass(slots=True, frozen=True)
 class Ports:
-    """The ports of n1, and whether the nodes have ports with TLS too."""
+    """The ports of n1, and whether the nodes have ports with TLS too. `optional` has the open ones, by setting."""
 
     amqp: int
     http: int
     cluster: int
     has_tls: bool
-    mqtt: int | None = None
-    web_mqtt: int | None = None
+    optional: Mapping[str, int]
 
     @classmethod
     def of(cls, config: Config) -> Self:
         """Read them back from the settings of any node."""
         offset = number_of(config.name) - 1
         http = config.http.port - _http_offset(offset)
-        mqtt, web_mqtt = (each.port - offset if each else None for each in (config.mqtt, config.web_mqtt))
+        optional = {
+            each.setting: address.port - offset
+            for each in OPTIONAL_PORTS
+            if (address := getattr(config, each.setting))
+        }
         has_tls = config.amqps is not None
-        return cls(config.amqp.port - offset, http, config.cluster.port - offset, has_tls, mqtt, web_mqtt)
+        return cls(config.amqp.port - offset, http, config.cluster.port - offset, has_tls, optional)
 
     def listeners(self, name: str) -> dict[str, str]:
         """The ports with TLS go down from those without: 5671, 5670 ..., as 5672 is taken."""
@@ -58,20 +62,19 @@ class Ports:
             "cluster": f"{HOST}:{self.cluster + offset}",
         }
         tls = {"amqps": f"localhost:{self.amqp - 1 - offset}", "https": f"localhost:{self.http - 1 - offset}"}
-        for setting, port in (("mqtt", self.mqtt), ("web_mqtt", self.web_mqtt)):
-            if port is not None:
-                plain[setting] = f"localhost:{port + offset}"
-                tls[f"{setting}s"] = f"localhost:{port - 1 - offset}"
+        for setting, port in self.optional.items():
+            plain[setting] = f"localhost:{port + offset}"
+            tls[f"{setting}s"] = f"localhost:{port - 1 - offset}"
         return plain | tls if self.has_tls else plain
 
     def check_distinct(self, names: Sequence[str]) -> None:
-        """Raises ConfigError if a port for MQTT runs into another one."""
+        """Raises ConfigError if an optional port runs into another one."""
         owners: dict[str, str] = {}
         for name in names:
             for setting, address in self.listeners(name).items():
                 port, owner = address.rpartition(":")[2], f"{setting} of {name}"
                 first = owners.setdefault(port, owner)
-                if first != owner and "mqtt" in first + owner:
+                if first != owner and (setting in OPTIONAL_SETTINGS or first.split()[0] in OPTIONAL_SETTINGS):
                     raise ConfigError(
                         f"port {port} would be both {first} and {owner}: choose ports that are further apart"
                     )

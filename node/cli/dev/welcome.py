@@ -2,11 +2,13 @@
 
 import shlex
 import sys
+from collections.abc import Iterator
 from http import HTTPStatus
 from pathlib import Path
 
 from node.cli.dev.child import READY_S_MAX, Child
 from node.cli.dev.directory import HOST
+from node.cli.dev.optional_ports import OPTIONAL_PORTS
 from node.cli.http_client import Target, send_request
 from node.config.settings import Config
 
@@ -33,7 +35,7 @@ def welcome(children: list[Child], took_s: float) -> str:
         "connect  "
         + "\n         ".join(f"{amqp_url(child.config)}  {child.config.name}" for child in children),
         _page(first),
-        *_mqtt_lines(children),
+        *_optional_lines(children),
         *_tls_lines(children),
         "",
         f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
@@ -63,21 +65,19 @@ def _page(config: Config) -> str:
     return f"page     {url}  user guest, password guest"
 
 
-def _mqtt_lines(children: list[Child]) -> list[str]:
-    rows = ["  ".join([*urls, child.name]) for child in children if (urls := _mqtt_urls(child.config))]
-    return (
-        ["MQTT     " + "\n         ".join([*rows, "user guest, password guest, or no login"])] if rows else []
-    )
+def _optional_lines(children: list[Child]) -> Iterator[str]:
+    for protocol in dict.fromkeys(port.protocol for port in OPTIONAL_PORTS):
+        rows = [
+            "  ".join([*urls, child.name]) for child in children if (urls := _urls(protocol, child.config))
+        ]
+        if rows:
+            yield f"{protocol:<9}" + "\n         ".join([*rows, "user guest, password guest, or no login"])
 
 
-def _mqtt_urls(config: Config) -> list[str]:
-    forms = (
-        (f"mqtt://{HOST}:{{}}", config.mqtt),
-        (f"ws://{HOST}:{{}}/ws", config.web_mqtt),
-        ("mqtts://localhost:{}", config.mqtts),
-        ("wss://localhost:{}/ws", config.web_mqtts),
-    )
-    return [form.format(address.port) for form, address in forms if address is not None]
+def _urls(protocol: str, config: Config) -> list[str]:
+    ports = [port for port in OPTIONAL_PORTS if port.protocol == protocol]
+    forms = {port.setting: port.url for port in ports} | {port.tls_setting: port.tls_url for port in ports}
+    return [form.format(address.port) for name, form in forms.items() if (address := getattr(config, name))]
 
 
 def _tls_lines(children: list[Child]) -> list[str]:
