@@ -93,7 +93,7 @@ class Listener:
     def stop_accepting(self) -> None:
         """Refuse new clients. Connected ones stay."""
         self._acceptor.close()
-        self._proxies.close()
+        self._proxies.unfinished.close()
 
     def alarm(self) -> str | None:
         return self._acceptor.alarm()

@@ -7,17 +7,13 @@ itself, neither directly nor through a proxy that adds no header.
 import asyncio
 from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
-from typing import Any, Final, cast
+from typing import Any, cast
 
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address, Network
 from node.net.proxy_header import BadHeaderError, parse_header
 from node.net.tls.transport import ProtocolFactory
-
-HEADER_TIMEOUT_S: Final = 10.0
-"""A proxy has so much time for the whole header."""
-WAITING_MAX: Final = 2_000
-"""Connections whose header is not complete. One more evicts the oldest."""
+from node.net.unfinished_handshakes import UnfinishedHandshakes
 
 
 class Proxies:
@@ -25,8 +21,11 @@ class Proxies:
 
     def __init__(self, networks: Sequence[Network], rejections: RejectionLog) -> None:
         self._networks = networks
-        self._rejections = rejections
-        self._waiting: dict[_HeaderReader, asyncio.TimerHandle] = {}  # the oldest first
+        self.unfinished = UnfinishedHandshakes(
+            rejections,
+            evicted="it is the oldest of {count} that owe their PROXY protocol header",
+            late="its PROXY protocol header has not come within {seconds} s",
+        )
 
     def before(self, factory: ProtocolFactory) -> ProtocolFactory:
         """Wrap a factory, so that the header of a proxy is read before its protocol gets the connection."""
@@ -35,30 +34,6 @@ class Proxies:
     def is_trusted(self, host: str) -> bool:
         address = ip_address(host)
         return any(address in network for network in self._networks)
-
-    def start_timeout(self, reader: "_HeaderReader") -> None:
-        if len(self._waiting) >= WAITING_MAX:
-            oldest = next(iter(self._waiting))
-            self.refuse(oldest, f"it is the oldest of {WAITING_MAX} that owe their PROXY protocol header")
-        late = f"its PROXY protocol header has not come within {HEADER_TIMEOUT_S:.0f} s"
-        self._waiting[reader] = asyncio.get_running_loop().call_later(
-            HEADER_TIMEOUT_S, self.refuse, reader, late
-        )
-
-    def cancel_timeout(self, reader: "_HeaderReader") -> None:
-        timer = self._waiting.pop(reader, None)
-        if timer is not None:
-            timer.cancel()
-
-    def refuse(self, reader: "_HeaderReader", reason: str) -> None:
-        self.cancel_timeout(reader)
-        self._rejections.log(f"a client from {reader.peer}", reason)
-        reader.transport.abort()
-
-    def close(self) -> None:
-        for reader in list(self._waiting):
-            self.cancel_timeout(reader)
-            reader.transport.abort()
 
 
 class _HeaderReader(asyncio.Protocol):
@@ -80,7 +55,7 @@ class _HeaderReader(asyncio.Protocol):
             return
         self.peer = Address(*peer[:2])
         if self._proxies.is_trusted(self.peer.host):
-            self._proxies.start_timeout(self)
+            self._proxies.unfinished.add(self.transport)
         else:
             self._switch_protocol(self.transport, b"")
 
@@ -89,11 +64,11 @@ class _HeaderReader(asyncio.Protocol):
         try:
             header = parse_header(self._data)
         except BadHeaderError as error:
-            self._proxies.refuse(self, str(error))
+            self._proxies.unfinished.abort(self.transport, str(error))
             return
         if header is None:
             return
-        self._proxies.cancel_timeout(self)
+        self._proxies.unfinished.remove(self.transport)
         transport = self.transport
         if header.ends is not None:
             source, target = header.ends
@@ -104,7 +79,7 @@ class _HeaderReader(asyncio.Protocol):
         self._switch_protocol(transport, bytes(self._data[header.size_bytes :]))
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
-        self._proxies.cancel_timeout(self)
+        self._proxies.unfinished.remove(self.transport)
 
     def _switch_protocol(self, transport: asyncio.Transport, rest: bytes) -> None:
         protocol = self._factory()

@@ -46,7 +46,7 @@ class ClientPorts:
 
     def stop_accepting(self) -> None:
         self._listener.stop_accepting()
-        self._websockets.close()
+        self._websockets.unfinished.close()
 
     def _layers_of(self, port: ClientPort) -> Callable[[ProtocolFactory], ProtocolFactory]:
         def wrap(factory: ProtocolFactory) -> ProtocolFactory:

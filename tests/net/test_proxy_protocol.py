@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.net import proxy_protocol
+from node.net import unfinished_handshakes
 from tests.net.loops import run
 from tests.net.test_listener import Server
 from tests.net.test_proxy_header import SIX, TLVS, packed, v2
@@ -122,7 +122,7 @@ def test_header_has_a_deadline(monkeypatch: pytest.MonkeyPatch, caplog: pytest.L
         async with serving("127.0.0.1") as server, connected(server, HEADER[:-1]) as (reader, _):
             await until_cut(reader)
 
-    monkeypatch.setattr(proxy_protocol, "HEADER_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(unfinished_handshakes, "TIMEOUT_S", 0.01)
     run(scenario())
     assert "header has not come within" in caplog.text
 
@@ -137,8 +137,8 @@ def test_oldest_connection_without_a_header_is_evicted(monkeypatch: pytest.Monke
             await until_cut(oldest)
             await server.until(lambda: server.frontend.received == b"AMQP")
 
-    monkeypatch.setattr(proxy_protocol, "WAITING_MAX", 1)
-    monkeypatch.setattr(proxy_protocol, "HEADER_TIMEOUT_S", 3600)
+    monkeypatch.setattr(unfinished_handshakes, "WAITING_MAX", 1)
+    monkeypatch.setattr(unfinished_handshakes, "TIMEOUT_S", 3600)
     run(scenario())
 
 

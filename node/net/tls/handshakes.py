@@ -1,8 +1,7 @@
-"""The TLS handshakes in flight: their limit, their timeout, and the threads that compute them.
+"""The TLS handshakes in flight: those that wait for their clients, and the threads that compute the others.
 
 A handshake computes for up to some milliseconds, which the event loop does not have. So a few threads do it; OpenSSL
-releases the GIL. Whoever reaches the port can begin handshakes and never end them. So each client has little time for
-its part, and if there are too many, the one that has been silent for longest is aborted.
+releases the GIL. A client waits as long for a thread, in each step, as the node waits for the client in all together.
 """
 
 import asyncio
@@ -12,15 +11,12 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 from node.auth.failed_logins import RejectionLog
 from node.net.tls.handshake_queue import HandshakeQueue, HandshakeStep
+from node.net.unfinished_handshakes import TIMEOUT_S, UnfinishedHandshakes
 
-HANDSHAKES_MAX = 2_000
-"""Handshakes that wait for their clients. Each takes up to 40 KiB of memory."""
-TIMEOUT_S = 10.0
-"""How long a node waits for the client, in all steps of a handshake together, and a client for one step of the node."""
 THREADS_MAX = 4
 """Handshakes that are computed at once, and never on more than half of the cores: the others are for messages."""
 STEPS_PER_THREAD_MAX = 4
@@ -49,53 +45,26 @@ class TooBusyError(Exception):
     """No thread had time for a step of a handshake."""
 
 
-class PendingHandshake(Protocol):
-    """A socket whose handshake is not done. Its `timeout_s` is what is left of `TIMEOUT_S`."""
-
-    timeout_s: float
-
-    @property
-    def peer(self) -> str:
-        """Address and port of the client."""
-
-    def abort(self) -> None: ...
-
-
 class Handshakes:
     """`connections` counts all open TLS connections, during and after their handshakes."""
 
     def __init__(self) -> None:
         self.connections = 0
-        self._waiting: dict[PendingHandshake, tuple[float, asyncio.TimerHandle]] = {}  # longest silent first
+        self.unfinished = UnfinishedHandshakes(
+            RejectionLog("clients with TLS"),
+            evicted="it was silent while too many others began a handshake",
+            late="its handshake takes longer than {seconds} s",
+        )
         threads = max(1, min(THREADS_MAX, (os.cpu_count() or 1) // 2))
         self._threads = ThreadPoolExecutor(threads, "tls")
         self._steps = HandshakeQueue()
         self._free_slots = threads * STEPS_PER_THREAD_MAX
-        self._rejections = RejectionLog("clients with TLS")
 
     def close(self) -> None:
         """Abort the waiting clients, and cancel the steps that have not begun."""
-        for client in list(self._waiting):
-            self.stop_waiting(client)
-            client.abort()
+        self.unfinished.close()
         self._steps = HandshakeQueue()
         self._threads.shutdown(wait=False, cancel_futures=True)
-
-    def wait_for(self, client: PendingHandshake) -> None:
-        """Run the client's timeout until `stop_waiting`."""
-        if len(self._waiting) >= HANDSHAKES_MAX:
-            self._abort(next(iter(self._waiting)), "it was silent while too many others began a handshake")
-        loop = asyncio.get_running_loop()
-        late = f"its handshake takes longer than {TIMEOUT_S:.0f} s"
-        timer = loop.call_later(client.timeout_s, self._abort, client, late)
-        self._waiting[client] = loop.time(), timer
-
-    def stop_waiting(self, client: PendingHandshake) -> None:
-        """The client has sent something, or has disconnected."""
-        since_s, timer = self._waiting.pop(client, (0.0, None))
-        if timer is not None:
-            timer.cancel()
-            client.timeout_s -= asyncio.get_running_loop().time() - since_s
 
     def compute(
         self, address: str, run: Callable[[], bool], done: Callable[[bool | Exception], None]
@@ -125,11 +94,3 @@ class Handshakes:
         self._dispatch()
         error = future.exception()
         step.done(error if isinstance(error, Exception) else future.result())
-
-    def refuse(self, client: PendingHandshake, reason: str) -> None:
-        self._rejections.log(f"a client from {client.peer}", reason)
-
-    def _abort(self, client: PendingHandshake, reason: str) -> None:
-        self.stop_waiting(client)
-        self.refuse(client, reason)
-        client.abort()

@@ -9,9 +9,9 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import Any, cast
 
-from node.config.addresses import Address
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.net.tls.handshakes import TIMEOUT_S, Handshakes, TooBusyError, describe
+from node.net.tls.handshakes import Handshakes, TooBusyError, describe
+from node.net.unfinished_handshakes import TIMEOUT_S, peer_of
 
 ProtocolFactory = Callable[[], asyncio.Protocol]
 TlsWrapper = Callable[[ProtocolFactory], ProtocolFactory]
@@ -45,7 +45,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         "_socket",
         "_tls",
         "_user",
-        "timeout_s",
+        "_waited_s",
     )
 
     def __init__(
@@ -65,14 +65,14 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         self._tls: ssl.SSLObject | None = None  # made as late as possible: it takes much memory
         self._user = ""
         self._has_ended = False  # True: the end of the stream is sent, what still comes is dropped
-        self.timeout_s = TIMEOUT_S
+        self._waited_s = 0.0  # for the client, in the steps of the handshake so far
 
     # asyncio.Protocol, towards the socket
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self._handshakes.connections += 1
-        self._handshakes.wait_for(self)
+        self._handshakes.unfinished.add(self, self._waited_s)
 
     def data_received(self, data: bytes) -> None:
         if self._has_ended:
@@ -80,14 +80,14 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         if self._client is not None:
             self._read(self._client, data)
         elif self._socket is not None:
-            self._handshakes.stop_waiting(self)
+            self._waited_s += self._handshakes.unfinished.remove(self)
             if self._tls is None and data[0] != HANDSHAKE_RECORD:
                 without = "it speaks without TLS, and this port is for TLS only"
                 self._refuse(UNTRUSTED_PROXY if data.startswith(PROXY_SIGNATURES) else without)
                 return
             self._socket.pause_reading()  # nobody else may touch `_incoming` while a thread reads it
             self._incoming.write(data)
-            self._handshakes.compute(self.peer.rpartition(":")[0], self._handshake_step, self._on_step_done)
+            self._handshakes.compute(peer_of(self).host, self._handshake_step, self._on_step_done)
 
     def eof_received(self) -> bool:
         """Many clients close without a close_notify."""
@@ -106,7 +106,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
     def connection_lost(self, exc: Exception | None) -> None:
         self._socket = None
         self._handshakes.connections -= 1
-        self._handshakes.stop_waiting(self)
+        self._handshakes.unfinished.remove(self)
         if self._client is not None:
             self._client.connection_lost(exc)
 
@@ -143,7 +143,7 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
         self._flush()
         self._socket.resume_reading()
         if not result:
-            self._handshakes.wait_for(self)
+            self._handshakes.unfinished.add(self, self._waited_s)
             return
         self._client = self._factory()
         self._client.connection_made(self)
@@ -151,13 +151,8 @@ class TlsTransport(asyncio.Protocol, asyncio.Transport):
 
     def _refuse(self, reason: str) -> None:
         assert self._socket is not None, "it was open a moment ago"
-        self._handshakes.refuse(self, reason)
+        self._handshakes.unfinished.log(self, reason)
         self._socket.close()
-
-    @property
-    def peer(self) -> str:
-        peer = self.get_extra_info("peername") or ("", 0)
-        return str(Address(*peer[:2]))
 
     # Bytes
 

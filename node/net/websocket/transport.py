@@ -10,18 +10,15 @@ from websockets.frames import CloseCode, Frame, Opcode
 from websockets.protocol import Protocol, Side, State
 
 from node.auth.failed_logins import RejectionLog
-from node.config.addresses import Address
 from node.net.client_socket import LINGER_S
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.tls.transport import HANDSHAKE_RECORD, ProtocolFactory
+from node.net.unfinished_handshakes import UnfinishedHandshakes
 from node.net.websocket.fragmenter import Fragmenter
 from node.net.websocket.library import LIBRARY_LOG, dispose
 from node.net.websocket.upgrade import Answer, answer, refuse
 
-REQUEST_TIMEOUT_S: Final = 10.0
 REQUEST_BYTES_MAX: Final = 16 << 10
-WAITING_MAX: Final = 2_000
-"""Connections whose request is not complete. One more evicts the oldest."""
 FRAME_BYTES_MAX: Final = 64 << 10
 """Of the frames that the node sends. Clients hold a frame until it is whole, and some refuse large ones."""
 PARSE_S_MAX: Final = 0.01
@@ -31,44 +28,18 @@ _MQTT_CONNECT: Final = 0x10
 
 
 class WebSockets:
-    """What the WebSockets of a node share: the allowed origins, and the bounds on those that are not open yet."""
+    """What the WebSockets of a node share: the allowed origins, and those that are not open yet."""
 
     def __init__(self, origins: Collection[str]) -> None:
         self.origins = origins
-        self._rejections = RejectionLog("clients with WebSocket")
-        self._waiting: dict[WebSocketTransport, asyncio.TimerHandle] = {}  # the oldest first
+        self.unfinished = UnfinishedHandshakes(
+            RejectionLog("clients with WebSocket"),
+            evicted="it is the oldest of {count} that owe their request",
+            late="its request for a WebSocket has not come within {seconds} s",
+        )
 
     def wrap(self, factory: ProtocolFactory) -> ProtocolFactory:
         return lambda: WebSocketTransport(factory, self)
-
-    def start_timeout(self, client: "WebSocketTransport") -> None:
-        if len(self._waiting) >= WAITING_MAX:
-            self._abort(
-                next(iter(self._waiting)), f"it is the oldest of {WAITING_MAX} that owe their request"
-            )
-        late = f"its request for a WebSocket has not come within {REQUEST_TIMEOUT_S:.0f} s"
-        loop = asyncio.get_running_loop()
-        self._waiting[client] = loop.call_later(REQUEST_TIMEOUT_S, self._abort, client, late)
-
-    def cancel_timeout(self, client: "WebSocketTransport") -> None:
-        timer = self._waiting.pop(client, None)
-        if timer is not None:
-            timer.cancel()
-
-    def log(self, client: "WebSocketTransport", reason: str) -> None:
-        peer = client.get_extra_info("peername") or ("", 0)
-        self._rejections.log(f"a client from {Address(*peer[:2])}", reason)
-
-    def close(self) -> None:
-        """Abort the connections that are not open yet."""
-        for client in list(self._waiting):
-            self.cancel_timeout(client)
-            client.abort()
-
-    def _abort(self, client: "WebSocketTransport", reason: str) -> None:
-        self.cancel_timeout(client)
-        self.log(client, reason)
-        client.abort()
 
 
 class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
@@ -114,7 +85,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
-        self._shared.start_timeout(self)
+        self._shared.unfinished.add(self)
 
     def data_received(self, data: bytes) -> None:
         if self._linger_timer is not None:
@@ -136,7 +107,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         self._send_pong()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._shared.cancel_timeout(self)
+        self._shared.unfinished.remove(self)
         for timer in (self._linger_timer, self._rest_timer):
             if timer is not None:
                 timer.cancel()
@@ -157,11 +128,11 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
             self._request = head
             return
         self._request = b""
-        self._shared.cancel_timeout(self)
+        self._shared.unfinished.remove(self)
         reply = reply or answer(head + end, self._shared.origins)
         self._socket.write(reply.response)
         if reply.refusal:
-            self._shared.log(self, reply.refusal)
+            self._shared.unfinished.log(self, reply.refusal)
             self._end_stream()
             return
         self._is_remote = reply.is_remote
@@ -185,9 +156,9 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         self._charge(perf_counter() - began_s)
         if has_text:
             frames.fail(CloseCode.UNSUPPORTED_DATA, "MQTT needs binary frames")
-            self._shared.log(self, "it sends a text frame, and MQTT needs binary ones")
+            self._shared.unfinished.log(self, "it sends a text frame, and MQTT needs binary ones")
         elif frames.parser_exc is not None:
-            self._shared.log(self, f"it breaks the WebSocket protocol: {frames.parser_exc}")
+            self._shared.unfinished.log(self, f"it breaks the WebSocket protocol: {frames.parser_exc}")
         answers = frames.data_to_send()
         if received := b"".join(payloads):
             client.data_received(received)

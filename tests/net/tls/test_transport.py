@@ -11,7 +11,7 @@ from typing import ClassVar, cast
 import pytest
 
 from node.config.settings import load
-from node.net.tls import handshakes
+from node.net import unfinished_handshakes
 from node.net.tls.ca import CertificateAuthority
 from node.net.tls.contexts import TlsContexts
 from tests.net.loops import LOOPS, run
@@ -171,7 +171,7 @@ async def _stalled_handshakes_block_no_client(directory: Path) -> None:
     server = Server(directory)
     await server.start()
     with pytest.MonkeyPatch.context() as patch:  # only for those who are to run out of time
-        patch.setattr("node.net.tls.transport.TIMEOUT_S", 1.0)
+        patch.setattr(unfinished_handshakes, "TIMEOUT_S", 1.0)
         stalled = [await asyncio.open_connection(HOST, server.port) for _ in range(20)]
         assert await stalled[9][0].read() == b""  # it has made room for the last one
     assert await server.echo() == b"hello"
@@ -197,5 +197,5 @@ def test_tls(
     scenario: Callable[[Path], Awaitable[None]], loop: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each scenario on both event loops: uvloop's transports are not asyncio's."""
-    monkeypatch.setattr(handshakes, "HANDSHAKES_MAX", 10)
+    monkeypatch.setattr(unfinished_handshakes, "WAITING_MAX", 10)
     run(scenario(tmp_path), loop)

@@ -10,6 +10,7 @@ import pytest
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side
 
+from node.net import unfinished_handshakes
 from node.net.client_socket import BEHIND_BYTES
 from node.net.websocket import transport
 from node.net.websocket.transport import WebSockets, WebSocketTransport
@@ -39,7 +40,7 @@ async def serving(proxies: str = "") -> AsyncIterator[Server]:
     try:
         yield server
     finally:
-        websockets.close()
+        websockets.unfinished.close()
         server.listener.close()
 
 
@@ -186,13 +187,13 @@ def test_refused_client_gets_no_session(start: bytes, logged: str, caplog: pytes
 def test_requests_that_never_end_are_bounded_in_time_and_number(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(transport, "WAITING_MAX", 1)
+    monkeypatch.setattr(unfinished_handshakes, "WAITING_MAX", 1)
 
     async def scenario() -> None:
         async with serving() as server, connected(server, b"GET") as (oldest, _), opened(server):
             await until_cut(oldest)
             assert "it is the oldest of 1" in caplog.text
-            monkeypatch.setattr(transport, "REQUEST_TIMEOUT_S", 0.01)
+            monkeypatch.setattr(unfinished_handshakes, "TIMEOUT_S", 0.01)
             async with connected(server, b"GET") as (slow, _):
                 await until_cut(slow)
 

@@ -1,0 +1,65 @@
+"""Bounds the sockets whose clients owe a part of a handshake: a PROXY header, a step of TLS, a WebSocket's request.
+
+Whoever reaches a port can begin handshakes and never end them. So each client has little time, and if there are too
+many, the one that has waited longest is aborted. Each layer has a list of its own: a flood evicts nobody from another.
+"""
+
+import asyncio
+from typing import Final
+
+from node.auth.failed_logins import RejectionLog
+from node.config.addresses import Address
+
+WAITING_MAX: Final = 2_000
+"""In each list. With TLS, a socket takes up to 40 KiB of memory."""
+TIMEOUT_S: Final = 10.0
+
+
+class UnfinishedHandshakes:
+    """The waiting sockets of one layer, and the log of those that it refuses.
+
+    Args:
+        evicted, late: the reasons for the log. They may name `{count}` and `{seconds}`.
+    """
+
+    def __init__(self, rejections: RejectionLog, *, evicted: str, late: str) -> None:
+        self._rejections = rejections
+        self._evicted = evicted.format(count=WAITING_MAX)
+        self._late = late.format(seconds=round(TIMEOUT_S))
+        self._waiting: dict[asyncio.Transport, tuple[float, asyncio.TimerHandle]] = {}  # the oldest first
+
+    def add(self, client: asyncio.Transport, waited_s: float = 0.0) -> None:
+        """Wait for a client until `remove`. `waited_s` is what the earlier steps of its handshake have taken."""
+        if len(self._waiting) >= WAITING_MAX:
+            self.abort(next(iter(self._waiting)), self._evicted)
+        loop = asyncio.get_running_loop()
+        self._waiting[client] = (
+            loop.time(),
+            loop.call_later(TIMEOUT_S - waited_s, self.abort, client, self._late),
+        )
+
+    def remove(self, client: asyncio.Transport) -> float:
+        """Wait no longer. Returns how long the wait was; 0 if the client is not in the list."""
+        if client not in self._waiting:
+            return 0.0
+        since_s, timer = self._waiting.pop(client)
+        timer.cancel()
+        return asyncio.get_running_loop().time() - since_s
+
+    def abort(self, client: asyncio.Transport, reason: str) -> None:
+        self.remove(client)
+        self.log(client, reason)
+        client.abort()
+
+    def log(self, client: asyncio.Transport, reason: str) -> None:
+        self._rejections.log(f"a client from {peer_of(client)}", reason)
+
+    def close(self) -> None:
+        """Abort all that wait, without a line in the log."""
+        for client in list(self._waiting):
+            self.remove(client)
+            client.abort()
+
+
+def peer_of(client: asyncio.Transport) -> Address:
+    return Address(*(client.get_extra_info("peername") or ("", 0))[:2])

@@ -1,0 +1,33 @@
+"""The list of unfinished handshakes. Each layer's tests show its bound and its deadline on real sockets."""
+
+import asyncio
+
+import pytest
+
+from node.auth.failed_logins import RejectionLog
+from node.net.unfinished_handshakes import TIMEOUT_S, UnfinishedHandshakes
+
+
+class Client(asyncio.Transport):
+    def __init__(self, port: int) -> None:
+        super().__init__({"peername": ("127.0.0.1", port)})
+        self.aborted = asyncio.Event()
+
+    def abort(self) -> None:
+        self.aborted.set()
+
+
+def test_earlier_steps_of_a_handshake_count_for_its_deadline(caplog: pytest.LogCaptureFixture) -> None:
+    async def scenario() -> None:
+        unfinished = UnfinishedHandshakes(
+            RejectionLog("clients"), evicted="", late="no answer in {seconds} s"
+        )
+        new, slow = Client(1), Client(2)
+        unfinished.add(new)
+        unfinished.add(slow, waited_s=TIMEOUT_S)
+        await slow.aborted.wait()
+        unfinished.close()
+        assert new.aborted.is_set()
+
+    asyncio.run(scenario())
+    assert caplog.messages == ["refused a client from 127.0.0.1:2: no answer in 10 s"]
