@@ -1,13 +1,14 @@
 """The gateways of one node: it gives them their ticks, turns and messages, and sends what they ask for."""
 
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container
 
 from cluster.cluster_time import Clock
 from cluster.replica_set import ReplicaSet
-from cluster.replication.envelope import Envelope, Handler, RelayFrame, RelayRequest, RelayStatus
+from cluster.replication.envelope import RelayFrame, RelayRequest, RelayStatus
 from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group
-from cluster.replication.relay import Relay
+from cluster.replication.messenger import Messenger
+from cluster.replication.relay import RelayInterface
 from cluster.replication.turn import GroupOutput
 
 
@@ -20,24 +21,23 @@ class Gateways:
     def __init__(
         self,
         replicas: ReplicaSet,
-        relay: Relay,
+        frames: RelayInterface,
         clock: Clock,
         *,
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
         dispatch: Callable[[int, GroupOutput], None],
         delete: Callable[[Group], None],
     ) -> None:
         self._replicas = replicas
         self._gateways = replicas.gateways
-        self._relay = relay
+        self._frames = frames
         self._clock = clock
-        self._envelope = envelope
+        self._messenger = messenger
         self._dispatch = dispatch
         self._delete = delete
         self.postponed: dict[int, tuple[int, RelayStatus]] = {}  # by group: the sender and its status
-
-    def handlers(self) -> Mapping[type, Handler]:
-        return {RelayStatus: self._receive_status, RelayFrame: self._receive_frame}
+        messenger.on(RelayStatus, self._receive_status)
+        messenger.on(RelayFrame, self._receive_frame)
 
     def collect(self, turn: int) -> None:
         touched = self._replicas.touched_gateways
@@ -85,13 +85,13 @@ class Gateways:
 
     def _receive_frame(self, node: int, frame: RelayFrame) -> None:
         if (gateway := self._gateways.get(frame.group)) is None:
-            self._envelope(node).rare.append(RelayRequest(frame.group, 0, 0))
+            self._messenger.send(node, RelayRequest(frame.group, 0, 0))
             return
         output = GroupOutput()
-        gateway.receive_frame(frame, self._relay.port.unpack, self._clock.now_ms, output)
+        gateway.receive_frame(frame, self._frames.unpack, self._clock.now_ms, output)
         self._carry_out(gateway, output)
 
     def _carry_out(self, gateway: Gateway, output: GroupOutput) -> None:
         for node, request in output.requests:
-            self._envelope(node).rare.append(request)
+            self._messenger.send(node, request)
         self._dispatch(gateway.id, output)

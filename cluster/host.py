@@ -34,21 +34,13 @@ from cluster.replication.envelope import (
     Batch,
     Envelope,
     Expect,
-    Handler,
     Health,
     HealthReport,
-    Rare,
-    RelayFrame,
-    RelayNote,
-    RelayRequest,
-    RelayStatus,
-    RepairReply,
-    RepairRequest,
-    RosterProposal,
 )
 from cluster.replication.group import Group, Handle
+from cluster.replication.messenger import Messenger
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, OriginStream
-from cluster.replication.relay import Relay
+from cluster.replication.relay import Relay, RelayInterface
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientLink
 from cluster.replication.turn import GroupOutput, Turn
@@ -62,8 +54,6 @@ TICK_TASKS = 10
 """Ticks between two rounds of the host's background tasks."""
 STATUS_REPORTS = 4
 """A gateway knows no leader if it has had no status for so many periods of the health reports."""
-
-_RELAY_MESSAGES = (RelayStatus, RelayRequest, RelayFrame, RelayNote)
 
 
 @dataclass(slots=True)
@@ -126,6 +116,8 @@ class Host:
         machines: Mapping[int, StateMachine],
         draw: Callable[[int, int], int],
         now_ms: int,
+        *,
+        frames: RelayInterface,
     ) -> None:
         """Args: machines: one for each replicated group of the roster, and one for this node's transient group."""
         self.options = options
@@ -156,20 +148,21 @@ class Host:
         self.shortage = Health(0)  # set from outside: what this node is low on
         self.is_drained = False  # set from outside: this node is leaving, and its clients have gone
         self.has_stalled = False  # it stood still for so long that it may count as dead; cleared from outside
+        self.messenger = Messenger(self._envelope, self.peers)
+        self.messenger.on(HealthReport, self._receive_report)
         self.balancer = LeaderBalancer(self.node, self.groups, self.peers, self.failure_detector)
         self.consistency_check = ConsistencyCheck(
             self.node,
             self.groups,
             self.peers,
             self.clock,
-            self._envelope,
+            self.messenger,
             unrecovered=self.replicas.unrecovered,
         )
         self.upgrade = Upgrade(options.version, self.groups, self.peers)
         self._session_expiry = SessionExpiry(self.groups, self.peers, self.links, self.failure_detector)
-        self._handlers: dict[type, Handler] = {HealthReport: self._receive_report}
         self._open_transfers()
-        self._open_relay()
+        self._open_relay(frames)
         # Heartbeat replies that can wait, by peer.
         self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}
         self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
@@ -184,9 +177,10 @@ class Host:
 
     def _open_transfers(self) -> None:
         """Whatever copies entries or states outside of Raft."""
-        store, clock = self._store, self.clock
-        callbacks: Any = {"envelope": self._envelope, "dispatch": self._dispatch}
-        self.repair = EntryRepair(self.node, self.groups, self.peers, store, clock, **callbacks)
+        store, clock, messenger = self._store, self.clock, self.messenger
+        self.repair = EntryRepair(
+            self.node, self.groups, self.peers, store, clock, messenger=messenger, dispatch=self._dispatch
+        )
         self.backups = BackupManager(
             self.node,
             self.groups,
@@ -196,25 +190,27 @@ class Host:
             handles=self.handles,
             roster=lambda: self.roster,
             repair=self.repair,
-            **callbacks,
+            messenger=messenger,
+            dispatch=self._dispatch,
         )
-        shared: Any = {"bytes_per_s_max": self.options.copy_bytes_per_s_max, "envelope": self._envelope}
-        self.senders = SnapshotSenders(self.groups, store, clock, entry=self.repair.entry, **shared)
-        self.receivers = SnapshotReceivers(self.groups, store, clock, dispatch=self._dispatch, **shared)
-        for part in (self.consistency_check, self.repair, self.senders, self.receivers, self.backups):
-            self._handlers.update(part.handlers())
+        rate = self.options.copy_bytes_per_s_max
+        self.senders = SnapshotSenders(
+            self.groups, store, clock, entry=self.repair.entry, bytes_per_s_max=rate, messenger=messenger
+        )
+        self.receivers = SnapshotReceivers(
+            self.groups, store, clock, dispatch=self._dispatch, bytes_per_s_max=rate, messenger=messenger
+        )
 
-    def _open_relay(self) -> None:
-        self.relay = Relay(self.groups, self.peers, self._envelope)
+    def _open_relay(self, frames: RelayInterface) -> None:
+        self.relay = Relay(self.groups, self.peers, self.messenger, frames, self.entry_data)
         self.gateways = Gateways(
             self.replicas,
-            self.relay,
+            frames,
             self.clock,
-            envelope=self._envelope,
+            messenger=self.messenger,
             dispatch=self._dispatch_stream,
             delete=self._delete_replica,
         )
-        self._handlers.update({**self.relay.handlers(), **self.gateways.handlers()})
 
     def _open_groups(self, transient: StateMachine) -> None:
         epoch, time = self.options.boot << EPOCH_SHIFT, LogTime(self.clock, self.now_ms)
@@ -254,10 +250,9 @@ class Host:
             self.failure_detector,
             handles=self.handles,
             transfers=self.balancer.transfers,
-            envelope=self._envelope,
+            messenger=self.messenger,
             dead_node_ms=options.dead_node_ms,
         )
-        self._handlers[RosterProposal] = self.membership.requests.receive
         self._update_peers(options.roster)
         self._adopt_applied_roster()
 
@@ -437,7 +432,7 @@ class Host:
         detector.health |= self._health()
         self.availability.update(now_ms)
         for node, report in detector.due_reports(now_ms, self._turn.envelopes):
-            self._envelope(node).rare.append(report)
+            self.messenger.send(node, report)
             self.relay.report_to(node)
         for link in self.links.values():
             via = link.owner if link.owner in detector.contacts else detector.relay_to(link.owner)
@@ -584,22 +579,13 @@ class Host:
         for expect in envelope.expects:
             validator.check_expect(node, expect)
             self._receive_expect(node, expect)
-        for rare in envelope.rare:
-            self._receive_rare(node, rare)
+        for each in envelope.peer_messages:
+            if validator.admits(each):
+                self.messenger.receive(node, each)
 
     def _creates_replica(self, gid: int, message: RaftMessage) -> bool:
         check_shard(gid)
         return isinstance(message, AppendEntries | Heartbeat) and self.replicas.create(gid) is not None
-
-    def _receive_rare(self, node: int, rare: Rare) -> None:
-        gid = getattr(rare, "group", METADATA_GROUP)
-        if gid in self.groups or isinstance(rare, _RELAY_MESSAGES):
-            self._validator.check_rare(rare)
-            self._handlers[rare.__class__](node, rare)
-            return
-        check_shard(gid)
-        if isinstance(rare, RepairRequest):
-            self._envelope(node).rare.append(RepairReply(gid, rare.index, ()))
 
     def _relay_batch(self, batch: Batch) -> None:
         """Pass on a batch for the transient group of a third node. An older release would take it for a fault."""

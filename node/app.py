@@ -213,8 +213,6 @@ class Node:
         )
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._alarms = ResourceAlarms(config, core, store, self._writer)
-        core.usage_reports.stored_bytes = store.log_bytes
-        core.usage_reports.free_bytes = self._alarms.spare_bytes
         local_stats = self._build_local_stats()
         self._build_network(local_stats)
         self._build_management(local_stats)

@@ -34,9 +34,9 @@ from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
-from node.control.usage_reports import UsageReports
-from node.relay.endpoint import NoteKind, RelayEndpoint
-from node.relay.postbox import Postbox
+from node.control.usage_reports import DiskGauges, UsageReports
+from node.relay.endpoint import RelayEndpoint
+from node.relay.frames import FrameCodec
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
@@ -70,6 +70,7 @@ class NodeCore:
         draw_bytes: Callable[[int], bytes],
         now_ms: int,
         services: Callable[["NodeCore"], Iterable[Service]],
+        disk: DiskGauges,
     ) -> None:
         """Args:
         draw: a random integer within bounds.
@@ -83,7 +84,8 @@ class NodeCore:
         self.queues: dict[int, QueueMachine] = {transient_group_of(options.node): self._transient}
         shards = {gid: QueueMachine(options.node) for gid in range(1, options.roster.shard_count + 1)}
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **shards, **self.queues}
-        self.host = Host(options, store, machines, draw, now_ms)
+        frames = FrameCodec()
+        self.host = Host(options, store, machines, draw, now_ms, frames=frames)
         self.relayed = self.host.replicas.gateways
         self.host.on_handle_changed = self._follow_handle
         for gid in self.host.handles:
@@ -92,8 +94,18 @@ class NodeCore:
         self.frontend = Frontend(sessions, self)
         self.frontend.watch_leases(self.host.leases.lapsed)
         self._services = tuple(services(self))
-        self.relay = self.host.relay.port = RelayEndpoint(self.host, self.frontend.on_records)
-        self._open_reports()
+        self.relay = RelayEndpoint(
+            self.host.messenger,
+            self.host.replicas,
+            self.host.clock,
+            frames,
+            read=self.host.entry_data,
+            on_records=self.frontend.on_records,
+        )
+        self._quotas = StorageQuotas(self.host, self.metadata, self.queues)
+        self._flows = QueueFlows(self.host, self.metadata, self.queues, self.frontend.lag_control)
+        self.usage_reports = UsageReports(self.host, self.shards, disk)
+        self.memory_reports = MemoryReports(self.host, self.frontend)
         self._placement = QueuePlacement(self.host, self.metadata)
         self._reconciler = Reconciler(self.host, self.metadata, self.queues)
         self._leader_tasks = LeaderTaskRunner(
@@ -107,22 +119,6 @@ class NodeCore:
         self._ticks = 0
         # For each transient group of another node: positions in its origin stream, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
-
-    def _open_reports(self) -> None:
-        """What nodes tell each other about their replicas, beside the effects."""
-        host, handlers = self.host, self.relay.handlers
-        postbox = self._postbox = Postbox(host, self.relay)
-        self._quotas = StorageQuotas(host, self.metadata, self.queues, postbox)
-        self._flows = QueueFlows(
-            host, self.metadata, self.queues, self.frontend.lag_control, relay=self.relay, postbox=postbox
-        )
-        self.usage_reports = UsageReports(host, self.shards, postbox)
-        self.memory_reports = MemoryReports(host, self.frontend, postbox)
-        handlers[NoteKind.MEMORY] = self.memory_reports.receive
-        handlers[NoteKind.USAGE] = self.usage_reports.receive
-        handlers[NoteKind.STORED_BYTES] = self._quotas.receive
-        handlers[NoteKind.FLOWS] = self._flows.receive_flows
-        handlers[NoteKind.SUBSCRIBE] = self._flows.receive_subscription
 
     def service(self, kind: type[S]) -> S:
         return next(service for service in self._services if isinstance(service, kind))
@@ -324,8 +320,8 @@ class NodeCore:
             self.mover.step()
         if self._flows.is_urgent:
             self._flows.report()
-        if self._postbox.waiting:
-            self._postbox.send(self.host.addressed)
+        if self.host.messenger.waiting:
+            self.host.messenger.release(self.host.addressed)
         outputs = self.take_output()
         if self.host.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)

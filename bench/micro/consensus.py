@@ -15,6 +15,7 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, GroupId
+from node.relay.frames import FrameCodec
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
@@ -89,6 +90,7 @@ class Cluster:
                 machines,
                 lambda low, high: low,
                 self.now_ms,
+                frames=FrameCodec(),
             )
         for node in NODES:
             for other in NODES:

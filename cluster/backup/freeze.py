@@ -7,7 +7,7 @@ leader changed. Each freeze ends by itself, so a node that asks for one and dies
 from collections.abc import Callable, Mapping
 
 from cluster.cluster_time import Clock
-from cluster.replication.envelope import Freeze, Handler
+from cluster.replication.envelope import Freeze
 from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
 
@@ -21,9 +21,6 @@ class Freezer:
         self._dispatch = dispatch
         self._requesters: dict[int, None] = {}  # the nodes that wait for this freeze
         self._until_ms = 0
-
-    def handlers(self) -> Mapping[type, Handler]:
-        return {Freeze: self.receive}
 
     def receive(self, node: int, freeze: Freeze) -> None:
         """Begin or end the freeze for a node. A second request joins the first one, and does not prolong it."""

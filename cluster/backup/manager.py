@@ -17,8 +17,9 @@ from cluster.interfaces import LogStore
 from cluster.membership.peer import Peer
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication import version
-from cluster.replication.envelope import BackupReply, BackupRequest, Envelope, Freeze, Handler
+from cluster.replication.envelope import BackupReply, BackupRequest, Freeze
 from cluster.replication.group import Group, Handle
+from cluster.replication.messenger import Messenger
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
@@ -67,27 +68,26 @@ class BackupManager:
         handles: Mapping[int, Handle],
         roster: Callable[[], Roster],
         repair: EntryRepair,
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
         dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """`envelope` and `dispatch` are as in `EntryRepair`."""
+        """`dispatch` is as in `EntryRepair`."""
         self._node = node
         self._groups = groups
         self._handles = handles
         self._peers = peers
         self._clock = clock
         self._roster = roster
-        self._envelope = envelope
+        self._messenger = messenger
         self._replicas = Replicas(groups, store, repair, clock)
-        self._server = HoldServer(self._replicas, peers, where=lambda: self._name(node), send=self._send)
+        self._server = HoldServer(self._replicas, peers, where=lambda: self._name(node), send=messenger.send)
         self._freezer = Freezer(groups, clock, dispatch)
         self._hold_count = 0
         self.served = self._server.served
         self.running: Backup | None = None
-
-    def handlers(self) -> Mapping[type, Handler]:
-        own: dict[type, Handler] = {BackupRequest: self._receive_request, BackupReply: self._receive_reply}
-        return {**self._freezer.handlers(), **own}
+        messenger.on(BackupRequest, self._receive_request)
+        messenger.on(BackupReply, self._receive_reply)
+        messenger.on(Freeze, self._freezer.receive)
 
     def begin(self, *, cluster_id: str, cluster_name: str, base: Base | None = None) -> Backup:
         """Begin to search for a cut. The caller must `end` the backup. Raises BackupFailed."""
@@ -188,7 +188,7 @@ class BackupManager:
             self._peers[node],
             self._clock,
             where=self._name(node),
-            send=lambda request: self._send(node, request),
+            send=lambda request: self._messenger.send(node, request),
         )
 
     def _remote_holds(self) -> list[RemoteHold]:
@@ -213,11 +213,8 @@ class BackupManager:
         member = self._roster().members.get(node)
         return f"node {member.profile.node_name}" if member is not None else "a removed node"
 
-    def _send(self, node: int, message: BackupRequest | BackupReply | Freeze) -> None:
-        self._envelope(node).rare.append(message)
-
     def _broadcast(self, freeze: Freeze) -> None:
         for node, peer in self._peers.items():
             if peer.up:
-                self._send(node, freeze)
+                self._messenger.send(node, freeze)
         self._freezer.receive(self._node, freeze)

@@ -1,6 +1,6 @@
 """The membership of one node: its roster, its peers, and the control loops that follow and change the roster."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -12,8 +12,8 @@ from cluster.membership.peer import Peer
 from cluster.membership.reconfiguration import Reconfiguration
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Outcome, RosterRequest, RosterRequests
-from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group, Handle
+from cluster.replication.messenger import Messenger
 from cluster.roster import GENERATION_SHIFT, Member, Profile, Roster
 from cluster.types import METADATA_GROUP
 
@@ -54,13 +54,13 @@ class MembershipManager:
         *,
         handles: Mapping[int, Handle],
         transfers: LeadershipTransfers,
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
         dead_node_ms: int,
     ) -> None:
         self._node = node
         self._metadata = groups[METADATA_GROUP]
         self.names = NodeNames()
-        self.requests = RosterRequests(self._metadata, envelope)
+        self.requests = RosterRequests(self._metadata, messenger)
         self.lifecycle = Lifecycle(node, handles, peers, detector, dead_node_ms)
         self.profile_refusal = ""
         self.leaves_last = False

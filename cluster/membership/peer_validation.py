@@ -31,14 +31,13 @@ from cluster.replication.envelope import (
     Expect,
     Freeze,
     HealthReport,
+    PeerMessage,
     PeerProtocolError,
-    Rare,
+    RecordsRequest,
     RelayFrame,
-    RelayNote,
     RelayRequest,
     RelayStatus,
     RepairReply,
-    RepairRequest,
     RosterProposal,
     SnapshotAccept,
     SnapshotOffer,
@@ -56,6 +55,7 @@ LEAP_MAX = 1 << 40
 """No correct peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
 TS_MAX = 1 << 48
 """The latest time in ms, some nine thousand years away. State machines add to times and store them."""
+_FOR_REPLICAS = {SnapshotOffer, SnapshotAccept, SnapshotPart, SnapshotPartReply, ChecksumReport, RepairReply}
 
 
 class PeerValidator:
@@ -79,13 +79,12 @@ class PeerValidator:
             HeartbeatReply: _check_heartbeat_reply,
             InstallSnapshot: _refuse_snapshot,
         }
-        self._rare: dict[type, Callable[[Any], object]] = {
+        self._peer_message_checks: dict[type, Callable[[Any], object]] = {
             SnapshotOffer: self._offer,
             SnapshotAccept: lambda accept: self.check_group(accept.group, accept.term),
             SnapshotPart: self._part,
             SnapshotPartReply: lambda reply: self.check_group(reply.group, reply.term),
             ChecksumReport: self._checksum_report,
-            RepairRequest: lambda request: self.check_group(request.group, 0),
             RepairReply: self._repair_reply,
             HealthReport: _check_report,
             RosterProposal: _check_proposal,
@@ -93,7 +92,7 @@ class PeerValidator:
             RelayStatus: self._status,
             RelayRequest: lambda request: check_shard(request.group),
             RelayFrame: _check_frame,
-            RelayNote: lambda note: check_shard(note.group or 1),
+            RecordsRequest: _check_records_request,
         }
 
     def check_process(self, envelope: Envelope) -> None:
@@ -186,10 +185,17 @@ class PeerValidator:
         elif link is not None and expect.epoch == link.stream.epoch and expect.seq > link.stream.next_seq:
             raise PeerProtocolError(f"group {expect.group} had no batch {expect.seq - 1}")
 
-    def check_rare(self, message: Rare) -> None:
-        check = self._rare.get(message.__class__)
+    def admits(self, message: PeerMessage) -> bool:
+        """Check a peer message. False: it is for a replica that this node does not have."""
+        group = getattr(message, "group", METADATA_GROUP)
+        if group not in self._groups:
+            check_shard(group)
+            if message.__class__ in _FOR_REPLICAS:
+                return False
+        check = self._peer_message_checks.get(message.__class__)
         if check is not None:
             check(message)
+        return True
 
     def _checksum_report(self, report: ChecksumReport) -> None:
         self.check_group(report.group, 0)
@@ -243,6 +249,11 @@ def _check_frame(frame: RelayFrame) -> None:
     check_shard(frame.group)
     if frame.upto <= frame.after:
         raise PeerProtocolError(f"effects of group {frame.group} from no entry")
+
+
+def _check_records_request(request: RecordsRequest) -> None:
+    if not request.spans:
+        raise PeerProtocolError(f"a request for no records of group {request.group}")
 
 
 def _are_nodes(ids: Iterable[int]) -> bool:

@@ -11,8 +11,9 @@ from dataclasses import dataclass, replace
 
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.replication import version
-from cluster.replication.envelope import Envelope, RosterProposal
+from cluster.replication.envelope import RosterProposal
 from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
 from cluster.roster import Roster
 
 RESEND_MS = 500
@@ -38,10 +39,11 @@ class RosterRequest:
 class RosterRequests:
     """The requests of this node and, if it leads the metadata, the proposals of all."""
 
-    def __init__(self, metadata: Group, envelope: Callable[[int], Envelope]) -> None:
+    def __init__(self, metadata: Group, messenger: Messenger) -> None:
         self._metadata = metadata
-        self._envelope = envelope
+        self._messenger = messenger
         self._pending: list[RosterRequest] = []
+        messenger.on(RosterProposal, self._receive)
 
     @property
     def is_enabled(self) -> bool:
@@ -88,10 +90,10 @@ class RosterRequests:
             if leader == self._metadata.node:
                 self.propose(proposal)
             else:
-                self._envelope(leader).rare.append(RosterProposal(proposal.encode()))
+                self._messenger.send(leader, RosterProposal(proposal.encode()))
         return None
 
-    def receive(self, _node: int, proposal: RosterProposal) -> None:
+    def _receive(self, _node: int, proposal: RosterProposal) -> None:
         self.propose(Roster.decode(proposal.roster))
 
     def propose(self, roster: Roster) -> None:

@@ -15,8 +15,9 @@ from cluster.membership.peer import Peer
 from cluster.raft.membership import members
 from cluster.repair.resync import ResyncLock
 from cluster.replication.checksums import ChecksumReport, ChecksumRequest, Divergence
-from cluster.replication.envelope import Envelope, Handler, ResyncVote
+from cluster.replication.envelope import ResyncVote
 from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
 from cluster.replication.turn import Turn
 from cluster.types import EntryKind
 
@@ -52,7 +53,7 @@ class ConsistencyCheck:
         groups: Mapping[int, Group],
         peers: Mapping[int, Peer],
         clock: Clock,
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
         *,
         unrecovered: Callable[[], int],
     ) -> None:
@@ -62,10 +63,12 @@ class ConsistencyCheck:
         self._groups = groups
         self._peers = peers
         self._clock = clock
-        self._envelope = envelope
+        self._messenger = messenger
         self._states: dict[int, _CheckState] = {}
         self._unreported: list[Divergence] = []
-        self.resync_lock = ResyncLock(node, peers, envelope)
+        self.resync_lock = ResyncLock(node, peers, messenger)
+        messenger.on(ChecksumReport, self._receive_report)
+        messenger.on(ResyncVote, self._receive_resync_vote)
 
     @property
     def divergences(self) -> Iterator[Divergence]:
@@ -125,11 +128,8 @@ class ConsistencyCheck:
             state.began = own.index
         for member in members(group.raft.configuration):
             if member != self._node:
-                self._envelope(member).rare.append(own)
+                self._messenger.send(member, own)
         self._receive_report(self._node, own)
-
-    def handlers(self) -> Mapping[type, Handler]:
-        return {ChecksumReport: self._receive_report, ResyncVote: self._receive_resync_vote}
 
     def _receive_resync_vote(self, node: int, message: ResyncVote) -> None:
         self.resync_lock.receive(node, message, is_intact=not self._unrecovered())

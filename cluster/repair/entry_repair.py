@@ -16,8 +16,9 @@ from cluster.membership.peer import Peer
 from cluster.raft import damaged_entries
 from cluster.raft.membership import members
 from cluster.replication import roster_register
-from cluster.replication.envelope import Envelope, Handler, RepairReply, RepairRequest
+from cluster.replication.envelope import RepairReply, RepairRequest
 from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, Entry, EntryKind
@@ -74,16 +75,16 @@ class EntryRepair:
         store: LogStore,
         clock: Clock,
         *,
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
         dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """`envelope` returns this turn's envelope to a peer. `dispatch` puts a group's output into the turn."""
+        """`dispatch` puts a group's output into the turn."""
         self._node = node
         self._groups = groups
         self._peers = peers
         self._store = store
         self._clock = clock
-        self._envelope = envelope
+        self._messenger = messenger
         self._dispatch = dispatch
         self._open: dict[tuple[int, int], PendingRepair] = {}
         self._received: list[tuple[int, int]] = []  # to be stored with this turn
@@ -91,6 +92,8 @@ class EntryRepair:
         self._scanned = 0  # the metadata's log was searched for rosters up to this index
         self._logged: Roster | None = None  # the last one found
         self.lost: dict[tuple[int, int], int] = {}
+        messenger.on(RepairRequest, self._receive_request)
+        messenger.on(RepairReply, self._receive_reply)
 
     def entry(self, gid: int, index: int) -> Entry:
         """Read an entry with live messages.
@@ -198,20 +201,20 @@ class EntryRepair:
         if reached:
             is_first = repair.attempts == 1 and self._source in reached
             node = self._source if is_first else reached[repair.attempts % len(reached)]
-            self._envelope(node).rare.append(RepairRequest(group.id, index))
-
-    def handlers(self) -> Mapping[type, Handler]:
-        return {RepairRequest: self._receive_request, RepairReply: self._receive_reply}
+            self._messenger.send(node, RepairRequest(group.id, index))
 
     def _receive_request(self, node: int, request: RepairRequest) -> None:
-        group = self._groups[request.group]
+        group = self._groups.get(request.group)
+        if group is None:
+            self._messenger.send(node, RepairReply(request.group, request.index, ()))
+            return
         is_applied = request.index <= group.applied
         copy = self._intact_copy(request.group, request.index)
         # A member that may still get the entry does not say that it lacks it. But a new replica for a planned move
         # does: its snapshot waits until the entry is repaired or given up.
         is_incoming = group.gateway is not None and group.gateway.leader != 0
         if copy or is_incoming or (is_applied and not group.raft.recovering):
-            self._envelope(node).rare.append(RepairReply(request.group, request.index, copy, is_applied))
+            self._messenger.send(node, RepairReply(request.group, request.index, copy, is_applied))
 
     def _receive_reply(self, node: int, reply: RepairReply) -> None:
         repair = self._open.get((reply.group, reply.index))

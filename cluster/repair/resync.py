@@ -8,17 +8,18 @@ the lower id goes first.
 A node whose disk is damaged has no choice, and takes no lock.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from cluster.membership.peer import Peer
-from cluster.replication.envelope import Envelope, ResyncVote
+from cluster.replication.envelope import ResyncVote
+from cluster.replication.messenger import Messenger
 
 
 class ResyncLock:
-    def __init__(self, node: int, peers: Mapping[int, Peer], envelope: Callable[[int], Envelope]) -> None:
+    def __init__(self, node: int, peers: Mapping[int, Peer], messenger: Messenger) -> None:
         self._node = node
         self._peers = peers
-        self._envelope = envelope
+        self._messenger = messenger
         self._agreed: dict[int, int] = {}  # peer that agreed -> boot epoch of its process then
         # Peer that this node has allowed to resync -> boot epoch of its process then.
         self._allowed: dict[int, int] = {}
@@ -43,7 +44,7 @@ class ResyncLock:
         if self.reason:
             for node, peer in self._peers.items():
                 if peer.up and not self._has_agreed(node):
-                    self._envelope(node).rare.append(ResyncVote(is_consent=False))
+                    self._messenger.send(node, ResyncVote(is_consent=False))
 
     def receive(self, node: int, message: ResyncVote, *, is_intact: bool) -> None:
         """A peer requests a vote, or grants one.
@@ -54,4 +55,4 @@ class ResyncLock:
             self._agreed[node] = self._peers[node].boot
         elif is_intact:
             self._allowed[node] = self._peers[node].boot
-            self._envelope(node).rare.append(ResyncVote(is_consent=True))
+            self._messenger.send(node, ResyncVote(is_consent=True))

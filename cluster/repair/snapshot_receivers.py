@@ -17,8 +17,6 @@ from cluster.repair.rate_limit import RateLimit
 from cluster.repair.snapshot import SnapshotReceiver, part_bytes
 from cluster.replication.checkpoint import is_state
 from cluster.replication.envelope import (
-    Envelope,
-    Handler,
     PeerProtocolError,
     SnapshotAccept,
     SnapshotOffer,
@@ -26,6 +24,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
 from cluster.replication.turn import GroupOutput
 from cluster.types import Entry
 
@@ -52,22 +51,24 @@ class SnapshotReceivers:
         clock: Clock,
         *,
         bytes_per_s_max: int,
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
         dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """`envelope` and `dispatch` are as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
+        """`dispatch` is as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
         self.can_resume = True
         self._groups = groups
         self._store = store
         self._clock = clock
         self._limit = RateLimit(bytes_per_s_max)
-        self._envelope = envelope
+        self._messenger = messenger
         self._dispatch = dispatch
         self._receivers: dict[int, SnapshotReceiver] = {}
         self._completed: dict[int, int] = {}  # by group: the index of the last snapshot that came whole
         self._unwritten: deque[_Answer] = deque()
         self._throttled: list[_Answer] = []
         self._keepalive_at_ms = 0
+        messenger.on(SnapshotOffer, self._receive_offer)
+        messenger.on(SnapshotPart, self._receive_part)
 
     @property
     def received_bytes(self) -> int:
@@ -78,9 +79,6 @@ class SnapshotReceivers:
     def is_busy(self) -> bool:
         """Whether answers wait. Any turn may then send one."""
         return bool(self._unwritten or self._throttled)
-
-    def handlers(self) -> Mapping[type, Handler]:
-        return {SnapshotOffer: self._receive_offer, SnapshotPart: self._receive_part}
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
@@ -112,12 +110,12 @@ class SnapshotReceivers:
         group, receiver = self._groups[part.group], self._receivers.get(part.group)
         reply = SnapshotPartReply(part.group, part.term, part.index, part.number, True, part.transfer)
         if receiver is None or not receiver.matches(node, part) or not receiver.add(part):
-            self._envelope(node).rare.append(reply._replace(ok=False))
+            self._messenger.send(node, reply._replace(ok=False))
             return
         if self.is_too_large(receiver):
             del self._receivers[part.group]
             group.throttle.back_off()
-            self._envelope(node).rare.append(reply._replace(ok=False))
+            self._messenger.send(node, reply._replace(ok=False))
             return
         self._limit.charge(part_bytes(part), self._clock.now_ms, is_exempt=receiver.is_follow_up)
         has_written = self._write_entries(group, receiver)
@@ -175,12 +173,12 @@ class SnapshotReceivers:
             if is_exceeded and self._can_wait(answer):
                 self._throttled.append(answer)
             else:
-                self._envelope(answer.receiver.sender).rare.append(answer.message)
+                self._messenger.send(answer.receiver.sender, answer.message)
         if self._throttled and now_ms >= self._keepalive_at_ms:
             self._keepalive_at_ms = now_ms + KEEPALIVE_MS
             for gid in sorted({answer.message.group for answer in self._throttled}):
                 receiver = self._receivers[gid]
-                self._envelope(receiver.sender).rare.append(receiver.accept(gid))
+                self._messenger.send(receiver.sender, receiver.accept(gid))
 
     def _can_wait(self, answer: _Answer) -> bool:
         """Only replies within a running transfer wait. So a small snapshot never waits for large ones."""

@@ -14,8 +14,9 @@ from cluster.interfaces import LogStore
 from cluster.raft import damaged_entries
 from cluster.repair.rate_limit import RateLimit
 from cluster.repair.snapshot import SnapshotSender, part_bytes
-from cluster.replication.envelope import Envelope, Handler, SnapshotAccept, SnapshotOffer, SnapshotPartReply
+from cluster.replication.envelope import SnapshotAccept, SnapshotOffer, SnapshotPartReply
 from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
 from cluster.types import Entry
 
 SENDERS_MAX = 2
@@ -45,19 +46,21 @@ class SnapshotSenders:
         *,
         bytes_per_s_max: int,
         entry: Callable[[int, int], Entry],
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
     ) -> None:
-        """`entry` and `envelope` are as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
+        """`entry` is as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
         self._groups = groups
         self._store = store
         self._clock = clock
         self._limit = RateLimit(bytes_per_s_max)
         self._entry = entry
-        self._envelope = envelope
+        self._messenger = messenger
         self._senders: dict[Key, SnapshotSender] = {}
         self._pins: dict[Key, _Pin] = {}
         self._completed: dict[Key, int] = {}  # the index of the last snapshot that the member has taken whole
         self._begun = 0
+        messenger.on(SnapshotAccept, self._receive_accept)
+        messenger.on(SnapshotPartReply, self._receive_reply)
 
     @property
     def sent_bytes(self) -> int:
@@ -68,9 +71,6 @@ class SnapshotSenders:
     def is_busy(self) -> bool:
         """Whether this node is sending a snapshot. Any turn may then have a further part."""
         return bool(self._senders)
-
-    def handlers(self) -> Mapping[type, Handler]:
-        return {SnapshotAccept: self._receive_accept, SnapshotPartReply: self._receive_reply}
 
     def offer(self, group: Group, peer: int) -> None:
         """A member lags behind the log: offer it the newest checkpoint."""
@@ -88,7 +88,7 @@ class SnapshotSenders:
         self._begun += 1
         self._senders[key] = SnapshotSender(group.id, peer, term, meta, self._begun, self._clock.now_ms)
         self._pin(key)
-        self._envelope(peer).rare.append(SnapshotOffer(group.id, term, meta, self._begun))
+        self._messenger.send(peer, SnapshotOffer(group.id, term, meta, self._begun))
 
     def _busy_count(self, peer: int) -> int:
         """The transfers that hold up a new one to a peer. One to a stuck member holds up no other member."""
@@ -105,7 +105,7 @@ class SnapshotSenders:
                 continue
             for part in sender.next_parts():
                 self._limit.charge(part_bytes(part), now_ms, is_exempt=sender.is_follow_up)
-                self._envelope(sender.peer).rare.append(part)
+                self._messenger.send(sender.peer, part)
             if sender.lacks_entry:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
 

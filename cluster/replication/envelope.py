@@ -4,6 +4,7 @@ A link may lose, delay, double or reorder envelopes. The code relies on one thin
 tells the processes of a node apart: a node ignores envelopes for an earlier process of its own.
 """
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import IntFlag
@@ -167,11 +168,58 @@ class RelayFrame(NamedTuple):
     payload: bytes
 
 
-class RelayNote(NamedTuple):
-    """For the receiver's `RelayInterface`."""
+class RecordsRequest(NamedTuple):
+    """A gateway wants messages that have not come with their deliveries (node/relay/endpoint.py).
+
+    Args:
+        spans: each has the index of an entry, the offset of a command in it, a first record and a count.
+    """
 
     group: int
+    spans: tuple[tuple[int, ...], ...]
+
+
+class RecordsReply(NamedTuple):
+    """`payload` is like that of a frame, without effects. `repairing`: a span that waits for a repair, or empty."""
+
+    group: int
+    repairing: tuple[int, ...]
     payload: bytes
+
+
+class Flows(NamedTuple):
+    """The progress of consumers, oldest first: each a uid and a `QueueFlow` (node/control/flows.py)."""
+
+    group: int
+    flows: tuple[tuple[int, ...], ...]
+
+
+class FlowSubscription(NamedTuple):
+    """Publishers at the sender wait for these queues, so it wants their `Flows` without delay."""
+
+    group: int
+    uids: tuple[int, ...]
+
+
+class StoredBytes(NamedTuple):
+    """What the vhosts with a quota have in a shard. The receiver can look a vhost up, but cannot list them."""
+
+    group: int
+    by_vhost: Counter[str]
+
+
+class UsageReport(NamedTuple):
+    """The sender's free disk space, and the id, load and stored bytes of each shard that it leads."""
+
+    free_bytes: int
+    shards: tuple[tuple[int, ...], ...]
+
+
+class MemoryReport(NamedTuple):
+    """The `Room` of the sender's memory guard (node/control/memory_reports.py)."""
+
+    free_bytes: int
+    reserve_bytes: int
 
 
 FREEZE_MS_MAX = 1_600
@@ -233,7 +281,7 @@ class HealthReport(NamedTuple):
     pause_ms: int = 0
 
 
-Rare = (
+PeerMessage = (
     SnapshotOffer
     | SnapshotAccept
     | SnapshotPart
@@ -250,11 +298,22 @@ Rare = (
     | RelayStatus
     | RelayRequest
     | RelayFrame
-    | RelayNote
+    | RecordsRequest
+    | RecordsReply
+    | Flows
+    | FlowSubscription
+    | StoredBytes
+    | UsageReport
+    | MemoryReport
 )
-"""What few envelopes have. A `ChecksumReport` has the checksums of the sender's replica, for a comparison of states."""
-Handler = Callable[[int, Any], None]
-"""Takes one kind of rare message. Its arguments are the node that sent the message, and the message."""
+"""All that nodes tell each other beside Raft and the origin streams (messenger.py)."""
+
+PIGGYBACKED: dict[type, Callable[[Any, Any], PeerMessage]] = {
+    Flows: lambda earlier, later: Flows(later.group, earlier.flows + later.flows),
+    **dict.fromkeys((StoredBytes, UsageReport, MemoryReport), lambda _, later: later),
+}
+"""These are not worth an envelope. They wait for the next one to their peer, at most until its next health report.
+Meanwhile the function makes one message out of two of the same type and group."""
 
 
 @dataclass(slots=True)
@@ -267,7 +326,7 @@ class Envelope:
         mark: the mark of the sender's store. All that the envelope acknowledges was durable when the store had this
             mark.
         messages: (group, Raft message) in the order they were made.
-        batches, expects, rare: see their classes. All lists may be empty: an empty envelope says "I am here".
+        batches, expects, peer_messages: see their classes. All lists may be empty: an empty envelope says "I am here".
         clock_ms: the sender's own clock; 0 if it does not say.
     """
 
@@ -277,6 +336,6 @@ class Envelope:
     messages: list[tuple[int, RaftMessage]] = field(default_factory=list)
     batches: list[Batch] = field(default_factory=list)
     expects: list[Expect] = field(default_factory=list)
-    rare: list[Rare] = field(default_factory=list)
+    peer_messages: list[PeerMessage] = field(default_factory=list)
     mark: int = 0
     clock_ms: int = 0

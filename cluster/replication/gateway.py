@@ -26,7 +26,7 @@ from cluster.types import Configuration
 ROLLBACK_MS = 10_000
 """If only statuses of an older log come for so long, they are not of a deposed leader: the voters have older stores."""
 
-Unpack = Callable[[int, bytes, int], list[Any]]
+Unpack = Callable[[int, bytes, int, int], list[Any]]
 """`RelayInterface.unpack`."""
 
 
@@ -144,7 +144,7 @@ class Gateway:
             if frame.seq >= stream.next_seq:
                 raise PeerProtocolError(f"group {self.id} had no batch {frame.seq}")
             if frame.payload:
-                output.effects += unpack(self.id, frame.payload, self.cursor)
+                output.effects += unpack(self.id, frame.payload, self.cursor, now_ms)
             self.cursor = frame.upto
             stream.accept_applied(frame.seq)
             self.answers.observe(now_ms)

@@ -9,23 +9,24 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from cluster.raft.membership import is_voter
-from cluster.replication.envelope import Envelope, Handler, RelayFrame, RelayNote, RelayRequest, RelayStatus
+from cluster.replication.envelope import RelayFrame, RelayRequest, RelayStatus
 from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
 from cluster.replication.outbox import Item
 from cluster.types import SnapshotMeta
+
+ReadEntry = Callable[[int, int], bytes]
+"""The data of a live entry, by group and index: see `Host.entry_data`."""
 
 
 class RelayInterface(Protocol):
     """To the cluster, effects are opaque. The owner of the state machines converts them."""
 
-    def pack(self, group: int, items: list[Item], *, with_data: bool) -> bytes:
-        """Encode effects for a gateway. `with_data`: add what they refer to in the log, as far as that is cheap."""
+    def pack(self, group: int, items: list[Item], read: ReadEntry | None) -> bytes:
+        """Encode effects for a gateway. With `read`, add what they refer to in the log, as far as that is cheap."""
 
-    def unpack(self, group: int, payload: bytes, after: int) -> list[Any]:
+    def unpack(self, group: int, payload: bytes, after: int, now_ms: int) -> list[Any]:
         """The effects of the entries above `after` in what `pack` made. Raises PeerProtocolError."""
-
-    def receive_note(self, node: int, note: RelayNote) -> None:
-        """Raises PeerProtocolError."""
 
 
 @dataclass(slots=True)
@@ -37,20 +38,23 @@ class _Subscription:
 
 
 class Relay:
-    """The relaying of all groups that one node leads. The owner of the state machines sets `port`."""
-
-    port: RelayInterface
+    """The relaying of all groups that one node leads."""
 
     def __init__(
         self,
         groups: Mapping[int, Group],
         peers: Iterable[int],
-        envelope: Callable[[int], Envelope],
+        messenger: Messenger,
+        frames: RelayInterface,
+        read: ReadEntry,
     ) -> None:
         self._groups = groups
         self._peers = peers
-        self._envelope = envelope
+        self._messenger = messenger
+        self._frames = frames
+        self._read = read
         self._subscriptions: dict[int, tuple[int, dict[int, _Subscription]]] = {}  # group -> term, by node
+        messenger.on(RelayRequest, self._receive_request)
 
     def subscribers(self, group: Group) -> dict[int, _Subscription]:
         term, subscribers = self._subscriptions.get(group.id, (0, {}))
@@ -58,16 +62,6 @@ class Relay:
             subscribers = {}
             self._subscriptions[group.id] = (group.raft.term, subscribers)
         return subscribers
-
-    def send_note(self, node: int, group: int, content: bytes) -> None:
-        """Send something to the `RelayInterface` of a peer. It may get lost."""
-        self._envelope(node).rare.append(RelayNote(group, content))
-
-    def handlers(self) -> Mapping[type, Handler]:
-        return {RelayRequest: self.receive_request, RelayNote: self._receive_note}
-
-    def _receive_note(self, node: int, note: RelayNote) -> None:
-        self.port.receive_note(node, note)
 
     def publish(self, group: Group) -> None:
         """A group that this node leads has applied entries."""
@@ -92,7 +86,7 @@ class Relay:
         for _, subscribers in self._subscriptions.values():
             subscribers.pop(node, None)
 
-    def receive_request(self, node: int, request: RelayRequest) -> None:
+    def _receive_request(self, node: int, request: RelayRequest) -> None:
         group = self._groups.get(request.group)
         if group is None or not (group.is_relayed and group.leads):
             return
@@ -114,8 +108,8 @@ class Relay:
             self._send_frame(group, node, subscribers[node], with_data=True)
         subscription = subscribers.get(node) or _Subscription(0, 0)
         meta = SnapshotMeta(group.applied, group.term, group.last_ts, group.configuration, group.version)
-        self._envelope(node).rare.append(
-            RelayStatus(group.id, meta, group.revision, subscription.epoch, subscription.sent)
+        self._messenger.send(
+            node, RelayStatus(group.id, meta, group.revision, subscription.epoch, subscription.sent)
         )
 
     def _send_frame(self, group: Group, node: int, subscription: _Subscription, *, with_data: bool) -> None:
@@ -127,11 +121,11 @@ class Relay:
         if epoch == subscription.epoch and outbox is not None and outbox.floor <= after:
             seq = next_seq - 1
             if items := outbox.after(after):
-                payload = self.port.pack(group.id, items, with_data=with_data)
+                payload = self._frames.pack(group.id, items, self._read if with_data else None)
         elif epoch >= subscription.epoch:
             is_over = True
             del self.subscribers(group)[node]
         subscription.sent = group.applied
-        self._envelope(node).rare.append(
-            RelayFrame(group.id, subscription.epoch, after, group.applied, seq, is_over, payload)
+        self._messenger.send(
+            node, RelayFrame(group.id, subscription.epoch, after, group.applied, seq, is_over, payload)
         )

@@ -17,9 +17,8 @@ from cluster.replication.envelope import (
     Freeze,
     Health,
     HealthReport,
-    Rare,
+    PeerMessage,
     RelayFrame,
-    RelayNote,
     RelayRequest,
     RelayStatus,
     RepairReply,
@@ -31,6 +30,7 @@ from cluster.replication.envelope import (
     SnapshotPart,
     SnapshotPartReply,
 )
+from cluster.transport import notes
 from cluster.transport.frames import join, split
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
@@ -55,11 +55,11 @@ def to_bytes(envelope: Envelope) -> bytes:
         data.append(batch.data)
     for expect in envelope.expects:
         _write_expect(out.expects, expect)
-    for item in envelope.rare:
+    for item in envelope.peer_messages:
         if isinstance(item, HealthReport):
             _write_report(out.reports, item)
         else:
-            _write_rare(out.rare.add(), item, data)
+            _write_peer_message(out.peer_messages.add(), item, data)
     return join(frame, data)
 
 
@@ -82,7 +82,9 @@ def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope
             if proto.batches
             else [],
             [_read_expect(m) for m in proto.expects] if proto.expects else [],
-            [_read_rare(m, next_payload) for m in proto.rare] if proto.rare else [],
+            [each for m in proto.peer_messages if (each := _read_peer_message(m, next_payload)) is not None]
+            if proto.peer_messages
+            else [],
             proto.mark,
             proto.clock_ms,
         )
@@ -91,7 +93,7 @@ def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope
     if data:
         raise ValueError("a frame with more data than it names")
     if proto.reports:
-        envelope.rare += map(_read_report, proto.reports)
+        envelope.peer_messages += map(_read_report, proto.reports)
     return envelope
 
 
@@ -124,97 +126,71 @@ def _health(bits: int) -> Health:
     return Health(bits & sum(Health))
 
 
-# -- rare messages: most have the field names of their values; those with entries or a position do not -------------
+# -- peer messages: a field has the same name in the class and in peer.proto; `payload` is in the frame's data ------
 
-
-def _write_rare(out: pb.Rare, item: Rare, data: list[bytes]) -> None:
-    if isinstance(item, RelayFrame):
-        frame = out.relay_frame
-        frame.group, frame.epoch, frame.after, frame.upto, frame.seq, frame.is_over, payload = item
-        data.append(payload)
-    elif isinstance(item, RelayNote):
-        out.relay_note.group = item.group
-        data.append(item.payload)
-    elif isinstance(item, BackupRequest):
-        out.backup_request.CopyFrom(pb.BackupRequest(**item._asdict()))
-    elif isinstance(item, BackupReply):
-        out.backup_reply.hold, out.backup_reply.seq, payload = item
-        data.append(payload)
-    elif isinstance(item, RelayStatus):
-        status = out.relay_status
-        status.group, meta, status.revision, status.epoch, status.sent = item
-        _write_meta(status.meta, meta)
-    elif isinstance(item, SnapshotOffer):
-        out.offer.group, out.offer.term, out.offer.transfer = item.group, item.term, item.transfer
-        _write_meta(out.offer.meta, item.meta)
-    elif isinstance(item, SnapshotPart):
-        _write_part(out.part, item, data)
-    elif isinstance(item, RepairReply):
-        reply = out.repair_reply
-        reply.group, reply.index, reply.is_applied = item.group, item.index, item.is_applied
-        _write_entries(reply.entries, item.entries, data)
-    else:
-        proto = getattr(out, _PLAIN[item.__class__])
-        proto.SetInParent()  # all of its values may be 0
-        for name, value in item._asdict().items():
-            setattr(proto, name, value)
-
-
-_PLAIN: dict[type, str] = {
+_NAMES: dict[type, str] = {
+    SnapshotOffer: "offer",
     SnapshotAccept: "accept",
+    SnapshotPart: "part",
     SnapshotPartReply: "part_reply",
     ChecksumReport: "checksum_report",
     RepairRequest: "repair_request",
+    RepairReply: "repair_reply",
     ResyncVote: "resync_vote",
     RosterProposal: "roster_proposal",
     Freeze: "freeze",
+    RelayStatus: "relay_status",
     RelayRequest: "relay_request",
+    RelayFrame: "relay_frame",
+    BackupRequest: "backup_request",
+    BackupReply: "backup_reply",
 }
-_PLAIN_BY_FIELD: dict[str, Any] = {name: kind for kind, name in _PLAIN.items()}
+_TYPES: dict[str, Any] = {name: kind for kind, name in _NAMES.items()}
 
 
-def _read_rare(proto: pb.Rare, next_payload: NextPayload) -> Rare:
-    kind = proto.WhichOneof("content")
-    if kind is None:
+def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[bytes]) -> None:
+    if message.__class__ in notes.NUMBERS:
+        out.relay_note.group = getattr(message, "group", 0)
+        data.append(notes.encode(message))
+        return
+    proto = getattr(out, _NAMES[message.__class__])
+    proto.SetInParent()  # all of its values may be 0
+    value: Any
+    for name, value in zip(message._fields, message, strict=True):
+        if name == "payload":
+            data.append(value)
+        elif not isinstance(value, tuple):
+            setattr(proto, name, value)
+        elif name == "entries":
+            _write_entries(proto.entries, value, data)
+        elif name == "meta":
+            _write_meta(proto.meta, SnapshotMeta._make(value))
+        elif name == "rows":
+            proto.rows.extend([pb.Row(key=key, value=row) for key, row in value])
+        else:
+            getattr(proto, name).extend(value)
+
+
+def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> PeerMessage | None:
+    content = proto.WhichOneof("content")
+    if content is None:
         raise ValueError("something of a kind that this version does not know")
-    m = getattr(proto, kind)
-    if kind in _RARE_READERS:
-        return _RARE_READERS[kind](m, next_payload)
-    plain = _PLAIN_BY_FIELD[kind]
-    item: Rare = plain._make(getattr(m, name) for name in plain._fields)
-    return item
-
-
-def _write_part(out: pb.SnapshotPart, part: SnapshotPart, data: list[bytes]) -> None:
-    out.group, out.term, out.index = part.group, part.term, part.index
-    out.number, out.last, out.transfer = part.number, part.last, part.transfer
-    _write_entries(out.entries, part.entries, data)
-    for key, value in part.rows:
-        out.rows.add(key=key, value=value)
-
-
-def _read_part(m: pb.SnapshotPart, next_payload: NextPayload) -> SnapshotPart:
-    rows = tuple((row.key, row.value) for row in m.rows)
-    entries = _read_entries(m.entries, next_payload)
-    return SnapshotPart(m.group, m.term, m.index, m.number, entries, rows, m.last, m.transfer)
-
-
-_RARE_READERS: dict[str, Callable[[Any, NextPayload], Rare]] = {
-    "offer": lambda m, _: SnapshotOffer(m.group, m.term, _read_meta(m.meta), m.transfer),
-    "part": _read_part,
-    "repair_reply": lambda m, payload: RepairReply(
-        m.group, m.index, _read_entries(m.entries, payload), m.is_applied
-    ),
-    "relay_status": lambda m, _: RelayStatus(m.group, _read_meta(m.meta), m.revision, m.epoch, m.sent),
-    "relay_frame": lambda m, payload: RelayFrame(
-        m.group, m.epoch, m.after, m.upto, m.seq, m.is_over, payload()
-    ),
-    "backup_request": lambda m, _: BackupRequest(
-        m.hold, m.seq, m.step, tuple(m.groups), tuple(m.indexes), m.time_ms
-    ),
-    "backup_reply": lambda m, payload: BackupReply(m.hold, m.seq, payload()),
-    "relay_note": lambda m, payload: RelayNote(m.group, payload()),
-}
+    m = getattr(proto, content)
+    if content == "relay_note":
+        return notes.decode(m.group, next_payload())
+    values: list[Any] = []
+    for name in _TYPES[content]._fields:
+        value = next_payload() if name == "payload" else getattr(m, name)
+        if isinstance(value, int | bytes | str):
+            values.append(value)
+        elif name == "entries":
+            values.append(_read_entries(value, next_payload))
+        elif name == "meta":
+            values.append(_read_meta(value))
+        else:
+            values.append(tuple([(row.key, row.value) for row in value] if name == "rows" else value))
+    message: PeerMessage = _TYPES[content]._make(values)
+    return message
 
 
 def _write_entries(out: Any, entries: Iterable[Entry], data: list[bytes]) -> None:

@@ -14,11 +14,13 @@ from cluster.raft.rpc import AppendEntries
 from cluster.replication.envelope import (
     BackupReply,
     Envelope,
+    PeerMessage,
+    RecordsReply,
     RelayFrame,
-    RelayNote,
     RepairReply,
     SnapshotPart,
 )
+from cluster.transport import notes
 
 LANE_BYTES_MAX = 64 << 20
 """Bytes that may wait for one peer. Further envelopes are dropped: Raft and the origin streams send them again."""
@@ -29,7 +31,7 @@ PIGGYBACK_BYTES_MAX = 256 << 10
 ITEM_BYTES = 64
 """How much each item of an envelope counts, in addition to its payload."""
 
-Bulky = RelayFrame | RelayNote | BackupReply | SnapshotPart | RepairReply
+BULKY = frozenset({RelayFrame, BackupReply, SnapshotPart, RepairReply, *notes.NUMBERS})
 
 
 class LaneSplit(NamedTuple):
@@ -51,9 +53,9 @@ def bulk_bytes(envelope: Envelope) -> int:
                 size += len(entry.data) + ITEM_BYTES
     for batch in envelope.batches:
         size += len(batch.data) + ITEM_BYTES
-    for rare in envelope.rare:
-        if isinstance(rare, Bulky):
-            size += _size_bytes(rare)
+    for each in envelope.peer_messages:
+        if each.__class__ in BULKY:
+            size += _size_bytes(each)
     return size
 
 
@@ -63,14 +65,14 @@ def split_by_lane(envelope: Envelope) -> LaneSplit:
     if not size:
         return LaneSplit(envelope, _control_bytes(envelope), None, 0)
     bulky = [item for item in envelope.messages if isinstance(item[1], AppendEntries)]
-    large = [rare for rare in envelope.rare if isinstance(rare, Bulky)]
+    large = [each for each in envelope.peer_messages if each.__class__ in BULKY]
     bulk = Envelope(envelope.sender, envelope.boot, envelope.to_boot)
     bulk.mark, bulk.clock_ms = envelope.mark, envelope.clock_ms
     bulk.messages.extend(bulky)
     bulk.batches, envelope.batches = envelope.batches, []
     if large:
-        bulk.rare.extend(large)
-        envelope.rare = [rare for rare in envelope.rare if not isinstance(rare, Bulky)]
+        bulk.peer_messages.extend(large)
+        envelope.peer_messages = [each for each in envelope.peer_messages if each.__class__ not in BULKY]
     if bulky:
         envelope.messages = [item for item in envelope.messages if not isinstance(item[1], AppendEntries)]
     rest = _control_bytes(envelope)
@@ -83,21 +85,23 @@ def merge(target: Envelope, more: Envelope) -> None:
     target.messages.extend(more.messages)
     target.batches.extend(more.batches)
     target.expects.extend(more.expects)
-    target.rare.extend(more.rare)
+    target.peer_messages.extend(more.peer_messages)
     target.clock_ms = max(target.clock_ms, more.clock_ms)
 
 
-def _size_bytes(rare: Bulky) -> int:
-    if isinstance(rare, RelayFrame | RelayNote | BackupReply):
-        return ITEM_BYTES + len(rare.payload)
-    size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in rare.entries])
-    if isinstance(rare, SnapshotPart):
-        size += sum([len(key) + len(value) + ITEM_BYTES for key, value in rare.rows])
+def _size_bytes(message: PeerMessage) -> int:
+    if isinstance(message, RelayFrame | RecordsReply | BackupReply):
+        return ITEM_BYTES + len(message.payload)
+    if not isinstance(message, SnapshotPart | RepairReply):
+        return ITEM_BYTES + len(notes.encode(message))
+    size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in message.entries])
+    if isinstance(message, SnapshotPart):
+        size += sum([len(key) + len(value) + ITEM_BYTES for key, value in message.rows])
     return size
 
 
 def _control_bytes(envelope: Envelope) -> int:
-    return ITEM_BYTES * (len(envelope.messages) + len(envelope.expects) + len(envelope.rare))
+    return ITEM_BYTES * (len(envelope.messages) + len(envelope.expects) + len(envelope.peer_messages))
 
 
 class SendQueue:

@@ -115,14 +115,14 @@ class HelloReply(_message.Message):
     def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., admitted: _Optional[int] = ...) -> None: ...
 
 class Envelope(_message.Message):
-    __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "rare", "reports")
+    __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "peer_messages", "reports")
     TO_BOOT_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     BATCHES_FIELD_NUMBER: _ClassVar[int]
     EXPECTS_FIELD_NUMBER: _ClassVar[int]
     MARK_FIELD_NUMBER: _ClassVar[int]
     CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
-    RARE_FIELD_NUMBER: _ClassVar[int]
+    PEER_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
     to_boot: int
     messages: _containers.RepeatedCompositeFieldContainer[Rpc]
@@ -130,9 +130,9 @@ class Envelope(_message.Message):
     expects: _containers.RepeatedCompositeFieldContainer[Expect]
     mark: int
     clock_ms: int
-    rare: _containers.RepeatedCompositeFieldContainer[Rare]
+    peer_messages: _containers.RepeatedCompositeFieldContainer[PeerMessage]
     reports: _containers.RepeatedCompositeFieldContainer[HealthReport]
-    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., rare: _Optional[_Iterable[_Union[Rare, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[HealthReport, _Mapping]]] = ...) -> None: ...
+    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., peer_messages: _Optional[_Iterable[_Union[PeerMessage, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[HealthReport, _Mapping]]] = ...) -> None: ...
 
 class HealthReport(_message.Message):
     __slots__ = ("echo_ms", "contacts", "health", "shortages", "write_ms", "pause_ms")
@@ -158,7 +158,7 @@ class Shortage(_message.Message):
     health: int
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
-class Rare(_message.Message):
+class PeerMessage(_message.Message):
     __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]

@@ -4,16 +4,15 @@ A leader tells the gateways that write to a shard about its queues with a backlo
 anyway. A gateway whose publishers wait for a queue subscribes to it, and then gets its flow without that delay.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from cluster.host import Host
 from cluster.raft.membership import is_voter
+from cluster.replication.envelope import Flows, FlowSubscription
 from cluster.replication.group import Group
 from node.broker.effects import QueueFlow
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
-from node.relay.endpoint import NoteKind, RelayEndpoint
-from node.relay.postbox import Postbox
 from node.session.flow_control.consumer_lag import IDLE_MS, LagControl
 
 BACKLOG_MS = 2 * IDLE_MS
@@ -33,27 +32,25 @@ class QueueFlows:
         metadata: MetadataMachine,
         queues: Mapping[int, QueueMachine],
         lag_control: LagControl,
-        *,
-        relay: RelayEndpoint,
-        postbox: Postbox,
     ) -> None:
         self._host = host
         self._topology = metadata.topology
         self._queues = queues
         self._lag_control = lag_control
-        self._relay = relay
-        self._postbox = postbox
+        self._messenger = host.messenger
         self.is_urgent = False
         # As a leader.
         self._backlogs: dict[int, int] = {}  # by uid: until when it is reported
         self._positions: dict[int, dict[int, tuple[int, int]]] = {}  # by shard and gateway: of its stream
         self._writers: dict[int, list[int]] = {}  # by shard with a backlog: the gateways that wrote lately
         self._subscribers: dict[int, dict[int, int]] = {}  # by uid and gateway: until when
-        self._awaiting: dict[int, None] = {}  # subscribers for which flows are in the postbox
+        self._awaiting: dict[int, None] = {}  # subscribers for which flows wait for an envelope
         self._sent_ms = 0
         # As a gateway.
         self.arrived: list[dict[int, QueueFlow]] = []
         self._subscribed: tuple[list[int], int] = ([], 0)  # uids, and when
+        host.messenger.on(Flows, self._receive_flows)
+        host.messenger.on(FlowSubscription, self._receive_subscription)
 
     def tick(self) -> None:
         """Update which queues are under lag control. This node must not be a lazy follower of their shards."""
@@ -83,17 +80,18 @@ class QueueFlows:
         for flows in arrived:
             self._lag_control.observe(flows)
         if self._awaiting and host.now_ms - self._sent_ms >= PAUSE_MS:
-            self._postbox.send(self._awaiting)
+            self._messenger.release(self._awaiting)
             self._awaiting, self._sent_ms = {}, host.now_ms
 
     # -- as a leader -----------------------------------------------------------------------------------
 
-    def receive_subscription(self, node: int, _shard: int, uids: Sequence[int]) -> None:
-        for uid in uids:
+    def _receive_subscription(self, node: int, subscription: FlowSubscription) -> None:
+        for uid in subscription.uids:
             self._subscribers.setdefault(uid, {})[node] = self._host.now_ms + SUBSCRIPTION_MS
         self.is_urgent = True
 
     def _post(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
+        by_node: dict[int, list[tuple[int, ...]]] = {}
         for uid, flow in flows.items():
             if flow.waiting:
                 self._backlogs[uid] = self._host.now_ms + BACKLOG_MS
@@ -104,7 +102,9 @@ class QueueFlows:
                     self._writers[shard] = self._find_writers(self._host.groups[shard])
                 receivers |= dict.fromkeys(self._writers[shard])
             for node in receivers:
-                self._postbox.extend(node, shard, NoteKind.FLOWS, [uid, *flow])
+                by_node.setdefault(node, []).append((uid, *flow))
+        for node, wanted in by_node.items():
+            self._messenger.send(node, Flows(shard, tuple(wanted)))
 
     def _find_writers(self, group: Group) -> list[int]:
         """The gateways whose streams have advanced since the last call."""
@@ -122,11 +122,11 @@ class QueueFlows:
 
     # -- as a gateway ----------------------------------------------------------------------------------
 
-    def receive_flows(self, _node: int, shard: int, numbers: Sequence[int]) -> None:
-        if shard not in self._host.replicas.gateways:
+    def _receive_flows(self, _node: int, message: Flows) -> None:
+        if message.group not in self._host.replicas.gateways:
             return
         flows: dict[int, QueueFlow] = {}
-        for uid, settled, waiting, is_drained in zip(*[iter(numbers)] * 4, strict=True):
+        for uid, settled, waiting, is_drained in message.flows:
             earlier = flows[uid].settled if uid in flows else 0
             flows[uid] = QueueFlow(earlier + settled, waiting, bool(is_drained))
         self.arrived.append(flows)
@@ -136,7 +136,7 @@ class QueueFlows:
         for uid in uids:
             record = self._topology.queue_by_uid(uid)
             if record is not None and (gateway := self._host.replicas.gateways.get(record.group)):
-                self._relay.send_note(gateway.leader, gateway.id, NoteKind.SUBSCRIBE, [uid])
+                self._messenger.send(gateway.leader, FlowSubscription(gateway.id, (uid,)))
 
 
 def _unexpired(deadlines: Mapping[int, int], now_ms: int) -> dict[int, int]:

@@ -1,12 +1,9 @@
 """Tells the memory guards of all nodes how much room this one has: each keeps what the clients of the others cause."""
 
-from collections.abc import Sequence
-
 from cluster.host import Host
 from cluster.replication import version
+from cluster.replication.envelope import MemoryReport
 from cluster.types import METADATA_GROUP
-from node.relay.endpoint import NoteKind
-from node.relay.postbox import Postbox
 from node.session.flow_control.memory_guard import Room
 from node.session.frontend import Frontend
 
@@ -14,11 +11,11 @@ from node.session.frontend import Frontend
 class MemoryReports:
     """A peer of an older release reports nothing. It is taken to have as much room as this node."""
 
-    def __init__(self, host: Host, frontend: Frontend, postbox: Postbox) -> None:
+    def __init__(self, host: Host, frontend: Frontend) -> None:
         self._host = host
         self._frontend = frontend
-        self._postbox = postbox
         self._rooms: dict[int, Room] = {}
+        host.messenger.on(MemoryReport, self._receive)
 
     def report(self, free_bytes: int, reserve_bytes: int) -> None:
         """Call this after each measurement. Nodes that join or leave do not count, as for the alarm."""
@@ -30,8 +27,7 @@ class MemoryReports:
         )
         if host.groups[METADATA_GROUP].version >= version.RELEASE_0_4:
             for node in contacts:
-                self._postbox.put(node, METADATA_GROUP, NoteKind.MEMORY, list(own))
+                host.messenger.send(node, MemoryReport(*own))
 
-    def receive(self, node: int, _group: int, numbers: Sequence[int]) -> None:
-        free_bytes, reserve_bytes, *_ = numbers
-        self._rooms[node] = Room(free_bytes, reserve_bytes)
+    def _receive(self, node: int, report: MemoryReport) -> None:
+        self._rooms[node] = Room(*report)

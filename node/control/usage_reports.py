@@ -1,41 +1,45 @@
 """Measures the load and size of the shards that this node leads, and its free space, and tells all other nodes."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
+from typing import NamedTuple
 
 from cluster.host import Host
 from cluster.replication import version
+from cluster.replication.envelope import UsageReport
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
-from node.relay.endpoint import NoteKind
-from node.relay.postbox import Postbox
 
 ENTRY_WEIGHT = 10
 """A round of consensus counts as so many messages."""
 SMOOTHING_MS = 10_000
 SIZES_MS = 5_000
 """Between two measurements of the sizes, which cost more than those of the load."""
-UNMEASURED_FREE_BYTES = 1 << 40
+
+
+class DiskGauges(NamedTuple):
+    """What only the shell can measure: the size of a group's local replica, and `Usage.free`."""
+
+    stored_bytes: Callable[[int], int] = lambda _: 0
+    free_bytes: Callable[[], int] = lambda: 1 << 40
 
 
 class UsageReports:
     """The usage of this node, and what the others report.
 
     Attributes:
-        stored_bytes, free_bytes: set from outside. They measure a local replica, and `Usage.free`.
         overflowed: messages that length limits have pushed out, in the shards that this node led then.
     """
 
-    def __init__(self, host: Host, shards: Mapping[int, QueueMachine], postbox: Postbox) -> None:
+    def __init__(self, host: Host, shards: Mapping[int, QueueMachine], disk: DiskGauges) -> None:
         self._host = host
         self._shards = shards
-        self._postbox = postbox
+        self._disk = disk
         self._usage = host.membership.lifecycle.usage
-        self.stored_bytes: Callable[[int], int] = lambda _: 0
-        self.free_bytes: Callable[[], int] = lambda: UNMEASURED_FREE_BYTES
         self.overflowed = 0
         self._applied: dict[int, int] = {}  # by shard, at the last report
         self._reported_ms = host.now_ms
         self._sizes_due_ms = 0
+        host.messenger.on(UsageReport, self._receive)
 
     def report(self) -> None:
         """Call this about once a second."""
@@ -47,20 +51,18 @@ class UsageReports:
         for shard, machine in self._shards.items():
             self.overflowed += machine.take_overflowed() * host.groups[shard].leads
             if is_due or shard not in usage.stored:
-                usage.stored[shard] = self.stored_bytes(shard)
-        numbers = [max(self.free_bytes(), 0)]
-        usage.free[host.node] = numbers[0]
-        for shard in self._shards:
-            if host.groups[shard].leads:
-                numbers += (shard, usage.load.setdefault(shard, 0), usage.stored[shard])
+                usage.stored[shard] = self._disk.stored_bytes(shard)
+        free_bytes = usage.free[host.node] = max(self._disk.free_bytes(), 0)
+        led = [shard for shard in self._shards if host.groups[shard].leads]
+        shards = tuple([(shard, usage.load.setdefault(shard, 0), usage.stored[shard]) for shard in led])
         if host.groups[METADATA_GROUP].version >= version.RELEASE_0_4:
             for node in host.failure_detector.contacts:
-                self._postbox.put(node, METADATA_GROUP, NoteKind.USAGE, numbers)
+                host.messenger.send(node, UsageReport(free_bytes, shards))
 
-    def receive(self, node: int, _group: int, numbers: Sequence[int]) -> None:
+    def _receive(self, node: int, report: UsageReport) -> None:
         usage, handles = self._usage, self._host.handles
-        usage.free[node] = numbers[0]
-        for shard, load, stored_bytes in zip(*[iter(numbers[1:])] * 3, strict=True):
+        usage.free[node] = report.free_bytes
+        for shard, load, stored_bytes in report.shards:
             if shard in handles and handles[shard].leader == node:
                 usage.load[shard], usage.stored[shard] = load, stored_bytes
 

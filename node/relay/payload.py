@@ -1,4 +1,4 @@
-"""The bytes of a relay frame or note: a list of numbers, and then excerpts of log entries.
+"""The bytes of a relay frame or a `RecordsReply`: a list of numbers, and then excerpts of log entries.
 
 count u32, numbers u64 ...
 for each excerpt: index u64, command offset u32, first record u32, count u32, bytes u32, its records

@@ -7,20 +7,21 @@ from functools import partial
 
 from cluster.cluster_time import TICK_MS
 from cluster.host import HostOptions
-from cluster.interfaces import LogStore
 from node.broker.version import NEWEST
 from node.config.settings import Config
+from node.control.usage_reports import DiskGauges
 from node.core import NodeCore
 from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
 from node.runtime.local_roster import LocalRoster
 from node.runtime.protocols import services_of
 from node.session.context import SessionOptions
+from node.storage.log_store import LmdbStore
 from node.system.memory import usable_bytes
 from node.system.processor import processor_ms
 
 
 def make_core(
-    config: Config, local: LocalRoster, store: LogStore, *, boot: int, marks: Mapping[int, int], now_ms: int
+    config: Config, local: LocalRoster, store: LmdbStore, *, boot: int, marks: Mapping[int, int], now_ms: int
 ) -> NodeCore:
     """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
     host = HostOptions(
@@ -45,6 +46,7 @@ def make_core(
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
         services=partial(services_of, config),
+        disk=DiskGauges(store.log_bytes, partial(_spare_bytes, config, store)),
     )
     core.move_policy.is_enabled = config.move_queues
     return core
@@ -62,3 +64,9 @@ def session_options(config: Config) -> SessionOptions:
         takes_tokens=bool(config.oauth_resource_server_id),
         events_need_tag=config.events_need_tag,
     )
+
+
+def _spare_bytes(config: Config, store: LmdbStore) -> int:
+    """How far the disk alarm was at the last measurement; negative while it is on."""
+    space = store.environment.space
+    return space.free_bytes - max(config.disk_free_bytes_min, space.low_bytes)

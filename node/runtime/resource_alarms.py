@@ -73,11 +73,6 @@ class ResourceAlarms:
             self._timer.cancel()
         self._thread.shutdown()
 
-    def spare_bytes(self) -> int:
-        """How far the disk alarm was at the last measurement; negative while it is on."""
-        space = self._environment.space
-        return space.free_bytes - max(self._free_bytes_min, space.low_bytes)
-
     def reclaim(self) -> None:
         """Free the space of deleted replicas, and all that can be freed while a low disk blocks publishers.
 

@@ -30,6 +30,7 @@ from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.framing import frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
+from node.relay.frames import FrameCodec
 from tests.broker.golden_commands import make_change, make_command
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
@@ -78,7 +79,7 @@ def replay(group: GroupId, log: list[Entry]) -> Checksums:
         transient_group_of(1): QueueMachine(1),
     }
     options = HostOptions(1, roster_of(len(NODES), group), boot=START_MS, version=NEWEST)
-    host = Host(options, disk, machines, random.Random(1).randint, START_MS)
+    host = Host(options, disk, machines, random.Random(1).randint, START_MS, frames=FrameCodec())
     while host.groups[group].applied < len(log):
         turn = host.flush(START_MS)
         disk.submit(turn.number, turn.writes)

@@ -19,6 +19,7 @@ from cluster.replication.group import Group
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.turn import GroupOutput
 from cluster.types import TRANSIENT_GROUP, Entry, EntryKind, GroupId
+from node.relay.frames import FrameCodec
 from tests.rosters import roster_of
 from tests.sim.world import LinkRules, SimNode, World
 
@@ -112,7 +113,7 @@ class Cluster:
             version=sim.version,
         )
         draw = random.Random(world.random.random()).randint
-        host = Host(options, sim.disk, machines, draw, world.now_ms)  # type: ignore[arg-type]
+        host = Host(options, sim.disk, machines, draw, world.now_ms, frames=FrameCodec())  # type: ignore[arg-type]
         self.hosts[sim.id] = host
         return host
 

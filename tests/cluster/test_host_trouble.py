@@ -16,6 +16,7 @@ from cluster.replication.state_machine import Meta, Row
 from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
+from node.relay.frames import FrameCodec
 from tests.cluster.test_host import Cluster
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
@@ -79,7 +80,9 @@ class OneHost:
         self.memory = CountingMachine()
         machines = {0: CountingMachine(), 1: self.machine, TRANSIENT_GROUP + 1: self.memory}
         options = HostOptions(1, roster_of(2, 1, replicas=1), boot=START_MS, election_ticks=4)
-        self.host = Host(options, self.disk, machines, random.Random(1).randint, START_MS)  # type: ignore[arg-type]
+        self.host = Host(
+            options, self.disk, machines, random.Random(1).randint, START_MS, frames=FrameCodec()
+        )  # type: ignore[arg-type]
         self.lost: list[int] = []
 
     @property
@@ -245,7 +248,7 @@ def test_a_slow_disk_does_not_begin_the_election_anew() -> None:
         GroupId(TRANSIENT_GROUP + 2): CountingMachine(),
     }
     options = HostOptions(2, roster_of(3, 1), boot=START_MS, election_ticks=100)
-    host = Host(options, disk, machines, random.Random(1).randint, START_MS)  # type: ignore[arg-type]
+    host = Host(options, disk, machines, random.Random(1).randint, START_MS, frames=FrameCodec())  # type: ignore[arg-type]
     for peer in (1, 3):
         host.peer_up(peer, START_MS, FIRST)
     syncing: list[tuple[int, int]] = []

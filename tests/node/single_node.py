@@ -7,6 +7,7 @@ from cluster.host import HostOptions
 from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP, Configuration, GroupId
 from node.broker.metadata import changes
+from node.control.usage_reports import DiskGauges
 from node.core import NodeCore
 from node.protocols.mqtt.options import MqttOptions
 from node.runtime.protocols.mqtt import mqtt_services
@@ -38,6 +39,7 @@ class SingleNode:
             draw_bytes=bytes,
             now_ms=START_MS,
             services=partial(mqtt_services, MqttOptions()),
+            disk=DiskGauges(),
         )
         self.now_ms = START_MS
         self.wait(40)

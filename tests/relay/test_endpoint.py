@@ -1,10 +1,16 @@
-"""What a node makes of frames and notes that no correct peer sends."""
+"""What a node makes of frames and fetches that no correct peer sends."""
 
 import pytest
 
-from cluster.replication.envelope import PeerProtocolError, RelayNote
+from cluster.replication.envelope import (
+    Envelope,
+    PeerMessage,
+    PeerProtocolError,
+    RecordsReply,
+    RecordsRequest,
+)
 from node.relay import effect_codec, payload
-from node.relay.endpoint import NoteKind, RelayEndpoint
+from node.relay.frames import FrameCodec
 from node.relay.payload import Span
 from tests.relay.test_effect_codec import EFFECTS
 from tests.relay.test_record_cache import record
@@ -23,40 +29,27 @@ MALFORMED_FRAMES = {
     "too many records": payload.pack([], [(SPAN, memoryview(record(1) * 3))]),
     "records cut off": payload.pack([], [(SPAN, memoryview(record(10) * 2))])[:-1],
 }
-MALFORMED_NOTES = {
-    "empty": b"",
-    "no kind": payload.pack([]),
-    "fetch of nothing": payload.pack([NoteKind.FETCH]),
-    "half a span": payload.pack([NoteKind.FETCH, 5, 18]),
-    "too few records": payload.pack([NoteKind.RECORDS], [(SPAN, memoryview(record(1)))]),
-}
-
-
-@pytest.fixture
-def endpoint() -> RelayEndpoint:
-    return SimCluster(1, nodes=2, shards=1).cores[1].relay
 
 
 @pytest.mark.parametrize("name", MALFORMED_FRAMES)
-def test_malformed_frame_is_a_protocol_error(endpoint: RelayEndpoint, name: str) -> None:
+def test_malformed_frame_is_a_protocol_error(name: str) -> None:
+    frames = FrameCodec()
     with pytest.raises(PeerProtocolError):
-        endpoint.unpack(1, MALFORMED_FRAMES[name], 0)
-    assert not endpoint.cache.size_bytes
+        frames.unpack(1, MALFORMED_FRAMES[name], 0, 0)
+    assert not frames.cache.size_bytes
 
 
-def test_effects_that_end_anywhere_are_a_protocol_error(endpoint: RelayEndpoint) -> None:
+def test_effects_that_end_anywhere_are_a_protocol_error() -> None:
     numbers, _, _ = effect_codec.encode([(7, EFFECTS)])
     for end in range(1, len(numbers)):
         with pytest.raises(PeerProtocolError):
-            endpoint.unpack(1, payload.pack(numbers[:end]), 0)
+            FrameCodec().unpack(1, payload.pack(numbers[:end]), 0, 0)
 
 
-@pytest.mark.parametrize("name", MALFORMED_NOTES)
-def test_malformed_note_is_a_protocol_error(endpoint: RelayEndpoint, name: str) -> None:
+@pytest.mark.parametrize(
+    "message", [RecordsRequest(1, ()), RecordsReply(1, (), MALFORMED_FRAMES["too few records"])]
+)
+def test_malformed_fetch_is_a_protocol_error(message: PeerMessage) -> None:
+    cores = SimCluster(1, nodes=2, shards=1).cores
     with pytest.raises(PeerProtocolError):
-        endpoint.receive_note(2, RelayNote(1, MALFORMED_NOTES[name]))
-
-
-def test_note_of_a_newer_release_is_ignored(endpoint: RelayEndpoint) -> None:
-    endpoint.receive_note(2, RelayNote(1, payload.pack([999, 1, 2])))
-    assert not endpoint.cache.size_bytes
+        cores[1].receive(Envelope(2, cores[2].host.options.boot, 0, peer_messages=[message]))

@@ -13,6 +13,7 @@ from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Profile, Roster
 from node.broker.version import NEWEST
+from node.control.usage_reports import DiskGauges
 from node.core import NodeCore
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.session.session import AmqpSession
@@ -238,6 +239,7 @@ class SimCluster:
             draw_bytes=rng.randbytes,
             now_ms=world.now_ms + sim.clock_ms,
             services=self.services,
+            disk=DiskGauges(),
         )
         core.frontend = WatchedFrontend(core)  # type: ignore[assignment]  # it stands in for a Frontend
         self.cores[sim.id] = core

@@ -32,6 +32,7 @@ import node.broker.queues.commands
 import node.broker.queues.engine
 import node.broker.queues.state.consumer
 import node.relay.endpoint
+import node.relay.frames
 import node.relay.record_cache
 import node.session.delivery.consumer
 import node.session.delivery.locator
@@ -93,7 +94,7 @@ PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 
 RELAY: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.outbox, "ENTRIES_MAX", (3, 30, 50_000, 50_000)),
-    (node.relay.endpoint, "DATA_BYTES_MAX", (1, 300, 1 << 20)),
+    (node.relay.frames, "DATA_BYTES_MAX", (1, 300, 1 << 20)),
     (node.relay.endpoint, "FETCH_SPANS_MAX", (1, 3, 1_024)),
     (node.relay.endpoint, "FETCH_RETRY_MS", (50, 500)),
     (node.relay.record_cache, "BYTES_MAX", (1, 3_000, 32 << 20)),

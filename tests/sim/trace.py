@@ -8,9 +8,8 @@ from cluster.raft import rpc
 from cluster.replication.envelope import (
     Envelope,
     HealthReport,
-    Rare,
+    PeerMessage,
     RelayFrame,
-    RelayNote,
     RelayRequest,
     RelayStatus,
     ResyncVote,
@@ -21,6 +20,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.roster import Roster
+from cluster.transport import notes
 
 LINES_KEPT = 40
 
@@ -84,16 +84,16 @@ def _envelope(envelope: Envelope) -> str:
     parts = [f"g{group}:{_message(message)}" for group, message in envelope.messages]
     parts += [f"g{batch.group}:batch({len(batch.data)})" for batch in envelope.batches]
     parts += [f"g{expect.group}:expect({expect.term},{expect.seq})" for expect in envelope.expects]
-    return " ".join([*parts, *map(_rare, envelope.rare)])
+    return " ".join([*parts, *map(_peer_message, envelope.peer_messages)])
 
 
-def _rare(message: Rare) -> str:
+def _peer_message(message: PeerMessage) -> str:
     match message:
         case RelayFrame():
             end = "over" if message.is_over else len(message.payload)
             return f"g{message.group}:frame(e{message.epoch & 0xFFFF} {message.after}-{message.upto} {end})"
-        case RelayNote():
-            return f"g{message.group}:note({len(message.payload)})"
+        case _ if type(message) in notes.NUMBERS:
+            return f"g{getattr(message, 'group', 0)}:note({len(notes.encode(message))})"
         case RelayRequest():
             return f"g{message.group}:request(e{message.epoch & 0xFFFF} {message.cursor})"
         case RelayStatus():
@@ -113,9 +113,8 @@ def _rare(message: Rare) -> str:
         case RosterProposal():
             return f"proposes(r{Roster.decode(message.roster).revision})"
         case _:
-            return (
-                f"g{getattr(message, 'group', '')}:{type(message).__name__}({getattr(message, 'index', '')})"
-            )
+            fields = message._asdict()  # `getattr` would find the method `index` of a tuple, with its address
+            return f"g{fields.get('group', '')}:{type(message).__name__}({fields.get('index', '')})"
 
 
 def _message(message: rpc.RaftMessage) -> str:

@@ -12,8 +12,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Protocol
 
 from cluster.interfaces import DamagedRow
-from cluster.replication.envelope import Envelope, RelayFrame, RelayNote, SnapshotPart
+from cluster.replication.envelope import Envelope, RelayFrame, SnapshotPart
 from cluster.replication.version import FIRST, NewerVersion, incompatibility
+from cluster.transport import notes
 from tests.sim.disk import Disk
 from tests.sim.trace import LINES_KEPT, Line
 
@@ -397,7 +398,7 @@ class World:
             return
         if rules.bytes_max is not None and size_of(envelope) > rules.bytes_max:
             return
-        if self.relay_trouble and envelope.rare:
+        if self.relay_trouble and envelope.peer_messages:
             envelope = self._hold_back_relayed(sim.id, peer, envelope)
         copies = 2 if self.random.randrange(100) < rules.double else 1
         for _ in range(copies):
@@ -409,13 +410,20 @@ class World:
 
     def _hold_back_relayed(self, source: int, target: int, envelope: Envelope) -> Envelope:
         """A bad link stops Raft too, and then there is little to relay. This hits the relay alone."""
-        held = [rare for rare in envelope.rare if isinstance(rare, RelayFrame | RelayNote)]
+        held = [
+            message for message in envelope.peer_messages if type(message) in (RelayFrame, *notes.NUMBERS)
+        ]
         if not held or self.random.randrange(100) >= self.relay_trouble:
             return envelope
         if delay_ms := self.random.choice((0, 3, 10, 30, 200)):
-            late = replace(envelope, messages=[], batches=[], expects=[], rare=held)
+            late = replace(envelope, messages=[], batches=[], expects=[], peer_messages=held)
             self.after(delay_ms, lambda: self._arrive(source, target, late))
-        return replace(envelope, rare=[rare for rare in envelope.rare if rare not in held])
+        return replace(
+            envelope,
+            peer_messages=[
+                message for message in envelope.peer_messages if type(message) not in map(type, held)
+            ],
+        )
 
     def _arrive(self, source: int, target: int, envelope: Envelope) -> None:
         sim = self.machines[target]
@@ -485,4 +493,4 @@ def size_of(envelope: Envelope) -> int:
     size = sum(len(batch.data) for batch in envelope.batches)
     for _, message in envelope.messages:
         size += 32 + sum(len(entry.data) for entry in getattr(message, "entries", ()))
-    return size + sum(1000 for rare in envelope.rare if isinstance(rare, SnapshotPart))
+    return size + sum(1000 for message in envelope.peer_messages if isinstance(message, SnapshotPart))

@@ -171,7 +171,7 @@ def test_what_concerns_a_node_of_a_newer_roster_is_dropped(peers: Peers) -> None
         Expect(TRANSIENT_GROUP + peers.leader, 0, 1, 1, (), 9),
         Expect(TRANSIENT_GROUP + 9, 0, 1, 1, (), peers.member),
     ]
-    envelope.rare = [
+    envelope.peer_messages = [
         HealthReport(host.now_ms, (peers.member, peers.other, 9), Health(0), ((9, Health.LOW_ON_DISK),))
     ]
     host.receive(envelope)
@@ -182,7 +182,7 @@ def test_what_concerns_a_node_of_a_newer_roster_is_dropped(peers: Peers) -> None
 
 def test_proposal_that_is_no_roster_is_invalid(peers: Peers) -> None:
     envelope = peers.message(peers.member, peers.leader)
-    envelope.rare = [RosterProposal(b"[]")]
+    envelope.peer_messages = [RosterProposal(b"[]")]
     with pytest.raises(PeerProtocolError, match="malformed roster"):
         peers.host(peers.leader).receive(envelope)
 
@@ -218,7 +218,7 @@ def test_snapshot_that_no_group_can_have_is_invalid(peers: Peers) -> None:
     ]
     for meta, text in offers:
         envelope = peers.message(peers.leader, peers.member)
-        envelope.rare = [SnapshotOffer(1, term, meta, 1)]
+        envelope.peer_messages = [SnapshotOffer(1, term, meta, 1)]
         with pytest.raises(PeerProtocolError, match=text):
             host.receive(envelope)
     for message in (
@@ -228,7 +228,7 @@ def test_snapshot_that_no_group_can_have_is_invalid(peers: Peers) -> None:
         SnapshotPart(1, term, 5, 0, (peers.entry(b"", index=6),), (), last=True, transfer=1),
     ):
         envelope = peers.message(peers.leader, peers.member)
-        envelope.rare = [message]
+        envelope.peer_messages = [message]
         with pytest.raises(PeerProtocolError, match=r"no shard 2000|cannot hold"):
             host.receive(envelope)
 
@@ -241,7 +241,7 @@ def test_state_that_nobody_can_become_is_not_installed() -> None:
     envelope = peers.message(peers.leader, peers.member)
     rows = ((b"ms", b"no python"),)
     part = SnapshotPart(1, peers.term, meta.index, 0, (), rows, last=True, transfer=1)
-    envelope.rare = [SnapshotOffer(1, peers.term, meta, 1), part]
+    envelope.peer_messages = [SnapshotOffer(1, peers.term, meta, 1), part]
     with pytest.raises(PeerProtocolError, match="that cannot be restored"):
         host.receive(envelope)
     assert host.groups[1].raft.last_index == peers.last
@@ -251,7 +251,7 @@ def test_checksums_that_are_none_are_invalid(peers: Peers) -> None:
     """Of an unknown group, or of no whole number of things."""
     for reports in (ChecksumReport(2000, 1, 0, 1, 0, 1, b""), ChecksumReport(1, 1, 0, 1, 0, 1, b"odd")):
         envelope = peers.message(peers.leader, peers.member)
-        envelope.rare = [reports]
+        envelope.peer_messages = [reports]
         with pytest.raises(PeerProtocolError, match=r"no shard 2000|malformed checksums"):
             peers.host(peers.member).receive(envelope)
 
@@ -265,7 +265,7 @@ def test_copy_of_another_entry_than_was_asked_for_is_invalid(peers: Peers) -> No
         RepairReply(1, 1, (peers.entry(b"odd", index=1),)),
     ):
         envelope = peers.message(peers.leader, peers.member)
-        envelope.rare = [message]
+        envelope.peer_messages = [message]
         with pytest.raises(PeerProtocolError, match=r"no shard 2000|another entry|nobody can apply"):
             peers.host(peers.member).receive(envelope)
 

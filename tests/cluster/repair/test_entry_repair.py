@@ -188,8 +188,8 @@ def test_a_follower_gives_a_copy_that_it_has_not_applied(monkeypatch: pytest.Mon
     cluster.submit(leader, GROUP)
     while cluster.world.nodes[3 - leader].disk.view(GROUP).last_index() < index:
         cluster.world.run(steps=1)
-    follower.repair.handlers()[RepairRequest](leader, RepairRequest(GROUP, index))
-    sent = follower.flush(cluster.world.now_ms).envelopes[leader].rare
+    follower.messenger.receive(leader, RepairRequest(GROUP, index))
+    sent = follower.flush(cluster.world.now_ms).envelopes[leader].peer_messages
     (reply,) = [each for each in sent if isinstance(each, RepairReply)]
     assert ([entry.index for entry in reply.entries], reply.is_applied) == ([index], False)
 

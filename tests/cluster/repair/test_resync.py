@@ -7,6 +7,7 @@ import pytest
 from cluster.membership.peer import Peer
 from cluster.repair.resync import ResyncLock
 from cluster.replication.envelope import Envelope, ResyncVote
+from cluster.replication.messenger import Messenger
 
 
 class Nodes:
@@ -30,7 +31,7 @@ class Nodes:
             self.in_flight.append((peer, made))
             return made
 
-        return ResyncLock(node, self.peers[node], envelope)
+        return ResyncLock(node, self.peers[node], Messenger(envelope, ()))
 
     def step(self) -> None:
         """Something happens to an envelope, to a node that asks, or to one that was away."""
@@ -52,7 +53,7 @@ class Nodes:
         if envelope.boot < self.peers[target][envelope.sender].boot:
             return
         lock = self.consents[target]
-        for message in envelope.rare:
+        for message in envelope.peer_messages:
             lock.receive(envelope.sender, message, is_intact=True)
         if lock.is_complete:
             self.begun.append(target)
@@ -91,7 +92,7 @@ def test_nodes_resync_one_at_a_time(seed: int) -> None:
 def test_a_node_waits_for_the_consent_of_all() -> None:
     """With another one down it stays: the two together may have been the majority for something."""
     peers = {2: Peer(boot=1, up=True), 3: Peer(boot=1, up=False)}
-    lock = ResyncLock(1, peers, lambda peer: Envelope(1, 1, peers[peer].boot))
+    lock = ResyncLock(1, peers, Messenger(lambda peer: Envelope(1, 1, peers[peer].boot), peers))
     lock.reason = "it is wrong"
     lock.request()
     lock.receive(2, ResyncVote(is_consent=True), is_intact=True)
@@ -111,8 +112,8 @@ def test_a_node_that_is_not_whole_does_not_agree() -> None:
         reports.append(Envelope(1, 1, 1))
         return reports[-1]
 
-    lock = ResyncLock(1, {2: Peer(boot=1, up=True)}, envelope)
+    lock = ResyncLock(1, {2: Peer(boot=1, up=True)}, Messenger(envelope, ()))
     lock.receive(2, ResyncVote(is_consent=False), is_intact=False)
     assert reports == []
     lock.receive(2, ResyncVote(is_consent=False), is_intact=True)
-    assert [made.rare for made in reports] == [[ResyncVote(is_consent=True)]]
+    assert [made.peer_messages for made in reports] == [[ResyncVote(is_consent=True)]]

@@ -14,8 +14,10 @@ from cluster.membership.placement import first_configuration
 from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX, part_bytes
 from cluster.repair.snapshot_senders import SENDERS_MAX, STALLED_MS_MAX, SnapshotSenders
 from cluster.replication.envelope import Envelope, Health, SnapshotOffer, SnapshotPart
+from cluster.replication.messenger import Messenger
 from cluster.replication.state_machine import Meta, Row
 from cluster.types import TRANSIENT_GROUP
+from node.relay.frames import FrameCodec
 from tests.cluster.test_host_trouble import CountingMachine
 from tests.rosters import roster_of
 from tests.sim.world import SimNode, World
@@ -61,11 +63,13 @@ class Copy:
         self.world = World(1, 3, self._start)
         self.shards = tuple(shards)
         self.backlog_bytes = len(self.shards) * entries * ENTRY_BYTES
-        self.sent: list[tuple[int, Any]] = []  # (node, rare message)
+        self.sent: list[tuple[int, Any]] = []  # (node, message message)
         for sim in self.world.nodes.values():
             for group in (0, *SHARDS):
                 sim.disk.form(group, first_configuration(group, (1, 2, 3), 3))
-        self.world.on_send.append(lambda sim, envelope: self.sent.extend((sim.id, m) for m in envelope.rare))
+        self.world.on_send.append(
+            lambda sim, envelope: self.sent.extend((sim.id, m) for m in envelope.peer_messages)
+        )
         self.world.start(1)
         self.world.start(2)
         self.run(3000)
@@ -77,7 +81,9 @@ class Copy:
         machines: Any = {group: BacklogMachine() for group in (0, *SHARDS, TRANSIENT_GROUP + sim.id)}
         rate = self._rates.get(sim.id, 0)
         options = HostOptions(sim.id, roster_of(3, len(SHARDS)), sim.boot, 10, copy_bytes_per_s_max=rate)
-        self.hosts[sim.id] = Host(options, sim.disk, machines, random.Random(sim.id).randint, world.now_ms)
+        self.hosts[sim.id] = Host(
+            options, sim.disk, machines, random.Random(sim.id).randint, world.now_ms, frames=FrameCodec()
+        )
         return self.hosts[sim.id]
 
     def run(self, ms: int) -> None:
@@ -232,13 +238,13 @@ def test_transfers_to_a_stuck_member_hold_up_no_other_member() -> None:
     groups = {gid: Mock(id=gid, compactor=Mock(is_writing=False)) for gid in range(SENDERS_MAX + 1)}
     clock, envelopes = Clock(1_000), defaultdict(lambda: Envelope(1, 1, 1))
     senders = SnapshotSenders(
-        groups, Mock(), clock, bytes_per_s_max=0, entry=Mock(), envelope=envelopes.__getitem__
+        groups, Mock(), clock, bytes_per_s_max=0, entry=Mock(), messenger=Messenger(envelopes.__getitem__, ())
     )
     for group in groups.values():
         senders.offer(group, 2)
     senders.offer(groups[0], 3)
-    assert (len(envelopes[2].rare), len(envelopes[3].rare)) == (SENDERS_MAX, 0)
+    assert (len(envelopes[2].peer_messages), len(envelopes[3].peer_messages)) == (SENDERS_MAX, 0)
     clock.advance(1_000 + STALLED_MS_MAX // 2)
     for peer in (2, 3):
         senders.offer(groups[SENDERS_MAX], peer)
-    assert (len(envelopes[2].rare), len(envelopes[3].rare)) == (SENDERS_MAX, 1)
+    assert (len(envelopes[2].peer_messages), len(envelopes[3].peer_messages)) == (SENDERS_MAX, 1)

@@ -1,5 +1,6 @@
 """Envelopes come out of protobuf as they went in."""
 
+from collections import Counter
 from dataclasses import fields
 from typing import get_args
 
@@ -11,12 +12,16 @@ from cluster.replication.envelope import (
     Batch,
     Envelope,
     Expect,
+    Flows,
+    FlowSubscription,
     Freeze,
     Health,
     HealthReport,
-    Rare,
+    MemoryReport,
+    PeerMessage,
+    RecordsReply,
+    RecordsRequest,
     RelayFrame,
-    RelayNote,
     RelayRequest,
     RelayStatus,
     RepairReply,
@@ -27,9 +32,11 @@ from cluster.replication.envelope import (
     SnapshotOffer,
     SnapshotPart,
     SnapshotPartReply,
+    StoredBytes,
+    UsageReport,
 )
 from cluster.transport.codec import from_bytes, to_bytes
-from cluster.transport.send_queue import merge, split_by_lane
+from cluster.transport.send_queue import BULKY, merge, split_by_lane
 from cluster.types import Configuration, Entry, SnapshotMeta
 
 META = SnapshotMeta(10, 3, 1 << 41, Configuration((1, 2, 3), (4,), (2, 3), (3,), auto_leave=True), 2)
@@ -49,7 +56,7 @@ MESSAGES: list[rpc.RaftMessage] = [
     rpc.ReadIndexReply(1, 2, 3, 1 << 60, 9),
 ]
 
-RARE: list[Rare] = [
+PEER_MESSAGES: list[PeerMessage] = [
     SnapshotOffer(4, 5, META, 8),
     SnapshotAccept(4, 5, 6, 7),
     SnapshotPartReply(4, 5, 6, 7, ok=True, transfer=8),
@@ -67,7 +74,13 @@ RARE: list[Rare] = [
     ResyncVote(is_consent=False),
     RosterProposal(b"{}"),
     RelayFrame(4, 5, 6, 7, 8, is_over=True, payload=b"frame"),
-    RelayNote(4, b"note"),
+    RecordsRequest(4, ((5, 6, 7, 8),)),
+    RecordsReply(4, (5, 6, 7, 8), bytes(4) + b"excerpts"),
+    Flows(4, ((5, 6, 7, 1), (8, 0, 0, 0))),
+    FlowSubscription(4, (5,)),
+    StoredBytes(4, Counter()),
+    UsageReport(9, ((4, 5, 6),)),
+    MemoryReport(0, 0),
     SnapshotPart(4, 5, 6, 7, ENTRIES, ((b"k", b"v"), (b"", b"")), last=True, transfer=8),
     RepairReply(4, 5, ENTRIES[:1]),
     RepairReply(4, 6, (), is_applied=False),
@@ -85,7 +98,7 @@ def full_envelope() -> Envelope:
         list(enumerate(MESSAGES)),
         [Batch(3, b"batch"), Batch(1 << 16, b"", 7)],
         [Expect(3, 0, 1 << 50, 9), Expect(1 << 16, 0, 1, 9, ((7, b"no"), (8, b"")), 3)],
-        list(RARE),
+        list(PEER_MESSAGES),
         mark=1 << 60,
         clock_ms=1_700_000_000_000,
     )
@@ -96,9 +109,9 @@ def sent(envelope: Envelope) -> Envelope:
 
 
 def test_every_message_kind_is_tried() -> None:
-    """A kind that is added to Raft, or to the rare messages, must be added to the wire."""
+    """A kind that is added to Raft, or to the peer messages, must be added to the wire."""
     assert {message.KIND for message in MESSAGES} == set(rpc.RpcKind)
-    assert {type(rare) for rare in RARE} == set(get_args(Rare))
+    assert {type(message) for message in PEER_MESSAGES} == set(get_args(PeerMessage))
 
 
 def test_every_field_is_tried() -> None:
@@ -124,8 +137,7 @@ def test_splitting_and_merging_lose_nothing() -> None:
     assert split.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
     merge(split.bulk, split.control)
     whole = full_envelope()
-    bulky = BackupReply | RelayFrame | RelayNote | SnapshotPart | RepairReply
-    large = [rare for rare in RARE if isinstance(rare, bulky)]
-    whole.rare = [*large, *[rare for rare in RARE if rare not in large]]
+    large = [message for message in PEER_MESSAGES if type(message) in BULKY]
+    whole.peer_messages = [*large, *[message for message in PEER_MESSAGES if type(message) not in BULKY]]
     assert split.bulk == whole
     assert split_by_lane(Envelope(1, 77, 78)).bulk is None

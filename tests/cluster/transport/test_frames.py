@@ -11,12 +11,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.replication.envelope import Batch, Envelope
+from cluster.transport import notes
 from cluster.transport.codec import from_bytes, to_bytes
 from cluster.transport.frames import join, split
 from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET, proved_call
-from tests.cluster.transport.test_codec import full_envelope
+from tests.cluster.transport.test_codec import PEER_MESSAGES, full_envelope
 from tests.cluster.transport.test_network import End, free_ports, until
 
 DATA = st.lists(st.one_of(st.binary(max_size=200), st.sampled_from([127, 128, 16383, 16384]).map(bytes)))
@@ -101,7 +102,7 @@ def test_data_is_in_the_order_of_the_envelope() -> None:
         b"frame",
         b"",
         b"frame",
-        b"note",
+        *[notes.encode(each) for each in PEER_MESSAGES if type(each) in notes.NUMBERS],
         b"\x00" * 1000,
         b"",
         b"\x00" * 1000,

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from cluster.raft.rpc import Heartbeat
-from cluster.replication.envelope import Batch, Envelope, RelayFrame, RelayNote
+from cluster.replication.envelope import Batch, Envelope, RecordsReply, RelayFrame
 from cluster.transport.hello import PeerIdentity, TransportError
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
@@ -165,11 +165,11 @@ def test_mark_of_the_store_travels_on_both_lanes_and_never_falls() -> None:
     assert split.bulk.mark == 9
 
 
-@pytest.mark.parametrize("rare", [RelayFrame(1, 1, 0, 1, 1, False, b"x"), RelayNote(1, b"x")])
-def test_relayed_data_use_the_bulk_lane(rare: RelayFrame | RelayNote) -> None:
+@pytest.mark.parametrize("message", [RelayFrame(1, 1, 0, 1, 1, False, b"x"), RecordsReply(1, (), b"x")])
+def test_relayed_data_use_the_bulk_lane(message: RelayFrame | RecordsReply) -> None:
     """They must not overtake each other, nor hold up a vote."""
-    split = split_by_lane(Envelope(1, 11, 22, rare=[rare]))
-    assert split.control is None and split.bulk is not None and split.bulk.rare == [rare]
+    split = split_by_lane(Envelope(1, 11, 22, peer_messages=[message]))
+    assert split.control is None and split.bulk is not None and split.bulk.peer_messages == [message]
 
 
 def test_full_lane_drops_instead_of_growing() -> None:

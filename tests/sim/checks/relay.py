@@ -16,7 +16,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.host import Host
 from cluster.raft.membership import is_voter
 from cluster.replication import outbox, version
-from cluster.replication.envelope import Envelope, RelayFrame, RelayNote
+from cluster.replication.envelope import Envelope, RecordsRequest, RelayFrame
 from cluster.replication.group import Group
 from cluster.replication.origin import GONE, HEADER, Origins
 from cluster.replication.state_machine import Meta
@@ -25,8 +25,7 @@ from cluster.roster import NODE_ID_MAX
 from cluster.types import METADATA_GROUP, Entry, EntryKind
 from node.broker.effects import Recall
 from node.broker.queues.machine import QueueMachine
-from node.relay import payload, record_cache
-from node.relay.endpoint import NoteKind
+from node.relay import record_cache
 from tests.sim.checks.history import Violation
 from tests.sim.disk import is_deletion
 from tests.sim.world import SimNode
@@ -201,8 +200,8 @@ class RelayChecks:
         return ""
 
     def _count(self, _: SimNode, envelope: Envelope) -> None:
-        for rare in envelope.rare:
-            if isinstance(rare, RelayNote):
-                self._counts["fetches"] += payload.unpack(rare.payload)[0][0] == NoteKind.FETCH
-            elif isinstance(rare, RelayFrame):
-                self._counts["epochs that the relay ended"] += rare.is_over
+        for message in envelope.peer_messages:
+            if isinstance(message, RecordsRequest):
+                self._counts["fetches"] += 1
+            elif isinstance(message, RelayFrame):
+                self._counts["epochs that the relay ended"] += message.is_over

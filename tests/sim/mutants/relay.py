@@ -30,7 +30,7 @@ def a_gateway_takes_a_late_frame_again(patch: Patch) -> None:
 
     def receive_frame(self, frame, unpack, now_ms, output):
         if frame.payload and frame.epoch == self.stream.epoch and frame.upto <= self.cursor:
-            output.effects += unpack(self.id, frame.payload, frame.after)
+            output.effects += unpack(self.id, frame.payload, frame.after, now_ms)
         original(self, frame, unpack, now_ms, output)
 
     patch.setattr(Gateway, "receive_frame", receive_frame)

@@ -91,12 +91,14 @@ def test_lost_requests_and_replies_lose_and_repeat_no_record(monkeypatch: pytest
     whole = finish(cluster, 1, begin(cluster, 1))
 
     def disturb(_sim: SimNode, envelope: Envelope) -> None:
-        for rare in [each for each in envelope.rare if isinstance(each, BackupRequest | BackupReply)]:
+        for message in [
+            each for each in envelope.peer_messages if isinstance(each, BackupRequest | BackupReply)
+        ]:
             chance = cluster.world.random.random()
             if chance < 0.25:
-                envelope.rare.remove(rare)
+                envelope.peer_messages.remove(message)
             elif chance < 0.5:
-                envelope.rare.append(rare)
+                envelope.peer_messages.append(message)
 
     cluster.world.on_send.append(disturb)
     taken = finish(cluster, 1, begin(cluster, 1))

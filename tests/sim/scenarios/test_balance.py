@@ -8,6 +8,7 @@ from cluster.membership import lifecycle, roster_changes, trades
 from cluster.membership.moves import Moves
 from node.broker.metadata import changes
 from node.control.processes import with_processes
+from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_gateway_limits import placed
@@ -84,6 +85,5 @@ def test_votes_pass_between_the_processes_of_one_node(nodes: int) -> None:
 def set_disks(cluster: SimCluster, free_bytes: int) -> None:
     """Each shard has 1 GiB. Returns once all nodes know."""
     for core in cluster.cores.values():
-        core.usage_reports.stored_bytes = lambda _: GIB
-        core.usage_reports.free_bytes = lambda: free_bytes
+        core.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
     cluster.world.run(until_ms=cluster.world.now_ms + 7_000)

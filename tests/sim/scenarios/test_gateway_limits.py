@@ -2,17 +2,13 @@
 
 import pytest
 
-from cluster.replication.envelope import RelayNote
+from cluster.replication.envelope import Flows, FlowSubscription
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.relay import payload
-from node.relay.endpoint import NoteKind
 from node.session.flow_control import consumer_lag
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_backpressure import JOB_MS, MEASURED_MS, Publisher, Worker, connected, set_delay
 from tests.sim.scenarios.test_cluster import step
-
-FLOW_NOTES = (NoteKind.FLOWS, NoteKind.SUBSCRIBE)
 
 
 def placed(nodes: int, shards: int) -> SimCluster:
@@ -35,14 +31,14 @@ def with_queue() -> tuple[SimCluster, int, list[int]]:
 
 
 def flow_receivers(cluster: SimCluster) -> set[int]:
-    """From now on, collects the nodes that get a note about flows."""
+    """From now on, collects the nodes that get a message about flows."""
     receivers: set[int] = set()
     cluster.world.on_turn.append(
         lambda _, turn: receivers.update(
             node
             for node, envelope in turn.envelopes.items()
-            for rare in envelope.rare
-            if isinstance(rare, RelayNote) and payload.unpack(rare.payload)[0][0] in FLOW_NOTES
+            for message in envelope.peer_messages
+            if isinstance(message, Flows | FlowSubscription)
         )
     )
     return receivers

@@ -5,6 +5,7 @@ import pytest
 from cluster.membership import lifecycle, low_disks
 from cluster.replication.envelope import Envelope, Health
 from node.control.alarms import blocking_shortages
+from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_backpressure import connected
 from tests.sim.scenarios.test_cluster import step
@@ -28,15 +29,14 @@ def run(cluster: SimCluster, time_ms: int) -> None:
 def set_free(cluster: SimCluster, node: int, free_bytes: int) -> None:
     """0: its alarm is on."""
     core = cluster.cores[node]
-    core.usage_reports.free_bytes = lambda: free_bytes
+    core.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
     core.host.shortage = Health(0) if free_bytes else Health.LOW_ON_DISK
 
 
 def four_nodes(free_bytes: int = 100 * GIB) -> SimCluster:
     """Each shard has 1 GiB."""
     cluster = placed(4, 4)
-    for node, core in cluster.cores.items():
-        core.usage_reports.stored_bytes = lambda _: GIB
+    for node in cluster.cores:
         set_free(cluster, node, free_bytes)
     run(cluster, 7_000)
     return cluster

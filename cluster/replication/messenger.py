@@ -1,0 +1,50 @@
+"""How pure code talks to other nodes: one call sends a `PeerMessage`, and one table finds its handler.
+
+A message is as reliable as its envelope: it may be lost, late or doubled. Whoever needs an answer repeats it.
+"""
+
+from collections.abc import Callable, Container
+from typing import Any, TypeVar
+
+from cluster.replication.envelope import PIGGYBACKED, Envelope, PeerMessage
+
+M = TypeVar("M", bound=PeerMessage)
+
+
+class Messenger:
+    """Sends and dispatches the peer messages of one node.
+
+    Args:
+        envelope: returns the open turn's envelope to a peer.
+
+    Attributes:
+        waiting: the piggybacked messages, by peer, then by type and group.
+    """
+
+    def __init__(self, envelope: Callable[[int], Envelope], peers: Container[int]) -> None:
+        self._envelope = envelope
+        self._peers = peers
+        self._handlers: dict[type, Callable[[int, Any], None]] = {}
+        self.waiting: dict[int, dict[tuple[type, int], PeerMessage]] = {}
+
+    def on(self, kind: type[M], handler: Callable[[int, M], None]) -> None:
+        """`handler` gets the sender and the message, after validation. It may raise PeerProtocolError."""
+        assert kind not in self._handlers
+        self._handlers[kind] = handler
+
+    def send(self, node: int, message: PeerMessage) -> None:
+        """It leaves with the open turn, unless its type is `PIGGYBACKED`."""
+        kind = message.__class__
+        if kind not in PIGGYBACKED:
+            self._envelope(node).peer_messages.append(message)
+            return
+        waiting, key = self.waiting.setdefault(node, {}), (kind, getattr(message, "group", 0))
+        waiting[key] = PIGGYBACKED[kind](waiting[key], message) if key in waiting else message
+
+    def release(self, nodes: Container[int]) -> None:
+        """Send what waits for these peers. What waits for a removed member goes nowhere."""
+        for node in [node for node in self.waiting if node in nodes or node not in self._peers]:
+            self._envelope(node).peer_messages += self.waiting.pop(node).values()
+
+    def receive(self, node: int, message: PeerMessage) -> None:
+        self._handlers[message.__class__](node, message)

@@ -1,0 +1,81 @@
+"""The peer messages that 0.4.0 needs as notes: a group, and a list of numbers whose first is the kind.
+
+count u32, numbers u64 ..., and then the excerpts of a `RecordsReply`
+
+0.4.0 does not know the `MemoryReport`. It skips an unknown note, but would end the link at an unknown type.
+"""
+
+import struct
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from hashlib import blake2b
+from itertools import chain
+from typing import Any
+
+from cluster.replication.envelope import (
+    Flows,
+    FlowSubscription,
+    MemoryReport,
+    PeerMessage,
+    RecordsReply,
+    RecordsRequest,
+    StoredBytes,
+    UsageReport,
+)
+
+_COUNT = struct.Struct(">I")
+_flat = chain.from_iterable
+
+NUMBERS: dict[type, Callable[[Any], Iterable[int]]] = {
+    RecordsRequest: lambda m: (1, *_flat(m.spans)),
+    RecordsReply: lambda m: (2, *m.repairing),
+    Flows: lambda m: (3, *_flat(m.flows)),
+    FlowSubscription: lambda m: (4, *m.uids),
+    StoredBytes: lambda m: (5, *_flat([(_digest(vhost), size) for vhost, size in m.by_vhost.items()])),
+    UsageReport: lambda m: (6, m.free_bytes, *_flat(m.shards)),
+    MemoryReport: lambda m: (7, *m),
+}
+_READERS: dict[int, Callable[[int, tuple[int, ...], bytes], PeerMessage]] = {
+    1: lambda group, numbers, _: RecordsRequest(group, _rows(numbers, 4)),
+    2: lambda group, numbers, excerpts: RecordsReply(group, numbers, _COUNT.pack(0) + excerpts),
+    3: lambda group, numbers, _: Flows(group, _rows(numbers, 4)),
+    4: lambda group, numbers, _: FlowSubscription(group, numbers),
+    5: lambda group, numbers, _: StoredBytes(group, _ByDigest(numbers)),
+    6: lambda _, numbers, __: UsageReport(numbers[0], _rows(numbers[1:], 3)),
+    7: lambda _, numbers, __: MemoryReport(numbers[0], numbers[1]),
+}
+
+
+def encode(message: PeerMessage) -> bytes:
+    numbers = [*NUMBERS[message.__class__](message)]
+    packed = struct.pack(f">I{len(numbers)}Q", len(numbers), *numbers)
+    return packed + memoryview(message.payload)[_COUNT.size :] if type(message) is RecordsReply else packed
+
+
+def decode(group: int, note: bytes) -> PeerMessage | None:
+    """None: its kind is of a newer release. Raises ValueError."""
+    try:
+        (count,) = _COUNT.unpack_from(note)
+        numbers = struct.unpack_from(f">{count}Q", note, _COUNT.size)
+        read = _READERS.get(numbers[0])
+        return read(group, numbers[1:], note[_COUNT.size + 8 * count :]) if read else None
+    except (IndexError, ValueError, struct.error) as error:
+        raise ValueError(f"a malformed note on group {group}: {error!r}") from error
+
+
+def _rows(numbers: Sequence[int], width: int) -> tuple[tuple[int, ...], ...]:
+    return tuple(zip(*[iter(numbers)] * width, strict=True))
+
+
+def _digest(vhost: str) -> int:
+    return int.from_bytes(blake2b(vhost.encode(errors="surrogatepass"), digest_size=8).digest())
+
+
+class _ByDigest(Counter[str]):
+    """A note has only the digests of the vhosts' names."""
+
+    def __init__(self, numbers: Sequence[int]) -> None:
+        self._sizes = dict(zip(numbers[::2], numbers[1::2], strict=True))
+
+    def __missing__(self, vhost: str) -> int:
+        return self._sizes.get(_digest(vhost), 0)

@@ -1,0 +1,68 @@
+"""Packs the effects for a gateway into a frame, with the messages of their deliveries, and unpacks them."""
+
+import struct
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from cluster.interfaces import RepairPending
+from cluster.replication.envelope import PeerProtocolError
+from cluster.replication.outbox import Item
+from cluster.replication.relay import ReadEntry
+from node.broker.queues import commands
+from node.message import codec
+from node.relay import effect_codec, payload
+from node.relay.payload import Span
+from node.relay.record_cache import RecordCache
+
+DATA_BYTES_MAX = 1 << 20
+"""Messages in one frame or one answer to a fetch. The last excerpt may exceed it."""
+
+MALFORMED = (ValueError, LookupError, StopIteration, struct.error, commands.MalformedCommand)
+
+
+class FrameCodec:
+    """Implements `RelayInterface`. `cache` has the messages that have come; the counts of bytes are for the metrics."""
+
+    def __init__(self) -> None:
+        self.cache = RecordCache()
+        self.sent_bytes = self.received_bytes = 0
+
+    def pack(self, group: int, items: list[Item], read: ReadEntry | None) -> bytes:
+        numbers, slices, blobs = effect_codec.encode(items)
+        excerpts: Iterable[tuple[Span, memoryview]] = ()
+        if slices and read is not None:
+            # The consumers of a fanout get the same messages.
+            excerpts = read_excerpts(read, group, dict.fromkeys([Span._make(piece[:4]) for piece in slices]))
+        packed = payload.pack(numbers, excerpts, blobs)
+        self.sent_bytes += len(packed)
+        return packed
+
+    def unpack(self, group: int, packed: bytes, after: int, now_ms: int) -> list[Any]:
+        self.received_bytes += len(packed)
+        try:
+            numbers, excerpts, blobs = payload.unpack(packed)
+            effects = effect_codec.decode(iter(numbers), after, blobs)
+        except MALFORMED as error:
+            raise PeerProtocolError(f"malformed effects of group {group}: {error!r}") from error
+        if excerpts:
+            self.cache.add(group, packed, excerpts, now_ms)
+        return effects
+
+
+def read_excerpts(read: ReadEntry, group: int, spans: Iterable[Span]) -> Iterator[tuple[Span, memoryview]]:
+    """The records of the first spans, up to `DATA_BYTES_MAX` or an entry that is being repaired."""
+    size = 0
+    for span in spans:
+        try:
+            data = read(group, span.index)
+        except RepairPending:
+            return
+        except KeyError:
+            yield span, memoryview(b"")
+            continue
+        start = codec.skip(data, commands.enqueue_layout(data, span.command_offset)[0], span.first_record)
+        end = codec.skip(data, start, span.count)
+        yield span, memoryview(data)[start:end]
+        size += end - start
+        if size >= DATA_BYTES_MAX:
+            return
