@@ -15,7 +15,7 @@ from node.protocols.mqtt.session.retained import RetainedReads
 from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.pending_requests import Callback
+from node.session.pending_requests import Runner, Script
 from node.session.service import Service
 
 if TYPE_CHECKING:
@@ -91,14 +91,15 @@ class MqttService(Service):
         """Whether the metadata lists this node as one with MQTT clients. If not, it soon will."""
         self.is_active = True  # each client asks this before it does anything
         if not (self.interest.join_uid or self._is_joining) and self.is_ready(METADATA_GROUP):
-            self._is_joining = True
-            request_id = self.context.requests.issue(
-                Callback(self._joined), METADATA_GROUP, has_deadline=False
-            )
-            self.node.submit(METADATA_GROUP, changes.join_mqtt(request_id, self.node.shard_count))
+            self.context.requests.run(self._join)
         return self.interest.join_uid > 0
 
-    def _joined(self, uid: object) -> None:
+    def _join(self, runner: Runner) -> Script:
+        self._is_joining = True
+        self.node.submit(
+            METADATA_GROUP, changes.join_mqtt(runner.request(METADATA_GROUP), self.node.shard_count)
+        )
+        uid = yield
         assert isinstance(uid, int), uid
         self._is_joining = False
         self.interest.begin(uid)
