@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import grpc
 
+from cluster.backoff import Backoff
 from cluster.replication.envelope import Envelope
 from cluster.transport.bulk_lane import BulkLane
 from cluster.transport.channels import open_bulk_channel, open_channel, target_of
@@ -148,7 +149,7 @@ class Link:
         return False
 
     async def _run(self) -> None:
-        backoff_ms, loop = BACKOFF_MS_MIN, asyncio.get_running_loop()
+        backoff, loop = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX), asyncio.get_running_loop()
         while not self._closing:
             self._retry_now.clear()
             began_s = loop.time()
@@ -158,14 +159,13 @@ class Link:
                 began_s = loop.time()
                 if began_s - up_s > BACKOFF_MS_MAX / 1000:
                     # Only after a link that lasted: the peer may end each link at once, over what this node sends.
-                    backoff_ms = BACKOFF_MS_MIN
+                    backoff.reset()
                 if await self._has_ended():
                     self._report_end()
             # The time of a try counts as backoff: one that met only silence has waited long enough.
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(began_s + backoff_ms / 1000):
+                async with asyncio.timeout_at(began_s + backoff.grow() / 1000):
                     await self._retry_now.wait()
-            backoff_ms = min(backoff_ms * 2, BACKOFF_MS_MAX)
 
     async def _dial(self) -> _Streams | None:
         """Try once to open both lanes, and report why that fails."""

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Mapping
 from itertools import islice
 
+from cluster.backoff import Backoff
 from cluster.host import Host
 from cluster.roster import State
 from node.broker.metadata.machine import MetadataMachine
@@ -72,7 +73,7 @@ class MovePolicy:
         )  # of the metadata, in the last steady passes
         self._rates: dict[int, _Rates] = {}
         self._watched: dict[int, Move] = {}
-        self._backoffs: dict[int, tuple[int, int]] = {}  # by uid: until when, and for how long
+        self._backoffs: dict[int, Backoff] = {}  # by uid
         self._paused_until_ms = 0
         self._passes = 0
 
@@ -107,10 +108,10 @@ class MovePolicy:
         topology = self._metadata.topology
         for uid in [uid for uid in self._watched if uid not in self._metadata.moves.active]:
             move, record = self._watched.pop(uid), topology.queue_by_uid(uid)
-            _, before_ms = self._backoffs.pop(uid, (0, 0))
+            backoff = self._backoffs.pop(uid, None) or Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
             if record is not None and record.group == move.source:
-                wait_ms = min(max(2 * before_ms, BACKOFF_MS_MIN), BACKOFF_MS_MAX)
-                self._backoffs[uid], self._paused_until_ms = (now_ms + wait_ms, wait_ms), now_ms + PAUSE_MS
+                backoff.start(now_ms)
+                self._backoffs[uid], self._paused_until_ms = backoff, now_ms + PAUSE_MS
         self._backoffs = {
             uid: each for uid, each in self._backoffs.items() if topology.queue_by_uid(uid) is not None
         }
@@ -142,7 +143,7 @@ class MovePolicy:
             record is None
             or uid > self._revisions[0]
             or self._metadata.mqtt.is_session_queue(uid)
-            or self._host.now_ms < self._backoffs.get(uid, (0, 0))[0]
+            or (uid in self._backoffs and not self._backoffs[uid].is_due(self._host.now_ms))
         ):
             return False
         ready, unacked, consumers = machine.counts(uid)
