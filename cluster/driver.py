@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Protocol
 
+from cluster.cluster_time import TICK_MS
 from cluster.interfaces import GroupWrite
 from cluster.raft.lazy_followers import COMMIT_MS_MAX
 from cluster.replication.checksums import Divergence
@@ -22,7 +23,7 @@ from cluster.roster import Roster
 
 logger = logging.getLogger(__name__)
 
-TICK_S = 0.05
+TICK_S = TICK_MS / 1000
 LATE_S = (COMMIT_MS_MAX + 1) / 1000
 """A commit that has not come after this time is late."""
 OUTPUTS_FIRST_MAX = 4

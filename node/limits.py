@@ -76,12 +76,14 @@ MQTT_CONNACK_TIMEOUT_MS: Final = 300_000
 
 HANDSHAKE_TIMEOUT_MS: Final = 10_000
 """From the connect to connection.open-ok, so that silent sockets do not pile up."""
-LEAVING_TIMEOUT_MS: Final = 10_000
+REQUEST_TIMEOUT_MS: Final = 10_000
+"""How long a request waits for a majority."""
+LEAVING_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS
 """A closing client's pending requests are answered first, for as long as a request may wait."""
-RELEASE_TIMEOUT_MS: Final = 10_000
+RELEASE_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS
 """A connection that the node closes waits for its messages to be requeued, for as long as a request may wait."""
 SHUTDOWN_RELEASE_TIMEOUT_MS: Final = 2_000
-"""The same at shutdown, which waits only 3 s for its clients."""
+"""The same at shutdown, which waits only a second longer for its clients."""
 CLOSE_TIMEOUT_MS: Final = 30_000
 """How long to wait for connection.close-ok before the socket is closed anyway."""
 SILENT_CLOSE_MS: Final = 3_000

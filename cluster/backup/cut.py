@@ -19,7 +19,7 @@ from cluster.backup.stream import BackupFailed, Position
 from cluster.cluster_time import Clock
 from cluster.replication.envelope import FREEZE_MS_MAX, Freeze
 
-FIRST_FREEZE_MS = 200
+FIRST_FREEZE_MS = FREEZE_MS_MAX // 8
 """A freeze ends at the first tick after its time, so this one pauses publishers for at most 250 ms."""
 ATTEMPTS_PER_DURATION = 3
 """After so many freezes in vain the next ones last twice as long: the disks or the links are too slow for them."""

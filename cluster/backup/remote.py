@@ -18,9 +18,10 @@ from cluster.replication.envelope import BackupReply, BackupRequest, PeerProtoco
 
 RESEND_MS = 100
 """Doubles with each repetition up to `RESEND_MS_MAX`, because the reply may be large and on its way."""
-RESEND_MS_MAX = 3_200
+RESEND_MS_MAX = 32 * RESEND_MS
 KEEP_MS = 1_000
-SILENT_MS_MAX = 15_000
+SILENT_MS_MAX = 15 * KEEP_MS
+assert 2 * RESEND_MS_MAX < SILENT_MS_MAX, "one lost request must not end a backup"
 
 
 class RemoteHold:

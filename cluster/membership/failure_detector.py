@@ -13,9 +13,15 @@ from collections.abc import Container, Mapping
 
 from cluster.membership.peer import Peer
 from cluster.replication.envelope import Health, HealthReport
+from cluster.timeouts import SESSION_GRACE_MS
 
-REPORT_MS_MAX = 500
 REPORTS_PER_GRACE = 10
+REPORT_MS_MAX = SESSION_GRACE_MS // REPORTS_PER_GRACE
+CONTACTS_PER_GRACE = 2
+"""A contact, and with it every lease, lapses after this part of a grace period without an echo."""
+assert REPORTS_PER_GRACE > 2 * CONTACTS_PER_GRACE, (
+    "an echo takes up to two reports, which must not end a contact"
+)
 CONFIRM_REPORTS = 3
 """A link is broken once it was missing for so many reports: peers notice at different times that a node has gone."""
 STUCK_GRACES = 2
@@ -68,7 +74,7 @@ class FailureDetector:
             [
                 node
                 for node, peer in self._peers.items()
-                if peer.up and now_ms - peer.contact_ms <= self.grace_ms // 2
+                if peer.up and now_ms - peer.contact_ms <= self.grace_ms // CONTACTS_PER_GRACE
             ]
         )
         self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}

@@ -15,19 +15,24 @@ from dataclasses import dataclass, field
 
 from cluster.backoff import Backoff
 from cluster.cluster_time import TICK_MS
+from cluster.membership.failure_detector import CONTACTS_PER_GRACE
 from cluster.replication.envelope import Health
+from cluster.timeouts import SESSION_GRACE_MS_MIN
 
 LATE_MS = 500
 """A write or a pause that takes so long is late."""
-PAUSE_MS_MAX = 1_000
+PAUSE_MS_MAX = 2 * LATE_MS
 """If turns and ticks are further apart, this process was paused. Then the silence of others proves nothing."""
+assert SESSION_GRACE_MS_MIN // CONTACTS_PER_GRACE + PAUSE_MS_MAX <= SESSION_GRACE_MS_MIN, (
+    "even after an unnoticed pause, a lease lapses before a leader ends the node's sessions"
+)
 OUTLIER_FACTOR = 4
 """A node yields only to a majority that is so many times quicker."""
-DEGRADED_MS = 2_000
+DEGRADED_MS = 4 * LATE_MS
 """An outlier gives up its leaderships when it has been late for so long."""
 RECOVERY_MS = 5_000
 """A state ends after so long without lateness. Reports name the longest delay for as long."""
-RECOVERY_MS_MAX = 80_000
+RECOVERY_MS_MAX = 16 * RECOVERY_MS
 """A state that comes back within this time lasts twice as long as before, up to this. Otherwise a node that is slow
 only under load would get its load back, and lose it again, every few seconds."""
 PROBE_MS = 500

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
 from cluster.replication.version import FIRST, incompatibility
 from cluster.roster import Roster
+from cluster.timeouts import SESSION_GRACE_MS
 from cluster.transport.certificate import PeerCertificate
 from cluster.wire import peer_pb2 as pb
 
@@ -30,10 +31,13 @@ ANYBODY = 0
 """In place of the id of a node that has none, or whose id is not known."""
 
 KEEPALIVE_MS = 1_000
-KEEPALIVE_TIMEOUT_MS = 3_000
+KEEPALIVE_TIMEOUT_MS = 3 * KEEPALIVE_MS
 """A silent peer's link breaks at most 4 s after its last sign of life; a dead process breaks it at once. A thread of
 gRPC answers the pings, so a peer whose event loop is busy keeps its links."""
-BULK_KEEPALIVE_MS = 10_000
+assert KEEPALIVE_MS + KEEPALIVE_TIMEOUT_MS < SESSION_GRACE_MS, (
+    "a dead link is dialled again before sessions end"
+)
+BULK_KEEPALIVE_MS = 10 * KEEPALIVE_MS
 """The bulk lane needs hardly any pings: it carries the health reports, and breaks if those are not acknowledged."""
 
 IDLE_CONNECTION_TIMEOUT_MS = 5_000

@@ -1,12 +1,13 @@
 """Rate limit for failed logins. It slows down whoever guesses a user's password, and nobody else."""
 
 from node.broker.metadata.records import NAME_SIZE_MAX
+from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.rate_limit import TokenBucket
 
 BURST_COUNT = 10
 """So many wrong passwords in a row are checked at once: people mistype, and programs start with an old setting."""
 CHECKS_PER_S = 1
-WAIT_S_MAX = 8
+WAIT_S_MAX = HANDSHAKE_TIMEOUT_MS // 1000 - 2
 """A login that would wait longer is refused. Clients give up after ten seconds."""
 BUCKETS_MAX = 10_000
 

@@ -13,6 +13,7 @@ from typing import Annotated, Literal
 from pydantic import BeforeValidator, Field, PrivateAttr, ValidationInfo, field_validator, model_validator
 from pydantic_settings import BaseSettings, NoDecode, PydanticBaseSettingsSource, SettingsConfigDict
 
+from cluster.timeouts import ELECTION_TIMEOUT_MS, SESSION_GRACE_MS, SESSION_GRACE_MS_MIN
 from node.config.addresses import (
     NAME,
     Address,
@@ -384,14 +385,14 @@ class Config(BaseSettings):
 
     raft_heartbeat_ms: int = Field(200, ge=10, le=10000, description="milliseconds between Raft heartbeats")
     election_timeout_ms: int = Field(
-        2000,
+        ELECTION_TIMEOUT_MS,
         ge=50,
         le=100000,
         description="milliseconds without a heartbeat of the leader after which the nodes elect another one",
     )
     session_grace_ms: int = Field(
-        5000,
-        ge=2000,
+        SESSION_GRACE_MS,
+        ge=SESSION_GRACE_MS_MIN,
         description="milliseconds of silence after which the clients of a node lose their sessions; at least 2000",
     )
 

@@ -8,6 +8,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from cluster.cluster_time import TICK_MS
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Change, Outcome
 from cluster.roster import Roster
@@ -22,6 +23,7 @@ from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
+from node.limits import REQUEST_TIMEOUT_MS
 from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, UnansweredError
 from node.session.flow_control import charges
@@ -42,11 +44,11 @@ LOGGED_MAX = 500
 """Characters of a change that are logged; an argument may have a megabyte."""
 METADATA_WAIT_S_MAX = 1.0
 """How long a request waits for this node's metadata to catch up."""
-VERSION_S_MAX = 10.0
+VERSION_S_MAX = REQUEST_TIMEOUT_MS / 1000
 """How long a request waits for a new cluster to reach a behaviour version."""
-ROSTER_S_MAX = 10.0
+ROSTER_S_MAX = REQUEST_TIMEOUT_MS / 1000
 """How long a request waits for its change of the roster to commit."""
-POLL_S = 0.05
+POLL_S = TICK_MS / 1000
 NO_QUORUM = "no quorum responded; the change may still be applied"
 CUT_OFF = "this node was cut off from the others; check whether the change was applied"
 NO_SESSION = 0

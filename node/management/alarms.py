@@ -8,12 +8,13 @@ from cluster.cluster_time import CLOSE_MS
 from cluster.membership.outage import lacking
 from cluster.replication.checksums import Divergence
 from cluster.replication.envelope import Health
+from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus
 
-LEADERLESS_MS_MAX = 5_000
+LEADERLESS_MS_MAX = FAILOVER_MS_MAX + 1_000
 """A group without a leader for this long is an alarm, not an election."""
 CLOCK_MS_MAX = 5_000
 """A skew that lasts this long is a wrong clock, not a stalled node."""

@@ -4,8 +4,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
+from cluster.replication.envelope import FREEZE_MS_MAX
+from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import transient_group_of
-from node.limits import SUBMITTED_BYTES_MAX
+from node.limits import REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
 from node.session.counters import NodeCounters
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
@@ -25,6 +27,9 @@ from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
 from node.session.publishing.topic_routes import TopicRoutes
 from node.session.queue_creation import QueueCreator
 from node.session.timers import Timers
+
+assert FREEZE_MS_MAX + FAILOVER_MS_MAX < REQUEST_TIMEOUT_MS, "a backup and an election fail no request"
+
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -54,7 +59,7 @@ class SessionOptions:
     node_bytes_max: int = SUBMITTED_BYTES_MAX
     budget_bytes_max: int = 1 << 30
     output_bytes_max: int = 3 << 19
-    request_timeout_ms: int = 10_000
+    request_timeout_ms: int = REQUEST_TIMEOUT_MS
     loopback_users: tuple[str, ...] = ("guest",)
     takes_tokens: bool = False
     events_need_tag: bool = True

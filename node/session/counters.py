@@ -9,6 +9,7 @@ from collections.abc import Callable, Hashable, Mapping
 from operator import attrgetter
 from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
 
+from cluster.cluster_time import TICK_MS
 from cluster.replication.histogram import Histogram
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ SAMPLE_MS: Final = 5_000
 RATE_MS_MIN: Final = 1_000
 """A new counter counts as this old at least: else one message at its creation would look like thousands a second."""
 SAMPLES_PER_TICK_MIN: Final = 1000
-SAMPLING_TICKS: Final = 80
+SAMPLING_TICKS: Final = SAMPLE_MS * 4 // 5 // TICK_MS
 """Sampling is spread over so many ticks, so that no tick takes long."""
 
 SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)

@@ -7,12 +7,13 @@ many connections there are.
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Final, Protocol
 
+from cluster.cluster_time import TICK_MS
 from node.limits import NEVER_MS
 
 if TYPE_CHECKING:
     from node.session.interfaces import NodeInterface
 
-BUCKET_MS: Final = 50
+BUCKET_MS: Final = TICK_MS
 """The time of a timer is rounded up to a multiple of this, because a node does not tick more often."""
 EMPTY_BUCKETS_MAX: Final = 1_000
 

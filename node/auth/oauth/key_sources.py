@@ -13,9 +13,10 @@ from node.auth.oauth.keys import Key, KeysError, read_keys
 from node.auth.oauth.proxy import proxy_for
 from node.config.pem import as_file, clean_pem, read_pem
 from node.config.textfile import TextError
+from node.limits import HANDSHAKE_TIMEOUT_MS
 
 KEYS_BYTES_MAX: Final = 256 << 10
-FETCH_S_MAX: Final = 5.0
+FETCH_S_MAX: Final = HANDSHAKE_TIMEOUT_MS / 1000 / 2
 """Logins wait for the answer, and clients give up after ten seconds."""
 RETRIES_MAX: Final = 2
 """Behind a load balancer, the next request often reaches a healthy server."""

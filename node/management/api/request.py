@@ -14,7 +14,7 @@ from node.broker.metadata.changes import Parts
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.core import NodeCore
-from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.limits import HANDSHAKE_TIMEOUT_MS, REQUEST_TIMEOUT_MS
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient
 from node.management.api.internal_mqtt_client import InternalMqttClient
@@ -27,7 +27,7 @@ from node.protocols.mqtt.session.session import MqttSession
 
 M = TypeVar("M", bound=Model)
 NO_JSON = object()
-AMQP_TIMEOUT_S = 15.0
+AMQP_TIMEOUT_S = 1.5 * REQUEST_TIMEOUT_MS / 1000
 """Longer than the node's own timeout for a request to a group."""
 OPEN_S_MAX = HANDSHAKE_TIMEOUT_MS / 1000 - 1
 """Just below the handshake timeout, at which the node would close the connection without a reason."""

@@ -27,7 +27,7 @@ KEYS_MAX: Final = 500
 
 TIMEOUT_S: Final = 2.0
 """For a peer's response. Only this detects a peer that is frozen rather than dead."""
-RETRY_TIMEOUT_S: Final = 0.2
+RETRY_TIMEOUT_S: Final = TIMEOUT_S / 10
 """The timeout for a peer that missed the previous query."""
 
 QueryPeer = Callable[[int, bytes], Awaitable[list[bytes] | None]]

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from node.broker.effects import Slice
-from node.broker.queues.read_ahead import READ_AHEAD_MAX
+from node.broker.queues.read_ahead import EXPIRY_MS_MIN, READ_AHEAD_MAX
 
 READ_AHEAD_MS_MIN: Final = 100
 READ_AHEAD_MS_MAX: Final = 500
@@ -26,8 +26,9 @@ GROWTH_RATIO: Final = 8
 """At most so many messages are read ahead for each one settled lately. One short job proves little."""
 AVERAGED_COUNT: Final = 8
 """The ack rate is a moving average over about so many measurements."""
-AGE_MS_MAX = 700
-"""When a message has been buffered for so long, the buffer is returned. This is well below `EXPIRY_MS_MIN`."""
+AGE_MS_MAX = READ_AHEAD_MS_MAX + SLOW_MS
+"""When a message has been buffered for so long, the buffer is returned."""
+assert AGE_MS_MAX < EXPIRY_MS_MIN, "a buffered message is back in its queue before it expires"
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 

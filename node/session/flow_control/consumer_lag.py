@@ -21,6 +21,7 @@ from heapq import heappop, heappush
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from cluster.backoff import Backoff
+from cluster.cluster_time import TICK_MS
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
 from node.rate_limit import TokenBucket
@@ -56,11 +57,11 @@ FREE_PER_S = 4_000
 """Each publisher gets so many confirms a second without delay."""
 FLOOD_PER_S = 20_000
 """A publisher without confirms is read without delay up to so many messages a second."""
-BURST_MS: Final = 100
+BURST_MS: Final = 2 * TICK_MS
 """After a wait, a publisher may catch up on this much time. So it still reaches FREE_PER_S or FLOOD_PER_S."""
-HOLD_MS_MAX: Final = 150
+HOLD_MS_MAX: Final = 3 * TICK_MS
 """After this time, a publisher goes on with the next tick. So no confirm and no socket waits for more than 200 ms."""
-DEFER_MS: Final = 50
+DEFER_MS: Final = TICK_MS
 """A deferred command waits for a tick at most. That delays no message which would wait longer in its queue."""
 DEFERRED_BYTES_MAX: Final = 128 << 10
 """So many bytes of a client are worth a round between the nodes."""

@@ -7,6 +7,7 @@ those without a limit cost nothing.
 
 from typing import TYPE_CHECKING, Final
 
+from cluster.cluster_time import TICK_MS
 from node.broker.metadata.accounts.limits import PUBLISH_RATE
 from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
@@ -27,7 +28,7 @@ CHUNK_BYTES: Final = 8 << 10
 """So much is handled at a time: some 200 of the smallest messages."""
 BUFFERED_BYTES_MAX: Final = 32 << 20
 """If more than this is buffered for all clients together, a client's bytes are handled at once, and it waits longer."""
-POLL_MS: Final = 50
+POLL_MS: Final = TICK_MS
 
 
 class Throttles:
