@@ -4,14 +4,19 @@ import os
 import secrets
 import socket
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any
 
+import botocore.session
 import pytest
+from botocore.loaders import create_loader
 
 from node.backup.targets.address import open_target
 from node.backup.targets.target import Target
 from tests.backup.s3_server import ABSENT, BUCKET, ISOLATION, find, s3_server
+
+_loader = cache(create_loader)
 
 
 @pytest.fixture(autouse=True)
@@ -27,6 +32,12 @@ def only_this_machine(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.delenv(name)
     for name, value in ISOLATION.items():
         monkeypatch.setenv(name, value)
+
+
+@pytest.fixture(autouse=True)
+def shared_service_models(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each new session of botocore would read and parse its description of S3 again."""
+    monkeypatch.setattr(botocore.session, "create_loader", _loader)
 
 
 @pytest.fixture(scope="session")

@@ -2,11 +2,13 @@
 
 import asyncio
 from collections.abc import Mapping
+from functools import cache
 
 import pytest
 
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.types import GroupId
+from node.config.model import Config
 from node.config.settings import load
 from node.management.alarms import CLOCK_MS_MAX, LEADERLESS_MS_MAX, Alarms
 from node.management.status import CoreStatus
@@ -24,11 +26,15 @@ async def identify(user: str, password: str, _address: str) -> Identity | str:
     return Identity(user) if password == "right" else BAD_CREDENTIALS
 
 
+@cache
+def _config_of(node: int) -> Config:
+    return load(None, {"name": f"n{node}", "data": "nowhere"})
+
+
 def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str]) -> CoreStatus:
     """The status of a node that serves."""
-    config = load(None, {"name": f"n{node}", "data": "nowhere"})
     status = CoreStatus(
-        config,
+        _config_of(node),
         cluster.cores[node],
         identify,
         local_alarms=[],

@@ -28,7 +28,11 @@ class Cluster:
 
     def __init__(self, nodes: int = 5) -> None:
         self.sim = SimCluster(1, nodes, shards=2)
-        self.run(6_000)
+        for _ in range(60):
+            if self.sim.is_placed():
+                break
+            self.run(100)
+        self.run(500)
         self.sim.cores[1].submit(0, changes.add_user(0, "guest", b"", b"", ("administrator",)))
         self.sim.cores[1].submit(0, changes.set_permissions(0, "guest", "/", ".*", ".*", ".*"))
         self.client = SimClient(self.sim, 1)
@@ -80,29 +84,29 @@ def _messages(page: dict[str, Any]) -> list[dict[str, Any]]:
     return [message | {"age_ms": 0} for message in page["messages"]]
 
 
-@pytest.mark.parametrize(
-    "path",
-    [
-        QUEUE,
-        "queues",
-        "queues?page=1&page_size=2&sort=messages&sort_reverse=true",
-        "queues?page=1&page_size=1&sort=head_message_timestamp",
-        "queues?sort=messages_details.rate",
-        "queues?sort=message_bytes&format=csv&columns=name,messages",
-        "vhosts",
-        "overview?columns=queue_totals,object_totals",
-        "health/checks/quorum-queues-without-elected-leaders/all-vhosts",
-        "health/checks/node-is-quorum-critical",
-    ],
+PATHS = (
+    QUEUE,
+    "queues",
+    "queues?page=1&page_size=2&sort=messages&sort_reverse=true",
+    "queues?page=1&page_size=1&sort=head_message_timestamp",
+    "queues?sort=messages_details.rate",
+    "queues?sort=message_bytes&format=csv&columns=name,messages",
+    "vhosts",
+    "overview?columns=queue_totals,object_totals",
+    "health/checks/quorum-queues-without-elected-leaders/all-vhosts",
+    "health/checks/node-is-quorum-critical",
 )
-def test_all_nodes_answer_alike(cluster: Cluster, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+
+
+def test_all_nodes_answer_alike(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(queue_reader, "QUEUES_MAX", 2)
     monkeypatch.setattr(queue_reader, "COUNTED_MAX", 1)
-    responses = [api("GET", path) for api in cluster.apis.values()]
-    assert {each.status for each in responses} == {200}
-    # The rates of the counters decay from one request to the next.
-    bodies = [re.sub(rb'"rate":[0-9.]+', b"", each.body) for each in responses]
-    assert bodies == [bodies[0]] * len(bodies)
+    for path in PATHS:
+        responses = [api("GET", path) for api in cluster.apis.values()]
+        assert {each.status for each in responses} == {200}, path
+        # The rates of the counters decay from one request to the next.
+        bodies = [re.sub(rb'"rate":[0-9.]+', b"", each.body) for each in responses]
+        assert bodies == [bodies[0]] * len(bodies), path
 
 
 def test_the_simulation_does_not_depend_on_the_speed_of_the_machine(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -138,17 +142,15 @@ def test_sums_of_metrics_over_all_nodes_count_each_message_once(cluster: Cluster
     assert sum(float(line.split()[1]) for line in lines if line.startswith("rabbitmq_queue_messages ")) == 13
 
 
-@pytest.mark.parametrize(
-    "query", ["", "count=5", "text=message%201", "position=9&truncate=3", "state=unacked"]
-)
 @pytest.mark.parametrize("part_bytes_max", [300, remote_search.PART_BYTES_MAX])
 def test_browsing_gives_the_same_pages(
-    cluster: Cluster, query: str, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
+    cluster: Cluster, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote_search, "PART_BYTES_MAX", part_bytes_max)
-    near, far = [api("GET", f"{QUEUE}/messages?{query}").json for api in (cluster.near, cluster.far)]
-    assert near["messages"]
-    assert (_messages(far), far["next"]) == (_messages(near), near["next"])
+    for query in ("", "count=5", "text=message%201", "position=9&truncate=3", "state=unacked"):
+        near, far = [api("GET", f"{QUEUE}/messages?{query}").json for api in (cluster.near, cluster.far)]
+        assert near["messages"], query
+        assert (_messages(far), far["next"]) == (_messages(near), near["next"]), query
 
 
 def test_a_search_in_parts_reads_no_more_than_one_in_place(

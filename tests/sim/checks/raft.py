@@ -99,7 +99,7 @@ class RaftChecks:
         mark = (
             raft.term, raft.role, log.last_index, log.last_term, log.commit, log.persisted, log.applied,
             log.first_index, raft.voted_for, group.applied,
-            *[progress.match_index for progress in raft.progress.values()],
+            raft.leadership and [progress.match_index for progress in raft.leadership.progress.values()],
         )  # fmt: skip
         if self._replicas.get(key) is not group:
             self._replicas[key] = group
