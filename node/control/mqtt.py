@@ -10,14 +10,15 @@ from typing import TYPE_CHECKING
 
 from cluster.host import Host
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.queues.commands import mqtt as mqtt_commands
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.state import MqttState
 from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.protocols.mqtt.session.service import MqttService
 from node.session.service import Service
 
 if TYPE_CHECKING:
-    from node.broker.metadata.subscriptions import MqttQueue
+    from node.broker.metadata.mqtt.subscriptions import MqttQueue
 
 SWEPT_MAX = 100
 """Queues that one tick looks at."""
@@ -38,7 +39,7 @@ class MqttLeader(Service):
 
     def lead(self, group: int) -> None:
         if group in self._shards:
-            self._wills.send(group, self._shards[group].mqtt.due_wills())
+            self._wills.send(group, self._shards[group].state_of(MqttState).due_wills())
 
     def start_pass(self) -> None:
         """Drop the state of deleted vhosts and, if the last sweep has ended, begin the next."""
@@ -46,7 +47,7 @@ class MqttLeader(Service):
         if not metadata.mqtt.shard_count:
             return
         for gid, machine in self._shards.items():
-            for uid in machine.mqtt.vhosts() if self._host.handles[gid].leads else ():
+            for uid in machine.state_of(MqttState).vhosts() if self._host.handles[gid].leads else ():
                 if uid <= metadata.revision and metadata.vhosts.name_of(uid) is None:
                     self._host.submit(gid, mqtt_commands.drop_vhost(uid))
         if self._sweep is None:
@@ -69,7 +70,8 @@ class MqttLeader(Service):
         if not machine.has_queue(queue.uid) or machine.counts(queue.uid)[2]:
             return
         if queue.session:
-            if queue.session <= machine.mqtt.last_session and not machine.mqtt.has_session(queue.session):
+            state = machine.state_of(MqttState)
+            if queue.session <= state.last_session and not state.has_session(queue.session):
                 self._host.submit(gid, mqtt_commands.expire_queue(queue.uid))
         elif not any(self._metadata.mqtt.kept_members(queue.vhost, share) for share in queue.filters):
             self._unused[queue.uid] = None

@@ -50,7 +50,7 @@ class Reconciler:
         is_sweep_done = not self._to_sync
         for group, machine in self._queues.items():
             if self._host.all[group].leads:
-                self._prune_dead_letter_sources(group, machine)
+                self._prune_sequence_window(group, machine)
                 if self._is_caught_up(group):
                     budget -= self._delete_orphans(group, machine, budget)
                     self._to_sync.extend(self._topology.uids_in(group) if is_sweep_done else ())
@@ -115,7 +115,7 @@ class Reconciler:
                 self._submit(group, _delete_command(uid))
         return len(orphans)
 
-    def _prune_dead_letter_sources(self, group: int, machine: QueueMachine) -> None:
+    def _prune_sequence_window(self, group: int, machine: QueueMachine) -> None:
         """A deleted queue sends no more dead letters, nor does its MQTT session publish: forget their numbers."""
         sources = machine.source_uids()
         start = self._passes * DELETIONS_MAX % len(sources) if len(sources) > DELETIONS_MAX else 0

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
 from node.broker.metadata.accounts.topic_patterns import PatternRule
-from node.broker.metadata.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
+from node.broker.metadata.mqtt.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
 from node.errors import AccessRefused
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE

@@ -23,8 +23,8 @@ from node.broker.effects import (
 )
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
+from node.broker.metadata.mqtt.subscriptions import SubscriptionsChanged
 from node.broker.metadata.records import Scope
-from node.broker.metadata.subscriptions import SubscriptionsChanged
 from node.broker.queues import commands
 from node.errors import ConnectionForced, InternalError
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from node.broker.metadata.records import Move, Phase
 from node.broker.queues import commands
-from node.broker.queues.commands import moving
+from node.broker.queues.moves import commands as moving
 from node.session.pending_requests import NoReply, Runner, Script
 
 if TYPE_CHECKING:

@@ -8,8 +8,9 @@ from cluster.replication.origin import HEADER
 from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE
 from node.broker.metadata import changes
+from node.broker.metadata.mqtt import changes as mqtt_changes
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import Scope, VhostMetadata
-from node.broker.metadata.subscriptions import Subscription
 from node.broker.queue_arguments import NEVER_REACHED_BYTES
 from node.broker.queues import commands
 from node.broker.queues.checkpoint.export import export_queue
@@ -20,9 +21,9 @@ from node.broker.queues.commands import (
     MessageRange,
     Parts,
     QueueConfig,
-    moving,
     pause_queue,
 )
+from node.broker.queues.moves import commands as moving
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.message.field_types import Table
@@ -299,7 +300,7 @@ def _subscribe(rng: random.Random) -> Parts:
     options = Subscription(rng.randrange(3), rng.random() < 0.5, rng.random() < 0.5, rng.randrange(3))
     added, removed = dict.fromkeys(rng.sample(filters, 2), options), rng.sample(filters, 1)
     vhost, client_id, session = rng.choice("///a"), _name(rng), rng.randint(1, 3)
-    return changes.subscribe(
+    return mqtt_changes.subscribe(
         1,
         vhost,
         client_id,
@@ -349,8 +350,8 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda _: changes.skip_uids()),
     (1, _move_queues),
     (5, _subscribe),
-    (1, lambda rng: changes.join_mqtt(1, rng.randint(1, 3))),
-    (2, lambda rng: changes.declare_share(1, "/", f"$share/{_name(rng)}/a/#", group=2, arguments={})),
+    (1, lambda rng: mqtt_changes.join_mqtt(1, rng.randint(1, 3))),
+    (2, lambda rng: mqtt_changes.declare_share(1, "/", f"$share/{_name(rng)}/a/#", group=2, arguments={})),
     (1, lambda rng: changes.adopt_queue(rng.randint(1, 200) << 16, 1, b"")),
 )
 """As `COMMANDS`."""

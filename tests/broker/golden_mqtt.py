@@ -4,7 +4,8 @@ import random
 from collections.abc import Callable
 
 from node.broker.queues import commands
-from node.broker.queues.commands import Parts, QueueConfig, mqtt
+from node.broker.queues.commands import Parts, QueueConfig
+from node.broker.queues.mqtt import commands as mqtt
 from tests.broker.queues.driver import enqueue, packed
 
 VHOSTS = (1, 1, 1, 2)

@@ -8,6 +8,7 @@ from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.marks import MoveMarks
 from node.broker.version import Behaviour
 from node.control.queue_moves import coordinator
 from node.core import NodeCore
@@ -130,7 +131,7 @@ class MovingRun(Run):
                 raise Violation("two serving shards", f"{name} is in {sorted(holders)}")
             if self.groups[name] != gid:
                 self._follow(name, gid)
-        for uid, mark in machine.moves.by_uid.items():
+        for uid, mark in machine.state_of(MoveMarks).by_uid.items():
             self._on_step_of_move(sim, mark.stage.name.lower(), (gid, uid, *mark[:3]))
 
     def _follow(self, name: str, gid: int) -> None:

@@ -23,6 +23,7 @@ from cluster.replication.envelope import Envelope
 from node.control import recovery as broker
 from node.management import recovery
 from tests.amqp_client import Confirmed, Received
+from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.run import Report
@@ -307,7 +308,7 @@ class Story:
         for gid in range(cluster.roster.shard_count + 1):
             cores = [cluster.cores[node] for node in cluster.replicas(gid)]
             states = [
-                core.shards[gid].state_bytes() if gid else core.metadata.checksums(0, 1000) for core in cores
+                state_bytes(core.shards[gid]) if gid else core.metadata.checksums(0, 1000) for core in cores
             ]
             if any(state != states[0] for state in states):
                 raise Violation("replicas differ", f"group {gid}")

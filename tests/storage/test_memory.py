@@ -11,18 +11,20 @@ from cluster.replication.checkpoint import GroupState
 from cluster.types import HardState, SnapshotMeta
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt.retained import RetainedMessage
+from node.broker.queues.mqtt.state import MqttState
 from node.runtime.resource_alarms import reclaim_memory
+from tests.broker.queues.whole_state import state_bytes
 from tests.storage.conftest import FIRST, Harness, entries
 
 COUNT, SIZE_BYTES = 100, 65_000
 
 
 def retain(machine: QueueMachine, number: int) -> None:
-    machine.mqtt.retained.put(1, f"t/{number}", RetainedMessage(bytes(SIZE_BYTES), 0))
+    machine.state_of(MqttState).retained.put(1, f"t/{number}", RetainedMessage(bytes(SIZE_BYTES), 0))
 
 
 def leave_will(machine: QueueMachine, number: int) -> None:
-    machine.mqtt.sessions.create(1, f"c{number}", "guest", 1).will = bytes(SIZE_BYTES)
+    machine.state_of(MqttState).sessions.create(1, f"c{number}", "guest", 1).will = bytes(SIZE_BYTES)
 
 
 @pytest.mark.parametrize("add", [retain, leave_will])
@@ -45,7 +47,7 @@ def test_large_rows_are_freed_as_they_are_decoded(
         peak_bytes = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
-    assert restored.state_bytes() == machine.state_bytes()
+    assert state_bytes(restored) == state_bytes(machine)
     assert peak_bytes < 1.25 * COUNT * SIZE_BYTES
 
 

@@ -10,7 +10,7 @@ checks whatever depends on the state. Like RabbitMQ, the builders strip CR and L
 # ruff: noqa: PLR0917 - a command has as many arguments as the method of the protocol, in its order
 
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from enum import IntEnum
 from typing import Any
 
@@ -22,9 +22,7 @@ from node.broker.metadata.policies.definition import check_definition
 from node.broker.metadata.policies.parameter import write_value
 from node.broker.metadata.policies.policy import check_apply_to
 from node.broker.metadata.records import Scope, VhostMetadata
-from node.broker.metadata.subscriptions import IDENTIFIER_MAX, Subscription
 from node.broker.regex.compiler import compile_pattern
-from node.broker.topics.names import is_valid_filter
 from node.errors import PreconditionFailed
 
 Parts = tuple[bytes, ...]
@@ -131,14 +129,14 @@ def declare_exchange(
     """Reply: ExchangeDeclared, or 403, 406."""
     table = encode_table(arguments)
     flags = (durable, auto_delete, internal)
-    return _command(
+    return command(
         ChangeKind.DECLARE_EXCHANGE, request_id, vhost, strip_name(name), exchange_type, *flags, table
     )
 
 
 def delete_exchange(request_id: int, vhost: str, name: str, *, if_unused: bool) -> Parts:
     """Reply: None (also if there is no such exchange), or 403, 406 (the exchange is in use)."""
-    return _command(ChangeKind.DELETE_EXCHANGE, request_id, vhost, strip_name(name), if_unused)
+    return command(ChangeKind.DELETE_EXCHANGE, request_id, vhost, strip_name(name), if_unused)
 
 
 def bind_queue(
@@ -152,7 +150,7 @@ def bind_queue(
 ) -> Parts:
     """Reply: None, or 403, 404, 405 (the queue belongs to another session), 406 (x-match)."""
     names = (vhost, strip_name(queue), strip_name(exchange), routing_key)
-    return _command(ChangeKind.BIND_QUEUE, request_id, *names, encode_table(arguments), session)
+    return command(ChangeKind.BIND_QUEUE, request_id, *names, encode_table(arguments), session)
 
 
 def unbind_queue(
@@ -166,7 +164,7 @@ def unbind_queue(
 ) -> Parts:
     """Reply: None (also if there is no such binding), or 403, 405."""
     names = (vhost, strip_name(queue), strip_name(exchange), routing_key)
-    return _command(ChangeKind.UNBIND_QUEUE, request_id, *names, encode_table(arguments), session)
+    return command(ChangeKind.UNBIND_QUEUE, request_id, *names, encode_table(arguments), session)
 
 
 def bind_exchange(
@@ -174,7 +172,7 @@ def bind_exchange(
 ) -> Parts:
     """Reply: None, or 403, 404, 406 (x-match)."""
     names = (vhost, strip_name(destination), strip_name(source), routing_key)
-    return _command(ChangeKind.BIND_EXCHANGE, request_id, *names, encode_table(arguments))
+    return command(ChangeKind.BIND_EXCHANGE, request_id, *names, encode_table(arguments))
 
 
 def unbind_exchange(
@@ -182,7 +180,7 @@ def unbind_exchange(
 ) -> Parts:
     """Reply: None (also if there is no such binding), or 403."""
     names = (vhost, strip_name(destination), strip_name(source), routing_key)
-    return _command(ChangeKind.UNBIND_EXCHANGE, request_id, *names, encode_table(arguments))
+    return command(ChangeKind.UNBIND_EXCHANGE, request_id, *names, encode_table(arguments))
 
 
 def declare_queue(
@@ -208,17 +206,17 @@ def declare_queue(
     """
     flags = (durable, exclusive, auto_delete, server_named)
     fields = (vhost, strip_name(name), *flags, encode_table(arguments), group, session)
-    return _command(ChangeKind.DECLARE_QUEUE, request_id, *fields)
+    return command(ChangeKind.DECLARE_QUEUE, request_id, *fields)
 
 
 def delete_queue(request_id: int, uid: int) -> Parts:
     """Reply: None (also if there is no such queue). Delete the queue in its shard first, which checks if-unused."""
-    return _command(ChangeKind.DELETE_QUEUE, request_id, uid)
+    return command(ChangeKind.DELETE_QUEUE, request_id, uid)
 
 
 def close_session(request_id: int, session: int) -> Parts:
     """Delete the exclusive queues of a session of the submitting node. Reply: None."""
-    return _command(ChangeKind.CLOSE_SESSION, request_id, session)
+    return command(ChangeKind.CLOSE_SESSION, request_id, session)
 
 
 def change_queue(request_id: int, vhost: str, name: str, arguments: Arguments) -> Parts:
@@ -227,17 +225,17 @@ def change_queue(request_id: int, vhost: str, name: str, arguments: Arguments) -
     The caller must also submit `commands.change_queue` to the queue's group. An argument of None returns to its
     declared value.
     """
-    return _command(ChangeKind.CHANGE_QUEUE, request_id, vhost, strip_name(name), encode_table(arguments))
+    return command(ChangeKind.CHANGE_QUEUE, request_id, vhost, strip_name(name), encode_table(arguments))
 
 
 def add_vhost(request_id: int, name: str) -> Parts:
     """Reply: None (also if the vhost exists already), or 406 for a bad name."""
-    return _command(ChangeKind.ADD_VHOST, request_id, name)
+    return command(ChangeKind.ADD_VHOST, request_id, name)
 
 
 def delete_vhost(request_id: int, name: str) -> Parts:
     """Delete a vhost with its exchanges, queues and permissions. Reply: None, or 404."""
-    return _command(ChangeKind.DELETE_VHOST, request_id, name)
+    return command(ChangeKind.DELETE_VHOST, request_id, name)
 
 
 def add_user(
@@ -247,24 +245,24 @@ def add_user(
 
     With an empty hash, the user cannot log in. A tag that is given twice is kept once.
     """
-    return _command(ChangeKind.ADD_USER, request_id, name, salt, password_hash, ",".join(dict.fromkeys(tags)))
+    return command(ChangeKind.ADD_USER, request_id, name, salt, password_hash, ",".join(dict.fromkeys(tags)))
 
 
 def delete_user(request_id: int, name: str) -> Parts:
     """Delete a user with all permissions. Reply: None, or 404."""
-    return _command(ChangeKind.DELETE_USER, request_id, name)
+    return command(ChangeKind.DELETE_USER, request_id, name)
 
 
 def set_permissions(request_id: int, user: str, vhost: str, configure: str, write: str, read: str) -> Parts:
     """Reply: None, or 404. Raises 406 at once for a pattern that is invalid, too long or too complex."""
     for pattern in (configure, write, read):
         check_pattern(pattern)
-    return _command(ChangeKind.SET_PERMISSIONS, request_id, user, vhost, configure, write, read)
+    return command(ChangeKind.SET_PERMISSIONS, request_id, user, vhost, configure, write, read)
 
 
 def clear_permissions(request_id: int, user: str, vhost: str) -> Parts:
     """Reply: None (also if the user has no permissions there), or 404."""
-    return _command(ChangeKind.CLEAR_PERMISSIONS, request_id, user, vhost)
+    return command(ChangeKind.CLEAR_PERMISSIONS, request_id, user, vhost)
 
 
 def set_topic_permission(
@@ -276,12 +274,12 @@ def set_topic_permission(
     """
     for pattern in (write, read):
         check_pattern(expand_variables(pattern, user, vhost))
-    return _command(ChangeKind.SET_TOPIC_PERMISSION, request_id, user, vhost, exchange, write, read)
+    return command(ChangeKind.SET_TOPIC_PERMISSION, request_id, user, vhost, exchange, write, read)
 
 
 def clear_topic_permissions(request_id: int, user: str, vhost: str, exchange: str = "") -> Parts:
     """Clear them at one exchange, or (empty) at all exchanges of the vhost. Reply: None, or 404."""
-    return _command(ChangeKind.CLEAR_TOPIC_PERMISSIONS, request_id, user, vhost, exchange)
+    return command(ChangeKind.CLEAR_TOPIC_PERMISSIONS, request_id, user, vhost, exchange)
 
 
 def set_limits(request_id: int, scope: Scope, name: str, limits: Mapping[str, int | None]) -> Parts:
@@ -290,12 +288,12 @@ def set_limits(request_id: int, scope: Scope, name: str, limits: Mapping[str, in
     Raises 406 here for a limit that does not exist, or whose value is not an integer.
     """
     check_limits(scope, limits)
-    return _command(ChangeKind.SET_LIMITS, request_id, scope is Scope.USER, name, encode_table(limits))
+    return command(ChangeKind.SET_LIMITS, request_id, scope is Scope.USER, name, encode_table(limits))
 
 
 def set_vhost_metadata(request_id: int, name: str, metadata: VhostMetadata) -> Parts:
     """Set the description and tags of a vhost. Reply: None, or 404."""
-    return _command(
+    return command(
         ChangeKind.SET_VHOST_METADATA, request_id, name, metadata.description, ",".join(metadata.tags)
     )
 
@@ -305,7 +303,7 @@ def count_connection(request_id: int, session: int, user: str, vhost: str, *, is
 
     One that `is_open` was opened before the limit was set, so it is counted even above it.
     """
-    return _command(ChangeKind.COUNT_CONNECTION, request_id, session, user, vhost, is_open)
+    return command(ChangeKind.COUNT_CONNECTION, request_id, session, user, vhost, is_open)
 
 
 def set_policy(
@@ -330,12 +328,12 @@ def set_policy(
     automaton = compile_pattern(pattern)
     names = (is_operator, vhost, name)
     values = (pattern, automaton, apply_to, priority + PRIORITY_BIAS, encode_table(definition))
-    return _command(ChangeKind.SET_POLICY, request_id, *names, *values)
+    return command(ChangeKind.SET_POLICY, request_id, *names, *values)
 
 
 def clear_policy(request_id: int, vhost: str, name: str, *, is_operator: bool = False) -> Parts:
     """Delete a policy. Reply: PolicyChanged, or 404."""
-    return _command(ChangeKind.CLEAR_POLICY, request_id, is_operator, vhost, name)
+    return command(ChangeKind.CLEAR_POLICY, request_id, is_operator, vhost, name)
 
 
 def set_parameter(request_id: int, vhost: str, component: str, name: str, value: Any) -> Parts:
@@ -343,102 +341,40 @@ def set_parameter(request_id: int, vhost: str, component: str, name: str, value:
 
     The vhost and the component of a global parameter are ''.
     """
-    return _command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, write_value(value))
+    return command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, write_value(value))
 
 
 def clear_parameter(request_id: int, vhost: str, component: str, name: str) -> Parts:
     """Reply: None, or 404."""
-    return _command(ChangeKind.CLEAR_PARAMETER, request_id, vhost, component, name)
+    return command(ChangeKind.CLEAR_PARAMETER, request_id, vhost, component, name)
 
 
 def skip_uids() -> Parts:
     """Leave a gap for the uids that lost entries may have given out (state/uid_gaps.py). No reply."""
-    return _command(ChangeKind.SKIP_UIDS, 0)
+    return command(ChangeKind.SKIP_UIDS, 0)
 
 
 def adopt_queue(uid: int, group: int, arguments: bytes) -> Parts:
     """Enter a queue that a shard has, if its uid is in a gap. No reply."""
-    return _command(ChangeKind.ADOPT_QUEUE, 0, uid, group, arguments)
+    return command(ChangeKind.ADOPT_QUEUE, 0, uid, group, arguments)
 
 
 def begin_move(request_id: int, uid: int, *, source: int, target: int) -> Parts:
     """Begin a queue move (`Behaviour.RELEASE_0_4`). Reply: False if the queues of another shard are moving."""
-    return _command(ChangeKind.BEGIN_MOVE, request_id, uid, source, target)
+    return command(ChangeKind.BEGIN_MOVE, request_id, uid, source, target)
 
 
 def switch_move(request_id: int, uid: int, move: int, *, source: int, target: int) -> Parts:
     """Let the record of a queue name the target, which has imported it. Reply: whether this command has done it."""
-    return _command(ChangeKind.SWITCH_MOVE, request_id, uid, move, source, target)
+    return command(ChangeKind.SWITCH_MOVE, request_id, uid, move, source, target)
 
 
 def end_move(request_id: int, uid: int, move: int) -> Parts:
     """The shard that the record names serves the queue again. Reply: whether this command has ended the move."""
-    return _command(ChangeKind.END_MOVE, request_id, uid, move)
+    return command(ChangeKind.END_MOVE, request_id, uid, move)
 
 
-def join_mqtt(request_id: int, shard_count: int) -> Parts:
-    """The submitting node serves MQTT until its epoch ends (`Behaviour.RELEASE_0_4`). Reply: the uid of its join.
-
-    The cluster's first join fixes the shard count. A node that has joined already gets the same uid again.
-    """
-    return _command(ChangeKind.JOIN_MQTT, request_id, shard_count)
-
-
-def subscribe(
-    request_id: int,
-    vhost: str,
-    client_id: str,
-    session: int,
-    *,
-    generation: int,
-    group: int,
-    arguments: Arguments,
-    added: Mapping[str, Subscription],
-    removed: Sequence[str],
-) -> Parts:
-    """Change the filters of a kept session. Reply: its QueueRecord, or 404, 405 (it has a newer connection), 406.
-
-    The session's first command declares its queue, in place of any other of that name. Raises 406 here for an invalid
-    filter to add.
-    """
-    for topic_filter, subscription in added.items():
-        _check_filter(topic_filter)
-        assert subscription.qos in (0, 1, 2)
-        assert 0 <= subscription.identifier <= IDENTIFIER_MAX
-    options = b"".join([_SIZE.pack(subscription.pack()) for subscription in added.values()])
-    filters = ("\0".join(added), options, "\0".join(filter(is_valid_filter, removed)))
-    queue = (group, encode_table(arguments))
-    return _command(ChangeKind.SUBSCRIBE, request_id, vhost, client_id, session, generation, *queue, *filters)
-
-
-def declare_share(
-    request_id: int, vhost: str, share_filter: str, *, group: int, arguments: Arguments
-) -> Parts:
-    """Give a shared subscription its queue, unless it has one. Reply: the QueueRecord, or 404, 405, 406."""
-    _check_filter(share_filter)
-    return _command(ChangeKind.DECLARE_SHARE, request_id, vhost, share_filter, group, encode_table(arguments))
-
-
-def _check_filter(topic_filter: str) -> None:
-    if not is_valid_filter(topic_filter):
-        raise PreconditionFailed(f"invalid topic filter {topic_filter!r}")
-
-
-def decode_filters(text: str) -> list[str]:
-    """No filter is empty or holds U+0000, so that character separates them."""
-    return [topic_filter for topic_filter in text.split("\0") if topic_filter]
-
-
-def decode_subscriptions(text: str, options: bytes) -> dict[str, Subscription]:
-    filters = decode_filters(text)
-    if len(options) != len(filters) * _SIZE.size:
-        raise PreconditionFailed("each topic filter needs its options")
-    return dict(
-        zip(filters, [Subscription.unpack(bits) for (bits,) in _SIZE.iter_unpack(options)], strict=True)
-    )
-
-
-def _command(kind: ChangeKind, *values: Any) -> Parts:
+def command(kind: ChangeKind, *values: Any) -> Parts:
     body = pack_fields(FIELDS[kind], values)
     return (_HEAD.pack(kind, len(body)) + body,)
 

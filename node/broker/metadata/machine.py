@@ -15,14 +15,14 @@ from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
 from node.broker.metadata.effects import QueueEnd, RowsChanged, UserChanged, VhostDeleted
+from node.broker.metadata.mqtt.handlers import MqttCommands
+from node.broker.metadata.mqtt.state import Mqtt
 from node.broker.metadata.records import Owner, Scope
 from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowKind, decode_rows
 from node.broker.metadata.state.accounts import Accounts
-from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.moves import Moves
-from node.broker.metadata.state.mqtt import Mqtt
-from node.broker.metadata.state.mqtt_commands import MqttCommands
 from node.broker.metadata.state.parameters import Parameters
 from node.broker.metadata.state.policies import Policies
 from node.broker.metadata.state.topology import Topology
@@ -75,13 +75,23 @@ class MetadataMachine:
         self.parameters = Parameters(context)
         self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
         self.mqtt = Mqtt(context, self.topology)
-        self.moves = Moves(context, self.topology, self.mqtt)
+        self.moves = Moves(context, self.topology, is_bound=self.mqtt.is_session_queue)
+        self._parts: tuple[MetadataPart, ...] = (
+            self.vhosts,
+            self.topology,
+            self.accounts,
+            self.limits,
+            self.policies,
+            self.parameters,
+            self.uid_gaps,
+            self.moves,
+            self.mqtt,
+        )
         self._handlers = self._make_handlers()
         self._create_defaults()
 
     def _make_handlers(self) -> dict[int, Callable[..., Any]]:
         topology = TopologyCommands(self._context, self.topology, self.limits)
-        mqtt = MqttCommands(self._context, self.topology, self.limits, self.mqtt)
         return {
             ChangeKind.DECLARE_EXCHANGE: topology.apply_declare_exchange,
             ChangeKind.DELETE_EXCHANGE: topology.apply_delete_exchange,
@@ -113,9 +123,7 @@ class MetadataMachine:
             ChangeKind.CLEAR_POLICY: self.policies.apply_clear,
             ChangeKind.SET_PARAMETER: self.parameters.apply_set,
             ChangeKind.CLEAR_PARAMETER: self.parameters.apply_clear,
-            ChangeKind.JOIN_MQTT: mqtt.apply_join,
-            ChangeKind.SUBSCRIBE: mqtt.apply_subscribe,
-            ChangeKind.DECLARE_SHARE: mqtt.apply_declare_share,
+            **MqttCommands(self._context, self.topology, self.limits, self.mqtt).handlers,
         }
 
     @property
@@ -161,9 +169,8 @@ class MetadataMachine:
         """End all sessions of `meta.origin`."""
         if self.topology.has_event_bindings:
             self._context.rows.change_log = []
-        self.topology.drop_exclusive_queues(meta.origin)
-        self.limits.drop_connections_of(meta.origin)
-        self.mqtt.drop_node(meta.origin)
+        for part in self._parts:
+            part.drop_node(meta.origin)
         self._emit_row_changes(meta, 0, is_everywhere=True)
         return self._take_effects()
 
@@ -190,21 +197,10 @@ class MetadataMachine:
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
         """Replace the state by what the rows describe. No rows stand for the state of a new cluster."""
         decoded, context = decode_rows(rows), self._context
-        parts = (
-            self.vhosts,
-            self.topology,
-            self.accounts,
-            self.limits,
-            self.policies,
-            self.parameters,
-            self.uid_gaps,
-            self.moves,
-            self.mqtt,
-        )
         context.clear()
-        for part in parts:
+        for part in self._parts:
             part.clear()
-        restorers = {kind: part.restore_row for part in parts for kind in part.ROW_KINDS}
+        restorers = {kind: part.restore_row for part in self._parts for kind in part.ROW_KINDS}
         for kind, uid, fields in decoded:
             if kind is RowKind.HEADER:
                 self._restore_header(HeaderRow(*fields))

@@ -179,27 +179,20 @@ def _policy(policy: Policy) -> tuple[Any, ...]:
 
 
 _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
-    RowKind.HEADER: tuple,
     RowKind.VHOST: lambda name: (name,),
     RowKind.USER: _user,
     RowKind.PERMISSION: _permission,
     RowKind.EXCHANGE: _exchange,
     RowKind.QUEUE: _queue,
     RowKind.BINDING: _binding,
-    RowKind.ONLINE: tuple,
     RowKind.TOPIC_PERMISSION: lambda row: (row.user, row.vhost, row.exchange, *row.permission),
     RowKind.LIMITS: lambda row: (row.scope is Scope.USER, row.name, encode_table(row.limits)),
     RowKind.VHOST_METADATA: lambda row: (row.vhost, row.metadata.description, ",".join(row.metadata.tags)),
     RowKind.CONNECTION: lambda row: (*row.owner, row.user, row.vhost),
-    RowKind.UID_GAP: tuple,
-    RowKind.MOVE: tuple,
     RowKind.POLICY: _policy,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
-    RowKind.MQTT_SHARDS: tuple,
-    RowKind.MQTT_NODE: tuple,
-    RowKind.MQTT_QUEUE: tuple,
-    RowKind.SUBSCRIPTION: tuple,
 }
+"""Any other entity is the tuple of its fields."""
 
 
 class MetadataRows:
@@ -275,7 +268,7 @@ def _key(key: int) -> bytes:
 
 def _encode(key: int, entity: Any) -> bytes:
     kind = key >> 64
-    return pack_fields(FIELDS[kind], _VALUES[kind](entity))
+    return pack_fields(FIELDS[kind], _VALUES[kind](entity) if kind in _VALUES else entity)
 
 
 def decode_rows(rows: Iterable[tuple[bytes, bytes]]) -> list[tuple[RowKind, int, list[Any]]]:

@@ -4,7 +4,8 @@ From the outside in:
 
 commands/        what sessions submit, as bytes
 machine.py       `QueueMachine`: applies entries and answers queries; transient.py is its variant without a log
-handlers/        what each command does
+parts.py         the parts that the machine loops over (part.py): queue_part.py, and a folder for each other one
+handlers/        what each command of a queue does
 engine.py        what follows from every change, and from time; it uses assignment, basic_get and read_ahead
 checkpoint/      the state as rows
 state/           the data structures

@@ -12,16 +12,14 @@ from node.broker.queues import basic_get, read_ahead
 from node.broker.queues.assignment import assign
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.effect_buffer import EffectBuffer
-from node.broker.queues.mqtt.inbox import Inbox
-from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
-from node.broker.queues.state.moves import MoveMarks
+from node.broker.queues.state.inbox import Inbox
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import live_counts
 from node.broker.queues.state.runs import COUNT
-from node.broker.queues.state.timers import TimerHeap
+from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
@@ -37,6 +35,11 @@ class Engine:
 
     Attributes:
         expired: uids of queues that ended by themselves, and are still in the metadata.
+        departed: uids of queues that have moved to another shard.
+        timers: by uid. Between entries, a queue whose `next_due()` is not 0 has `0 < due_ts <= next_due()`. In a busy
+            queue the next deadline moves later all the time, and the queue keeps its old timer, which then fires early.
+            So replicas may differ in their timers, and a timer alone must change nothing.
+        retimed: the timed queues that this entry has changed.
         inbox: only a transient group has one.
         unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
         with_dead_letters: queues whose outbox is not empty.
@@ -49,17 +52,26 @@ class Engine:
         overflowed: the messages that length limits have pushed out since `QueueMachine.take_overflowed`.
     """
 
-    def __init__(self, effects: EffectBuffer, queues: dict[int, Queue], expired: Iterable[int]) -> None:
+    def __init__(self, effects: EffectBuffer, inbox: Inbox | None) -> None:
         self.effects = effects
+        self.inbox = inbox
+        self.departed: set[int] = set()
+        self.dirty = DirtyQueues()
+        self.settled: dict[int, int] = {}
+        self.version = 0
+        self._now = 0
+        self._slices_left = 0
+        self.load({}, ())
+
+    def load(self, queues: dict[int, Queue], expired: Iterable[int]) -> None:
+        """Replace the queues, and build their indexes."""
         self.queues = queues
         self.expired = dict.fromkeys(expired)
-        self.moves = MoveMarks()
-        self.mqtt = MqttState()
-        self.inbox: Inbox | None = None
-        self.consumers = ConsumerRegistry(effects.local_node, queues.values())
-        self.timers = TimerHeap(queues)
+        self.consumers = ConsumerRegistry(self.effects.local_node, queues.values())
+        self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
+        self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
+        self.rearm()
         self.refcounts = live_counts(queues.values())
-        self.dirty = DirtyQueues()
         self.unfinished = {
             uid: None for uid, queue in queues.items() if queue.ready_count and queue.consumers.with_credit
         }
@@ -73,11 +85,7 @@ class Engine:
                 self.targets.setdefault(uid, {})[queue.uid] = None
         self.starved: dict[int, None] = {}
         self.unsaved_runs = 0
-        self.settled: dict[int, int] = {}
         self.enqueued = self.overflowed = 0
-        self.version = 0
-        self._now = 0
-        self._slices_left = 0
 
     def begin(self, now: int, version: int) -> None:
         """Start an entry: resume unfinished assignments, and fire the timers that are due."""
@@ -89,12 +97,8 @@ class Engine:
         if self.unfinished:
             for uid in sorted(self.unfinished):
                 self.follow_up(self.queues[uid])
-        if self.timers.heap and self.timers.heap[0][0] <= now:
-            due = list(self.timers.pop_due(now))
-            if version >= Behaviour.RELEASE_0_4:  # the order of the timers differs between replicas
-                due.sort(key=lambda queue: queue.uid)
-            for queue in due:
-                self._on_timer(queue)
+        if self.timers.next_ts <= now:
+            self._fire_timers()
         # That may have used up the budget. The new commands get their own.
         self._slices_left = ASSIGN_SLICES_MAX
 
@@ -103,7 +107,7 @@ class Engine:
         now, uid, consumers = self._now, queue.uid, queue.consumers
         if queue.is_timed:
             queue.expire(now, is_served=False)
-            self.timers.changed[uid] = None
+            self.retimed[uid] = None
         if consumers.pending_gets:
             self._answer_gets(queue)
         if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
@@ -172,6 +176,27 @@ class Engine:
 
     # --- timers ---
 
+    def rearm(self) -> None:
+        """Restore the invariant of `timers` for the queues in `retimed`."""
+        for uid in self.retimed:
+            queue = self.queues.get(uid)
+            if queue is not None and (due := queue.next_due()) and not 0 < queue.due_ts <= due:
+                queue.due_ts = due
+                self.timers.add(due, uid)
+                self.timers.trim(len(self.queues))
+        self.retimed = {}
+
+    def _fire_timers(self) -> None:
+        due = []
+        while (uid := self.timers.pop_due(self._now)) is not None:
+            self.queues[uid].due_ts = 0
+            self.retimed[uid] = None
+            due.append(uid)
+        if self.version >= Behaviour.RELEASE_0_4:  # the order of the timers differs between replicas
+            due.sort()
+        for uid in due:
+            self._on_timer(self.queues[uid])
+
     def _on_timer(self, queue: Queue) -> None:
         now = self._now
         self.dirty.touch(queue.uid)
@@ -188,9 +213,7 @@ class Engine:
         for consumer in sorted(overdue, key=lambda each: each.key):
             self.time_out(consumer, queue)
         if not (overdue and self.auto_delete(queue)):
-            self.follow_up(
-                queue, allow_read_ahead=False
-            )  # a timer alone must change nothing: see `TimerHeap`
+            self.follow_up(queue, allow_read_ahead=False)  # a timer alone must change nothing: see `timers`
 
     def _release_budget(self, queue: Queue) -> int:
         """Return how many delayed runs of a queue this `apply` may make ready."""
@@ -240,6 +263,6 @@ class Engine:
             if not self.targets[uid]:
                 del self.targets[uid]
         del self.queues[queue.uid]
-        for index in (self.unfinished, self.with_dead_letters, self.timers.changed, self.backfill_pending):
+        for index in (self.unfinished, self.with_dead_letters, self.retimed, self.backfill_pending):
             index.pop(queue.uid, None)
         self.dirty.drop(queue)

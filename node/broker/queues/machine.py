@@ -1,4 +1,4 @@
-"""The queue machine: all queues of one group, as a pure function of the group's log.
+"""The queue machine: the parts of one group (parts.py), as a pure function of the group's log.
 
 A message passes here twice. The command `enqueue` puts its run into queues. If a consumer has credit, the machine
 assigns the run at once, and that consumer's node gets the delivery as an effect. Later, `settle` removes the message.
@@ -9,12 +9,12 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 `apply` never raises on what a client can cause: it replies with a `Rejection`, or ignores the command.
 """
 
-from collections.abc import Callable, Container, Iterable, Iterator, KeysView, Mapping
-from typing import NamedTuple
+from collections.abc import Container, Iterable, Iterator, KeysView, Mapping
+from functools import partial
+from typing import NamedTuple, TypeVar
 
 from cluster.replication.state_machine import Meta, Relayed, Row
 from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
-from node.broker.queues import checksums
 from node.broker.queues.browse import (
     BrowsedRun,
     ConsumerInfo,
@@ -24,76 +24,26 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.checkpoint import machine_rows, moves, overflows
 from node.broker.queues.commands import CommandKind, MalformedCommand, framing
 from node.broker.queues.commands.publishing import are_valid
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers import (
-    acks,
-    admin,
-    consuming,
-    gets,
-    internal,
-    moving,
-    publishing,
-    reconfigure,
-)
+from node.broker.queues.handlers import admin, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
-from node.broker.queues.mqtt import checksums as mqtt_checksums
-from node.broker.queues.mqtt import handlers as mqtt_handlers
-from node.broker.queues.mqtt import lifecycle
-from node.broker.queues.mqtt import rows as mqtt_rows
+from node.broker.queues.part import Handler, ShardPart, StoredRows
+from node.broker.queues.parts import PARTS
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
-from node.broker.queues.state.moves import MoveMarks
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
-from node.broker.version import NEWEST, Behaviour
+from node.broker.version import NEWEST
 
 UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
 
-Handler = Callable[[Engine, Meta, bytes, int, int], None]
-"""Applies a command. The last arguments are the entry's data, and the start and end of the command's body in it."""
+_RECORD_FINDERS = {kind: finder for part in PARTS for kind, finder in part.RECORD_FINDERS.items()}
 
-HANDLERS: Mapping[int, Handler] = {
-    CommandKind.ENQUEUE: publishing.enqueue,
-    CommandKind.ENQUEUE_WITH: publishing.enqueue_with,
-    CommandKind.ATTACH: consuming.attach,
-    CommandKind.VOUCH: consuming.vouch,
-    CommandKind.DETACH: consuming.detach,
-    CommandKind.RESIZE: consuming.resize,
-    CommandKind.SET_READ_AHEAD: consuming.set_read_ahead,
-    CommandKind.CLOSE_SESSION: consuming.close_session,
-    CommandKind.SETTLE: acks.settle,
-    CommandKind.REQUEUE: acks.requeue,
-    CommandKind.DISCARD: acks.discard,
-    CommandKind.GET: gets.get_one,
-    CommandKind.GET_SOME: gets.get_some,
-    CommandKind.CREATE_QUEUE: admin.create_queue,
-    CommandKind.CHANGE_QUEUE: admin.change_queue,
-    CommandKind.BACKFILL: admin.backfill,
-    CommandKind.DELETE_QUEUE: admin.delete_queue,
-    CommandKind.PURGE: admin.purge,
-    CommandKind.PAUSE: admin.pause,
-    CommandKind.MESSAGE_OP: admin.message_op,
-    CommandKind.TICK: internal.tick,
-    CommandKind.SYNC_POINT: internal.sync_point,
-    CommandKind.DEAD_LETTERS_DONE: internal.dead_letters_done,
-    CommandKind.DROP_SOURCE: internal.drop_source,
-    CommandKind.DROP_ALL_SOURCES: internal.drop_all_sources,
-    CommandKind.PROBE: admin.probe,
-    CommandKind.ANSWER: internal.tick,  # only transient groups act on it
-    CommandKind.STOP_PUBLISHING: moving.handler(moving.stop_publishing),
-    CommandKind.SEAL_QUEUE: moving.handler(moving.seal),
-    CommandKind.KEEP_QUEUE: moving.handler(moving.keep),
-    CommandKind.IMPORT_QUEUE: moving.handler(moving.import_queue),
-    CommandKind.CLAIM_CONSUMERS: moving.handler(moving.claim),
-    CommandKind.DROP_UNCLAIMED: moving.handler(moving.drop_unclaimed),
-    CommandKind.TRIM_MARK: moving.handler(moving.trim),
-    **mqtt_handlers.HANDLERS,
-}
+S = TypeVar("S")
 
 
 class LeaderTasks(NamedTuple):
@@ -102,7 +52,7 @@ class LeaderTasks(NamedTuple):
     Args:
         expired: queues that ended by auto-delete or x-expires. They are empty and reject every command. The leader
             deletes each from the metadata, and then sends `delete_queue`.
-        unfinished: `ASSIGN_SLICES_MAX` has stopped an assignment, or MQTT timers are overdue. The leader proposes
+        unfinished: `ASSIGN_SLICES_MAX` has stopped an assignment, or timers are overdue. The leader proposes
             `commands.tick()` to resume. Any other command does so too.
         with_dead_letters: queues whose dead letters the leader must forward.
     """
@@ -116,9 +66,7 @@ class QueueMachine:
     """Implements `StateMachine`, and answers queries. Only the effects depend on `local_node`.
 
     Attributes:
-        has_leader_tasks: whether `leader_tasks` has any, or wills are due. It is stored, because each turn reads it for
-            all groups.
-        mqtt: the MQTT state, for queries. `restore` replaces it.
+        has_leader_tasks: whether `leader_tasks` or a part has any. It is stored, because each turn reads it.
         backfill_pending: see `Engine`.
         has_throttled_publishers: publishers of this node are under back-pressure from queues here. Not replicated.
     """
@@ -126,20 +74,24 @@ class QueueMachine:
     version: int = NEWEST
 
     def __init__(self, local_node: int) -> None:
-        self._handlers = HANDLERS
+        self._engine = self._new_engine(local_node)
+        self._parts = [part(self._engine) for part in PARTS]
+        self._handlers: dict[int, tuple[int, Handler]] = {
+            kind: (part.SINCE, handler) for part in self._parts for kind, handler in part.handlers().items()
+        }
+        self._handlers[CommandKind.DROP_ALL_SOURCES] = (0, partial(_drop_all_sources, self._parts))
         self.has_throttled_publishers = False
-        self._saved_overflows: set[int] = set()
-        self._use(Engine(EffectBuffer(local_node), {}, ()))
+        self._on_loaded()
 
-    def _use(self, engine: Engine) -> None:
-        self._engine = engine
-        self._queues = engine.queues
-        self.mqtt = engine.mqtt
-        self.backfill_pending = engine.backfill_pending
-        self.has_leader_tasks = bool(
-            engine.expired or engine.unfinished or engine.with_dead_letters or engine.mqtt.has_leader_tasks
-        )
+    def _new_engine(self, local_node: int) -> Engine:
+        return Engine(EffectBuffer(local_node), inbox=None)
+
+    def _on_loaded(self) -> None:
+        self._queues = self._engine.queues
+        self._states = {type(part.state): part.state for part in self._parts}
+        self.backfill_pending = self._engine.backfill_pending
         self.is_save_due = False
+        self._end()
 
     @property
     def relayed(self) -> Container[int]:
@@ -156,7 +108,7 @@ class QueueMachine:
 
     def understands(self, data: bytes, offset: int) -> bool:
         """Whether `data[offset:]` may be appended to a log; see `are_valid`."""
-        return are_valid(data, offset)
+        return are_valid(data, offset, _RECORD_FINDERS)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.
@@ -166,36 +118,36 @@ class QueueMachine:
         """
         batch, engine = framing.frames(data, offset), self._engine
         engine.begin(meta.ts, self.version)
-        if engine.mqtt.due_ts <= meta.ts:
-            lifecycle.fire_timers(engine, meta.ts)
+        for part in self._parts:
+            if part.due_ts <= meta.ts:
+                part.fire_timers(meta.ts)
         for kind, _, body, end in batch:
+            since, handler = self._handlers[kind]
             try:
-                self._handlers[kind](engine, meta, data, body, end)
+                if since <= self.version:
+                    handler(meta, data, body, end)
             except MalformedCommand:  # decoding comes first, so nothing has changed
                 continue
         return self._end()
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:
         """End all sessions of the node `meta.origin`, because its process has ended."""
-        engine = self._engine
-        engine.begin(meta.ts, self.version)
-        lifecycle.origin_gone(engine, meta.origin, meta.ts)
-        sessions = sorted(key for key in engine.consumers.by_session if key[0] == meta.origin)
-        consuming.end_sessions(engine, sessions, meta.ts, failed=False)
-        engine.effects.unreported_overflows.discard(meta.origin)
+        self._engine.begin(meta.ts, self.version)
+        for part in reversed(self._parts):
+            part.origin_gone(meta.origin, meta.ts)
         return self._end()
 
     def _end(self) -> list[QueueEffect]:
         engine = self._engine
         if engine.starved:
             engine.recall_read_ahead()
-        if engine.timers.changed:
-            engine.timers.rearm()
+        if engine.retimed:
+            engine.rearm()
         if engine.unsaved_runs >= UNSAVED_RUNS_MAX:
             self.is_save_due = True
-        self.has_leader_tasks = bool(
-            engine.expired or engine.unfinished or engine.with_dead_letters or engine.mqtt.has_leader_tasks
-        )
+        self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
+        for part in self._parts:
+            self.has_leader_tasks |= part.has_leader_tasks
         effects, engine.effects.items = engine.effects.items, []
         if engine.effects.others:
             effects.append(Relayed(engine.effects.others))  # type: ignore[arg-type]  # the group takes it out
@@ -203,13 +155,11 @@ class QueueMachine:
         return effects
 
     def serves(self) -> bool:
-        """Whether this node has a consumer, a basic.get, a throttled publisher or an MQTT session here."""
-        engine = self._engine
-        return (
-            engine.consumers.local_session_count > 0
-            or self.has_throttled_publishers
-            or engine.effects.local_node in engine.mqtt.sessions.by_node
-        )
+        """Whether this node has a consumer, a basic.get or a throttled publisher here, or state in a part."""
+        is_serving = self._engine.consumers.local_session_count > 0 or self.has_throttled_publishers
+        for part in self._parts:
+            is_serving |= part.is_serving
+        return is_serving
 
     # --- checkpoints and compaction ---
 
@@ -218,21 +168,10 @@ class QueueMachine:
         engine = self._engine
         engine.unsaved_runs, self.is_save_due = 0, False
         engine.refcounts.pack()
-        in_blocks = self.version >= Behaviour.RELEASE_0_4
-        rows: list[Row]
-        if full:
-            rows, self._saved_overflows = (
-                [*engine.dirty.all_rows(engine.queues, engine.expired, in_blocks=in_blocks)],
-                set(),
-            )
-        else:
-            rows = engine.dirty.changed_rows(engine.queues, engine.expired, in_blocks=in_blocks)
-        if self.version >= Behaviour.RELEASE_0_4:
-            rows += overflows.changed_rows(self._saved_overflows, engine.effects.unreported_overflows)
-            self._saved_overflows = set(engine.effects.unreported_overflows)
-            rows += moves.take_rows(engine.moves, full=full)
-        if self.version >= Behaviour.RELEASE_0_4:
-            rows += mqtt_rows.take_rows(engine.mqtt, full=full)
+        rows: list[Row] = []
+        for part in self._parts:
+            if self.version >= part.SINCE:
+                rows += part.take_rows(self.version, full=full)
         return rows
 
     def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
@@ -241,30 +180,25 @@ class QueueMachine:
         Raises:
             ValueError: a row is of another version, or not of a queue machine.
         """
-        stored, mqtt = mqtt_rows.split(rows)  # first: a list of all rows would keep the large ones in memory
-        (stored, saved_overflows), old = overflows.split(stored), self._engine
-        stored, marks = moves.split(stored)
-        engine = Engine(
-            old.effects, *machine_rows.restore(stored, in_blocks=self.version >= Behaviour.RELEASE_0_4)
-        )
-        engine.dirty = machine_rows.DirtyQueues(is_started=bool(stored))
-        engine.settled, engine.moves = old.settled, marks
-        engine.mqtt, engine.inbox = mqtt, old.inbox
-        self._saved_overflows, engine.effects.unreported_overflows = saved_overflows, set(saved_overflows)
-        self._use(engine)
-
-    def state_bytes(self) -> bytes:
-        """Return the whole state as bytes. They are equal on all replicas that applied the same log."""
-        rows = moves.all_rows(self._engine.moves) + mqtt_rows.all_rows(self.mqtt)
-        others = b"".join([key + value for key, value in rows])
-        return machine_rows.state_bytes(self._queues, self._engine.expired) + others
+        stored: list[StoredRows] = [[] for _ in PARTS]
+        by_prefix = {byte: own for part, own in zip(PARTS, stored, strict=True) for byte in part.KEY_PREFIXES}
+        for row in rows:
+            if not row[0] or row[0][0] not in by_prefix:
+                raise ValueError(f"row {row[0]!r} is not of a queue machine")
+            by_prefix[row[0][0]].append(row)
+        for part, own in zip(self._parts, stored, strict=True):
+            part.restore(self.version, own)
+            own.clear()
+        self._on_loaded()
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        of_queues, following = checksums.checksums(self._queues, self._engine.expired, start, size)
-        if following:
-            return of_queues, following
-        of_mqtt, following = mqtt_checksums.checksums(self.mqtt, start, size - len(of_queues))
-        return of_queues | of_mqtt, following
+        by_entity: dict[int, int] = {}
+        for part in self._parts:
+            own, following = part.checksums(start, size - len(by_entity))
+            by_entity |= own
+            if following:
+                return by_entity, following
+        return by_entity, 0
 
     def live(self) -> Mapping[int, int]:
         """Return log index -> number of live messages. A message in two queues counts twice. Do not change it."""
@@ -282,6 +216,10 @@ class QueueMachine:
         return dead
 
     # --- queries ---
+
+    def state_of(self, kind: type[S]) -> S:
+        """The state of a part. Do not change it, or keep it: `restore` may replace it."""
+        return self._states[kind]  # type: ignore[return-value]  # the keys are the types of the values
 
     def has_queue(self, uid: int) -> bool:
         """Whether the queue is here and not expired."""
@@ -379,16 +317,19 @@ class QueueMachine:
 
     def leader_tasks(self) -> LeaderTasks:
         engine = self._engine
-        is_unfinished = bool(engine.unfinished) or engine.mqtt.is_unfinished
+        is_unfinished = bool(engine.unfinished)
+        for part in self._parts:
+            is_unfinished |= part.is_unfinished
         return LeaderTasks(sorted(engine.expired), is_unfinished, sorted(engine.with_dead_letters))
 
     @property
     def due_ts(self) -> int:
         """When the leader should propose `commands.tick()`. It may be too early. 0: no timer is set."""
-        heap = self._engine.timers.heap
-        if self.mqtt.due_ts < (heap[0][0] if heap else TIME_MAX):
-            return self.mqtt.due_ts
-        return heap[0][0] if heap else 0
+        due_ts = self._engine.timers.next_ts
+        for part in self._parts:
+            if part.due_ts < due_ts:  # noqa: PLR1730 - each tick asks each shard, and `min` is a call
+                due_ts = part.due_ts
+        return due_ts if due_ts < TIME_MAX else 0
 
     def dead_letters(self, uid: int) -> Iterable[tuple[int, DeadLetter]]:
         """The dead letters of a queue that wait to be forwarded, each with the number of its first message."""
@@ -404,14 +345,9 @@ class QueueMachine:
         queue = self._queues.get(uid)
         return (queue.config.arguments, queue.revision) if queue is not None else None
 
-    @property
-    def moves(self) -> MoveMarks:
-        """Do not change them."""
-        return self._engine.moves
-
     def is_drained(self, uid: int) -> bool:
         """Whether the queue is here, and could leave for another shard now."""
-        return uid in self._queues and moving.is_drained(self._queues[uid])
+        return uid in self._queues and self._queues[uid].is_drained()
 
     def delivery_counts(self) -> dict[int, int]:
         """By uid, about how many messages the present consumers of each queue have got so far."""
@@ -424,3 +360,9 @@ class QueueMachine:
         """The uids of all queues that have sent dead letters to queues of this group, or numbered messages."""
         inbox = self._engine.inbox
         return list(dict.fromkeys([*self._engine.targets, *(inbox.sources if inbox is not None else ())]))
+
+
+def _drop_all_sources(parts: list[ShardPart], _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
+    """The one command for all parts."""
+    for part in parts:
+        part.drop_sources()

@@ -12,11 +12,11 @@ from cluster.replication.state_machine import Meta, RemoteReply
 from node.broker.effects import Announced, Overflowed, Probed, QueueState, Rejection, Reply
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.framing import decode_pair
-from node.broker.queues.commands.mqtt import decode_announce
+from node.broker.queues.commands.internal import decode_announce
 from node.broker.queues.effect_buffer import EffectBuffer, ReplyValue
 from node.broker.queues.engine import Engine
-from node.broker.queues.machine import HANDLERS, QueueMachine
-from node.broker.queues.mqtt.inbox import Inbox
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.inbox import Inbox
 
 _NUMBER = struct.Struct(">Q")
 
@@ -61,14 +61,12 @@ class TransientEffectBuffer(EffectBuffer):
 class TransientQueueMachine(QueueMachine):
     def __init__(self, local_node: int) -> None:
         super().__init__(local_node)
-        self._engine.effects = TransientEffectBuffer(local_node)
-        self._engine.inbox = Inbox()
-        self._handlers = {
-            **HANDLERS,
-            CommandKind.PROBE: self._probe,
-            CommandKind.ANSWER: self._answer,
-            CommandKind.ANNOUNCE: self._announce,
-        }
+        self._handlers[CommandKind.PROBE] = (0, self._probe)
+        self._handlers[CommandKind.ANSWER] = (0, self._answer)
+        self._handlers[CommandKind.ANNOUNCE] = (0, self._announce)
+
+    def _new_engine(self, local_node: int) -> Engine:
+        return Engine(TransientEffectBuffer(local_node), Inbox())
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Who would get a plain message of a queue at once and for good; see `NodeInterface.idle_consumer`."""
@@ -83,19 +81,21 @@ class TransientQueueMachine(QueueMachine):
         (consumer,) = queue.consumers.by_key.values()
         return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.has_credit else None
 
-    def _probe(self, engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    def _probe(self, meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, uid = decode_pair(data, body, end)
-        if meta.origin == engine.effects.local_node:
-            engine.effects.items.append(Reply(request_id, self.state(uid)))
+        if meta.origin == self._engine.effects.local_node:
+            self._engine.effects.items.append(Reply(request_id, self.state(uid)))
         else:
-            engine.effects.items.append(Probed(meta.origin, request_id, self.has_queue(uid)))
+            self._engine.effects.items.append(Probed(meta.origin, request_id, self.has_queue(uid)))
 
-    def _answer(self, engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    def _answer(self, _meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, is_here = decode_pair(data, body, end)
         # Other nodes probe only queues for direct replies. Such a queue has one consumer, and ends with it.
-        engine.effects.items.append(Reply(request_id, QueueState(0, 1) if is_here else Rejection.NO_QUEUE))
+        self._engine.effects.items.append(
+            Reply(request_id, QueueState(0, 1) if is_here else Rejection.NO_QUEUE)
+        )
 
-    def _announce(self, engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    def _announce(self, meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, payload = decode_announce(data, body, end)
-        engine.effects.items.append(Announced(meta.origin, payload))
-        engine.effects.reply(meta, request_id)
+        self._engine.effects.items.append(Announced(meta.origin, payload))
+        self._engine.effects.reply(meta, request_id)

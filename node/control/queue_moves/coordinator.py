@@ -12,9 +12,10 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Move, Phase, QueueRecord
-from node.broker.queues.commands import Parts, moving
+from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.moves import MoveMark, Stage
+from node.broker.queues.moves import commands as moving
+from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
 
@@ -84,7 +85,7 @@ class MoveCoordinator:
         active = self._metadata.moves.active.values()
         self._seen_ms = {move: ms for move, ms in self._seen_ms.items() if move in active}
         for group, machine in self._shards.items():
-            for uid in machine.moves.by_uid if self._leads(group) else ():
+            for uid in machine.state_of(MoveMarks).by_uid if self._leads(group) else ():
                 if len(self._pending) < SWEPT_MAX:
                     self._advance(group, uid)
 
@@ -94,7 +95,7 @@ class MoveCoordinator:
     def _advance(self, group: int, uid: int) -> None:
         if uid in self._pending:
             return
-        mark, move = self._shards[group].moves.get(uid), self._metadata.moves.last(uid)
+        mark, move = self._shards[group].state_of(MoveMarks).get(uid), self._metadata.moves.last(uid)
         record = self._metadata.topology.queue_by_uid(uid)
         if record is None:
             if uid <= self._metadata.revision:

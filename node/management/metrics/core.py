@@ -4,6 +4,7 @@ import sys
 
 from cluster.replication.histogram import LATENCIES_MS, Histogram
 from cluster.types import METADATA_GROUP
+from node.broker.queues.mqtt.state import MqttState
 from node.core import NodeCore
 from node.management.interfaces import Metric
 from node.protocols.mqtt.session.service import MqttService
@@ -135,7 +136,7 @@ def _mqtt(core: NodeCore) -> list[Metric]:
         core.service(MqttService).counters,
         core.host.handles,
     )
-    led = [machine.mqtt.counts() for gid, machine in core.shards.items() if handles[gid].leads]
+    led = [machine.state_of(MqttState).counts() for gid, machine in core.shards.items() if handles[gid].leads]
     connected = sum([each.connected for each in led])
     protocols = [web + name for web in ("", "Web ") for name in PROTOCOLS.values()]
     kept = core.metadata.mqtt.subscription_count if handles[METADATA_GROUP].leads else 0

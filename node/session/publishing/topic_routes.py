@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from node.broker.exchanges.routable import RoutableMessage
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.broker.metadata.records import QueueRecord
-    from node.broker.metadata.subscriptions import Subscription
     from node.session.interfaces import NodeInterface
     from node.session.publishing.route_cache import PlanCache
 

@@ -10,14 +10,15 @@ from node.broker.effects import Reply
 from node.broker.metadata import changes
 from node.broker.metadata.effects import QueueDeleted, QueueEnd, RowsChanged
 from node.broker.metadata.events import events_of
-from node.broker.metadata.records import Scope
-from node.broker.metadata.subscriptions import (
+from node.broker.metadata.mqtt import changes as mqtt_changes
+from node.broker.metadata.mqtt.subscriptions import (
     IDENTIFIER_MAX,
     Subscription,
     SubscriptionsChanged,
     session_queue_name,
     share_queue_name,
 )
+from node.broker.metadata.records import Scope
 from node.broker.topics.names import matches, split_share
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
@@ -29,7 +30,7 @@ ONE = Subscription(1)
 
 def subscribe(client_id, *filters, session=5, vhost="/", options=ONE, removed=(), arguments=None):
     added = dict.fromkeys(filters, options)
-    return changes.subscribe(
+    return mqtt_changes.subscribe(
         1,
         vhost,
         client_id,
@@ -43,7 +44,7 @@ def subscribe(client_id, *filters, session=5, vhost="/", options=ONE, removed=()
 
 
 def share(share_filter, vhost="/"):
-    return changes.declare_share(1, vhost, share_filter, group=3, arguments={})
+    return mqtt_changes.declare_share(1, vhost, share_filter, group=3, arguments={})
 
 
 def subscribers(machine, topic, vhost="/"):
@@ -57,15 +58,15 @@ def driver():
 
 def test_the_first_join_fixes_the_shard_count_and_a_join_ends_with_its_epoch(driver):
     mqtt = driver.machine.mqtt
-    assert driver.error(changes.join_mqtt(1, 0)).startswith("406")
-    first = driver.one(changes.join_mqtt(1, 4))
-    driver.run(changes.join_mqtt(1, 8), origin=2)
-    assert driver.one(changes.join_mqtt(1, 8)) == first
+    assert driver.error(mqtt_changes.join_mqtt(1, 0)).startswith("406")
+    first = driver.one(mqtt_changes.join_mqtt(1, 4))
+    driver.run(mqtt_changes.join_mqtt(1, 8), origin=2)
+    assert driver.one(mqtt_changes.join_mqtt(1, 8)) == first
     assert (mqtt.shard_count, list(mqtt.nodes)) == (4, [1, 2])
     for node in (1, 2, 3):
         driver.machine.origin_gone(Meta(driver.index, 0, node))
     assert (mqtt.shard_count, mqtt.nodes) == (4, {})
-    assert driver.one(changes.join_mqtt(1, 8)) > first
+    assert driver.one(mqtt_changes.join_mqtt(1, 8)) > first
 
 
 def test_subscribing_declares_the_queue_and_tells_every_node_before_the_reply(driver):
@@ -101,7 +102,7 @@ def test_a_refused_command_changes_nothing(driver):
     with pytest.raises(PreconditionFailed):
         subscribe("c", "a/#/b")
     driver.machine.version = Behaviour.RELEASE_0_3
-    for command in (subscribe("c", "b"), share("$share/g/a"), changes.join_mqtt(1, 1)):
+    for command in (subscribe("c", "b"), share("$share/g/a"), mqtt_changes.join_mqtt(1, 1)):
         assert "upgraded" in driver.error(command)
     assert as_rows(driver.machine) == before
 
@@ -124,7 +125,7 @@ def test_subscribing_raises_the_revision_and_leaves_the_routes_of_amqp_alone(dri
     driver.link("amq.topic", "linked")
     assert driver.route("amq.topic") == []
     version = driver.machine.routes_version
-    for command in 2 * [subscribe("c", "a"), share("$share/g/a"), changes.join_mqtt(1, 1)]:
+    for command in 2 * [subscribe("c", "a"), share("$share/g/a"), mqtt_changes.join_mqtt(1, 1)]:
         revision = driver.machine.revision
         driver.run(command)
         assert driver.machine.revision > revision
@@ -152,7 +153,7 @@ def test_a_vhost_takes_its_filters_along_and_comes_back_with_another_uid(driver)
 def test_the_event_exchange_reports_the_queues_of_sessions(driver):
     driver.queue("events")
     driver.bind("amq.rabbitmq.event", "events", "#")
-    driver.run(changes.join_mqtt(1, 1), subscribe("c", "a"), subscribe("c", "b", session=6))
+    driver.run(mqtt_changes.join_mqtt(1, 1), subscribe("c", "a"), subscribe("c", "b", session=6))
     rows = [row for effect in driver.effects if isinstance(effect, RowsChanged) for row in effect.rows]
     names = [event[0] for event in events_of(rows, driver.machine, "node") if event]
     assert names == ["queue.created", "queue.deleted", "queue.created"]
@@ -200,7 +201,7 @@ def some_command(rng, machine):
             share(rng.choice(filters[-2:]), vhost),
             changes.delete_queue(1, rng.choice([0, *uids])),
             rng.choice([changes.add_vhost, changes.add_vhost, changes.delete_vhost])(1, "v"),
-            changes.join_mqtt(1, rng.randint(1, 4)),
+            mqtt_changes.join_mqtt(1, rng.randint(1, 4)),
             rng.choice([changes.skip_uids(), changes.adopt_queue(max(machine.revision - 9, 0), 1, bytes(4))]),
         ]
     )

@@ -10,6 +10,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.runs import Run
 from node.message import codec
 from tests.broker.queues.driver import HEADER_BYTES
+from tests.broker.queues.whole_state import state_bytes
 
 START_MS = 1_000_000
 TICKS_MAX = 1000
@@ -92,7 +93,7 @@ class Replicas:
         machine, other, restarted = self.machine, self._other, self._restarted()
         here, there, again = act(machine, meta), act(other, meta), act(restarted, meta)
         assert again == here
-        assert restarted.state_bytes() == other.state_bytes() == machine.state_bytes()
+        assert state_bytes(restarted) == state_bytes(other) == state_bytes(machine)
         assert restarted.live() == other.live() == machine.live()
         assert restarted.leader_tasks() == other.leader_tasks() == machine.leader_tasks()
         for key, value in machine.checkpoint(full=False):

@@ -17,6 +17,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import dead_letter_outbox, delayed, lane, queue, refcounts
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, packed
+from tests.broker.queues.whole_state import state_bytes
 
 Q = 7
 BLOCK_SECTIONS = {
@@ -84,7 +85,7 @@ def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
 
 def view(machine: QueueMachine) -> object:
     return (
-        machine.state_bytes(),
+        state_bytes(machine),
         machine.checksums(0, 9),
         dict(machine.live()),
         machine.stored_bytes(Q),

@@ -4,6 +4,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.queues import commands
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.machine import QueueMachine
+from tests.broker.queues.whole_state import state_bytes
 
 
 def test_state_saved_after_an_empty_restore_is_read_back() -> None:
@@ -14,5 +15,5 @@ def test_state_saved_after_an_empty_restore_is_read_back() -> None:
     saved = {key: value for key, value in machine.checkpoint(full=False) if value is not None}
     other = QueueMachine(1)
     other.restore(saved.items())
-    assert other.state_bytes() == machine.state_bytes()
+    assert state_bytes(other) == state_bytes(machine)
     assert other.has_queue(7)

@@ -11,6 +11,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.machine import QueueMachine
 from tests.broker.queues.driver import REQUEST_ID, Driver, config, enqueue, enqueue_with, packed
+from tests.broker.queues.whole_state import state_bytes
 
 CONFIGS = (
     config(x_max_priority=3, x_message_ttl=60, x_dead_letter_exchange="dead"),
@@ -148,7 +149,7 @@ def test_replay_from_a_checkpoint_equals_replay_from_the_start() -> None:
     driver.checkpoint()
     driver.machines[1] = driver.restored()
     random_log(driver, seed=3)
-    assert driver.machines[1].state_bytes() == driver.machines[2].state_bytes()
+    assert state_bytes(driver.machines[1]) == state_bytes(driver.machines[2])
     assert driver.machines[1].live() == driver.machines[2].live()
 
 
@@ -166,7 +167,7 @@ def test_restore_of_no_rows_is_the_empty_machine() -> None:
     driver = Driver()
     random_log(driver, seed=4, steps=20)
     driver.machine.restore([])
-    assert driver.machine.state_bytes() == QueueMachine(2).state_bytes()
+    assert state_bytes(driver.machine) == state_bytes(QueueMachine(2))
 
 
 def test_same_log_gives_same_bytes_under_other_hash_seeds() -> None:
@@ -175,7 +176,8 @@ def test_same_log_gives_same_bytes_under_other_hash_seeds() -> None:
         "import hashlib; from tests.broker.queues.driver import Driver;"
         "from tests.broker.queues.test_checkpoint import random_log;"
         "driver = Driver(); random_log(driver, seed=5);"
-        "print(hashlib.sha256(driver.machine.state_bytes()).hexdigest())"
+        "from tests.broker.queues.whole_state import state_bytes;"
+        "print(hashlib.sha256(state_bytes(driver.machine)).hexdigest())"
     )
     digests = [
         subprocess.run(

@@ -11,6 +11,7 @@ from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from tests.broker.queues.driver import HEADER_BYTES, Driver
 from tests.broker.queues.test_checkpoint import random_log
+from tests.broker.queues.whole_state import state_bytes
 
 ALL = 1000
 
@@ -40,7 +41,7 @@ def test_checksum_shows_that_one_command_was_left_out(seed: int) -> None:
     for meta, data in driver.log:
         is_last = meta.index == driver.index
         differing.apply(meta, tick if is_last or data is None else data, HEADER_BYTES)
-    assert differing.state_bytes() != driver.machine.state_bytes()
+    assert state_bytes(differing) != state_bytes(driver.machine)
     assert differing.checksums(0, ALL) != driver.machine.checksums(0, ALL)
 
 

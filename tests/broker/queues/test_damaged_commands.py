@@ -16,10 +16,11 @@ from node.broker.queues.commands import (
     MalformedCommand,
     MessageAction,
     MessageRange,
-    moving,
-    mqtt,
     pause_queue,
 )
+from node.broker.queues.commands.internal import announce
+from node.broker.queues.moves import commands as moving
+from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.state.queue import Queue
 from tests.broker.queues.driver import (
     HEADER_BYTES,
@@ -31,6 +32,7 @@ from tests.broker.queues.driver import (
     enqueue_with,
     packed,
 )
+from tests.broker.queues.whole_state import state_bytes
 
 VALID = [
     commands.create_queue(REQUEST_ID, 8, b"\1\4args"),
@@ -92,7 +94,7 @@ VALID = [
     mqtt.read_retained(REQUEST_ID, 5, ["a/+", "#"], (0, "a")),
     mqtt.list_topics(REQUEST_ID, 5, "a", "", 3),
     mqtt.drop_vhost(5),
-    mqtt.announce(REQUEST_ID, b"news"),
+    announce(REQUEST_ID, b"news"),
     mqtt.expire_queue(7),
     mqtt.hand_over(1, [(1, 2)], 8),
     commands.vouch(1, 5),
@@ -149,7 +151,7 @@ def test_apply_is_total_for_known_kinds(batch: list[bytes], rest: bytes, origin:
     tail = bytes([CommandKind.SETTLE]) + rest  # a command that is cut off
     driver.run_everywhere(bytes(HEADER_BYTES) + b"".join(batch) + tail, origin)
     driver.checkpoint()
-    assert driver.restored().state_bytes() == driver.machines[2].state_bytes()
+    assert state_bytes(driver.restored()) == state_bytes(driver.machines[2])
     assert driver.restored().live() == driver.machines[2].live()
 
 
@@ -158,11 +160,11 @@ def test_apply_is_total_for_known_kinds(batch: list[bytes], rest: bytes, origin:
 def test_apply_of_any_bytes_raises_nothing_but_unknown_command(data: bytes) -> None:
     """An unknown kind stops the group with the state as it was."""
     driver = busy_driver()
-    state = driver.machine.state_bytes()
+    state = state_bytes(driver.machine)
     try:
         driver.run_everywhere(bytes(HEADER_BYTES) + data)
     except UnknownCommand:
-        assert driver.machine.state_bytes() == state
+        assert state_bytes(driver.machine) == state
 
 
 @given(st.binary(max_size=60), st.integers(0, 70))
@@ -190,6 +192,6 @@ def test_malformed_command_is_ignored(parts: commands.Parts) -> None:
     """A body that is cut short changes nothing and answers nothing."""
     command = b"".join(parts)
     driver = busy_driver()
-    state = driver.machine.state_bytes()
+    state = state_bytes(driver.machine)
     assert driver.run((struct.pack(">BI", command[0], 3) + command[5:8],)) == []
-    assert driver.machine.state_bytes() == state
+    assert state_bytes(driver.machine) == state

@@ -9,7 +9,7 @@ from node.broker.errors import UnknownCommand
 from node.broker.queues import commands, engine
 from node.broker.queues.commands import NO_ACK_WINDOW, QueueConfig
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state import timers
+from node.broker.queues.state import timer_heap
 from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
@@ -25,6 +25,7 @@ from tests.broker.queues.driver import (
     replies,
     slices_of,
 )
+from tests.broker.queues.whole_state import state_bytes
 
 AUTO_DELETE = QueueConfig(auto_delete=True).encode()
 
@@ -56,7 +57,7 @@ def test_effects_go_to_the_origin_only(driver: Driver) -> None:
     effects = driver.run_everywhere(data, origin=1)
     assert effects[1] == [Reply(REQUEST_ID, 0)]
     assert [type(effect) for effect in effects[2]] == [Deliver]
-    assert driver.machines[1].state_bytes() == driver.machines[2].state_bytes()
+    assert state_bytes(driver.machines[1]) == state_bytes(driver.machines[2])
 
 
 def test_slice_names_the_records_in_the_entry(driver: Driver) -> None:
@@ -96,12 +97,12 @@ def test_duplicate_settle_is_ignored(driver: Driver) -> None:
     driver.publish(4)
     first = commands.settle(1, [(2, 3)])
     driver.run(first)
-    state = driver.machine.state_bytes()
+    state = state_bytes(driver.machine)
     driver.run(first)
     driver.run(commands.settle(1, [(90, 1 << 63), (3, 2), (0, 0)]))
     driver.run(commands.settle(55, [(1, 4)]))
     driver.run(first, origin=2)
-    assert driver.machine.state_bytes() == state
+    assert state_bytes(driver.machine) == state
     assert dict(driver.machine.live()) == {3: 2}
 
 
@@ -171,7 +172,7 @@ def test_long_assignment_goes_on_in_later_entries(driver: Driver, monkeypatch: p
 
 def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """A long time to live and much traffic do not fill the heap with stale timers."""
-    monkeypatch.setattr(timers, "STALE_TIMERS_MAX", 5)
+    monkeypatch.setattr(timer_heap, "STALE_TIMERS_MAX", 5)
     driver, settings = Driver(), config(x_message_ttl=3_600_000, x_expires=3_600_000)
     driver.queue(7, settings)
     for uid in range(100, 130):
@@ -180,7 +181,7 @@ def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -
         driver.run(commands.settle(50, [(1, 1)]))
         driver.queue(uid, settings)
         driver.run(commands.delete_queue(REQUEST_ID, uid, if_unused=False, if_empty=False))
-    assert len(driver.machine._engine.timers.heap) <= 8
+    assert len(driver.machine._engine.timers._heap) <= 8
     driver.wait(3_600_000)
     assert not driver.machine.has_queue(7)
 
@@ -196,11 +197,11 @@ def test_timers_of_one_entry_fire_in_the_order_of_their_queues(driver: Driver) -
 
 def test_unknown_kind_stops_the_group_before_anything_changed(driver: Driver) -> None:
     """raft.md trap 34: never skipped, never answered ok."""
-    state = driver.machine.state_bytes()
+    state = state_bytes(driver.machine)
     run = b"".join(enqueue([7], 1, request_id=0))
     with pytest.raises(UnknownCommand):
         driver.run((run + b"\xff\0\0\0\0",))
-    assert driver.machine.state_bytes() == state
+    assert state_bytes(driver.machine) == state
 
 
 def test_config_round_trip() -> None:

@@ -18,6 +18,7 @@ from node.broker.queues.commands import Parts, QueueConfig, pause_queue
 from node.broker.queues.state import consumer, lane
 from node.broker.queues.state.consumer import read_ahead_count
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
+from tests.broker.queues.whole_state import state_bytes
 
 Message = tuple[int, int, int]  # log index, command offset, record
 UIDS = (1, 2, 3)
@@ -368,7 +369,7 @@ class QueueRules(RuleBasedStateMachine):
     def checkpoint(self) -> None:
         self.driver.checkpoint()
         restored = self.driver.restored()
-        assert restored.state_bytes() == self.driver.machine.state_bytes()
+        assert state_bytes(restored) == state_bytes(self.driver.machine)
         assert restored.live() == self.driver.machine.live()
         assert restored.leader_tasks() == self.driver.machine.leader_tasks()
         assert restored.checkpoint(full=True) == sorted(self.driver.store.items())
@@ -459,7 +460,7 @@ class QueueRules(RuleBasedStateMachine):
             seen = [each for step in machine.browse(uid, MessageState.READY, START) for each in step]
             found = [cursor_after(each, at)[3:] for each in seen for at in range(each.messages)]
             assert found == model.in_turn(uid)
-        assert machine.state_bytes() == self.driver.machines[2].state_bytes()
+        assert state_bytes(machine) == state_bytes(self.driver.machines[2])
 
 
 TestQueueRules = QueueRules.TestCase

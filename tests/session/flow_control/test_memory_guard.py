@@ -5,6 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.queues.mqtt.state import MqttState
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.subscribing import interest
@@ -54,7 +55,7 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     fleet = Fleet()
     raise_alarm(fleet, node)
     assert with_will(fleet).connack is None
-    assert not any(shard.mqtt.sessions.by_uid for shard in fleet.cores[1].shards.values())
+    assert not any(shard.state_of(MqttState).sessions.by_uid for shard in fleet.cores[1].shards.values())
     assert subscribe(fleet.connect(), 1_000) == [("DISCONNECT", SERVER_BUSY)]
     assert with_will(fleet, b"offline").subscribe(("one", 0)) == [0]
     fleet.cores[node].host.shortage = Health(0)

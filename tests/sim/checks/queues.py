@@ -10,6 +10,7 @@ from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import size_of
 from node.core import NodeCore
+from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
 from tests.sim.checks.log_model import LogModel
 from tests.sim.world import SimNode
@@ -98,7 +99,7 @@ class QueueChecks:
 def state_of(machine: Any) -> int:
     """A checksum of a replica's whole state."""
     if isinstance(machine, QueueMachine):
-        return zlib.crc32(machine.state_bytes())
+        return zlib.crc32(state_bytes(machine))
     return zlib.crc32(repr(machine.checkpoint(full=True)).encode())
 
 
@@ -212,7 +213,7 @@ def _timer(who: str, machine: QueueMachine, queue: Queue) -> None:
         raise Violation("timers", f"{who} is due and not timed")
     if queue.is_timed and due and (not queue.due_ts or queue.due_ts > due):
         raise Violation("timers", f"{who} is due at {due}, known for {queue.due_ts}")
-    if queue.due_ts and (queue.due_ts, queue.uid) not in machine._engine.timers.heap:
+    if queue.due_ts and (queue.due_ts, queue.uid) not in machine._engine.timers._heap:
         raise Violation("timers", f"{who} is due at {queue.due_ts}, and in no timer")
 
 

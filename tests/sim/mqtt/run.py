@@ -8,6 +8,7 @@ from cluster.replication import outbox
 from cluster.replication.outbox import ENTRIES_MAX as OUTBOX_ENTRIES_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt import lifecycle, queries
+from node.broker.queues.mqtt.state import MqttState
 from node.core import NodeCore
 from node.protocols.mqtt.session.delivery import fan_out, outbound, session_consumer, share_consumer
 from node.protocols.mqtt.session.publishing import publisher, wills
@@ -252,7 +253,7 @@ class MqttRun(Run):
             session.client_id
             for core in self.cluster.cores.values()
             for machine in core.shards.values()
-            for session in machine.mqtt.sessions.by_uid.values()
+            for session in machine.state_of(MqttState).sessions.by_uid.values()
             if session.node and session.client_id in names
         ]
 
@@ -282,9 +283,14 @@ def _left(core: NodeCore) -> Iterator[str]:
         "filters": metadata.mqtt.subscription_count,
         "queues": [record.name for record in metadata.topology.queues() if record.name.startswith("mqtt-")],
         "sessions": [
-            list(table) for each in core.shards.values() for table in each.mqtt.sessions.by_vhost.values()
+            list(table)
+            for each in core.shards.values()
+            for table in each.state_of(MqttState).sessions.by_vhost.values()
         ],
-        "wills": any(each.mqtt.wills.due or each.mqtt.wills.waiters for each in core.shards.values()),
+        "wills": any(
+            each.state_of(MqttState).wills.due or each.state_of(MqttState).wills.waiters
+            for each in core.shards.values()
+        ),
     }
     return (f"n{core.node_id} {name}: {value}" for name, value in remains.items() if value)
 

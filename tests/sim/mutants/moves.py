@@ -4,7 +4,6 @@ import pytest
 
 from node.broker.queues.checkpoint import export
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers import moving
 from node.broker.queues.state.queue import Queue
 from node.session.delivery.consumer import ClientConsumer
 from node.session.moving_queues import MovingQueues
@@ -17,17 +16,17 @@ def publishers_are_not_held(patch: Patch) -> None:
 
 
 def a_queue_is_sealed_with_its_messages(patch: Patch) -> None:
-    original = moving.is_drained
+    original = Queue.is_drained
     export_queue = export.export_queue
     patch.setattr(export, "export_queue", lambda queue: export_queue(_emptied(queue)))
-    patch.setattr(moving, "is_drained", lambda queue: original(queue) or _has_only_ready(queue))
+    patch.setattr(Queue, "is_drained", lambda queue: original(queue) or _has_only_ready(queue))
 
 
 def the_source_keeps_a_sealed_queue(patch: Patch) -> None:
     original = Engine.drop
 
     def drop(engine: Engine, queue: Queue) -> None:
-        if not engine.moves.has_left(queue.uid):
+        if queue.uid not in engine.departed:
             original(engine, queue)
 
     patch.setattr(Engine, "drop", drop)

@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 
 from cluster.types import METADATA_GROUP, transient_group_of
-from node.broker.queues import commands, machine
+from node.broker.queues import commands
 from node.broker.queues.commands import CommandKind
-from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt import deliveries, handlers, lifecycle
-from node.broker.queues.mqtt.inbox import Inbox
+from node.broker.queues.state.inbox import Inbox
 from node.protocols.mqtt.session.delivery import outbound, session_consumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
@@ -123,10 +123,10 @@ def a_will_is_sent_without_its_number(patch: Patch) -> None:
 def the_death_of_a_node_sends_no_wills(patch: Patch) -> None:
     origin_gone = lifecycle.origin_gone
 
-    def without_wills(engine, node, now):
-        for session in engine.mqtt.sessions.by_node.get(node, {}).values():
+    def without_wills(state, node, now):
+        for session in state.sessions.by_node.get(node, {}).values():
             session.will = b""
-        origin_gone(engine, node, now)
+        return origin_gone(state, node, now)
 
     patch.setattr(lifecycle, "origin_gone", without_wills)
 
@@ -135,9 +135,9 @@ def the_death_of_a_node_sends_no_wills(patch: Patch) -> None:
 def a_takeover_ignores_the_delay_of_the_will(patch: Patch) -> None:
     evict = lifecycle.evict
 
-    def evict_at_once(engine, session, now, *, is_deleted):
+    def evict_at_once(state, session, now, *, is_deleted):
         session.will_delay_s = 0
-        evict(engine, session, now, is_deleted=is_deleted)
+        evict(state, session, now, is_deleted=is_deleted)
 
     patch.setattr(lifecycle, "evict", evict_at_once)
 
@@ -189,15 +189,14 @@ def a_copy_follows_a_newer_value(patch: Patch) -> None:
 def an_old_connection_may_still_change_its_session(patch: Patch) -> None:
     """It ends the connection of the new owner, which then shows in many ways."""
 
-    def end_any_connection(engine, meta, data, body, end):
+    def end_any_connection(state, meta, data, body, end):
         owner = mqtt_commands.decode_end_connection(data, body, end)[0]
-        handlers.HANDLERS[CommandKind.END_CONNECTION](engine, meta, data, body, end)
-        session = engine.mqtt.sessions.by_uid.get(owner.session)
+        handlers.end_connection(state, meta, data, body, end)
+        session = state.sessions.by_uid.get(owner.session)
         if session is not None and session.node:
-            lifecycle.disconnect(engine, session, meta.ts)
-            engine.mqtt.refresh(meta.ts)
+            lifecycle.disconnect(state, session, meta.ts)
 
-    patch.setitem(machine.HANDLERS, CommandKind.END_CONNECTION, end_any_connection)
+    patch.setitem(handlers.HANDLERS, CommandKind.END_CONNECTION, end_any_connection)
 
 
 @found_as("two owners")

@@ -15,9 +15,9 @@ from node.broker.queues.state import lane
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_set import ConsumerSet
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.sequence_window import SequenceWindow
 from node.session.channels import commit as tx
 from node.session.channels.channel import ClientChannel
 from node.session.dead_lettering import DeadLetterForwarders
@@ -71,7 +71,7 @@ def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
 
 def dead_letters_are_not_deduplicated(patch: Patch) -> None:
     """Nobody remembers which dead letters have come: what a new leader sends again is there twice."""
-    patch.setattr(DeadLetterSource, "accept", lambda source, low, first, count: [(first, first + count - 1)])
+    patch.setattr(SequenceWindow, "accept", lambda source, low, first, count: [(first, first + count - 1)])
 
 
 def a_queue_keeps_one_too_many(patch: Patch) -> None:

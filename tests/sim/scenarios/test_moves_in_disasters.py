@@ -7,7 +7,7 @@ import pytest
 
 from cluster.replication.envelope import Envelope
 from node.broker.metadata.records import Phase
-from node.broker.queues.state.moves import Stage
+from node.broker.queues.moves.marks import MoveMarks, Stage
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.core import NodeCore
 from node.session.moving_queues import MovingQueues
@@ -38,12 +38,16 @@ def steps_of(cluster: SimCluster) -> dict[str, Callable[[NodeCore], object]]:
         "nothing": lambda _: True,
         "begin": lambda core: core.metadata.moves.active,
         "stop": lambda core: (
-            source in core.shards and core.shards[source].moves.get(uid).stage is Stage.STOPPING
+            source in core.shards and core.shards[source].state_of(MoveMarks).get(uid).stage is Stage.STOPPING
         ),
-        "seal": lambda core: source in core.shards and core.shards[source].moves.has_left(uid),
+        "seal": lambda core: (
+            source in core.shards and core.shards[source].state_of(MoveMarks).get(uid).stage is Stage.SEALED
+        ),
         "import": is_imported,
         "switch": lambda core: core.metadata.moves.last(uid).phase is Phase.SWITCHED,
-        "claim": lambda core: is_imported(core) and not core.shards[target].moves.get(uid).nodes,
+        "claim": lambda core: (
+            is_imported(core) and not core.shards[target].state_of(MoveMarks).get(uid).nodes
+        ),
         "end": lambda core: record_of(cluster).group == target and not core.metadata.moves.active,
         "all": lambda _: False,
     }

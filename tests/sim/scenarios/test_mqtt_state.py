@@ -3,7 +3,9 @@
 from typing import Any
 
 from node.broker.effects import Reply, TakenOver
-from node.broker.queues.commands import Parts, mqtt, pages
+from node.broker.queues.commands import Parts
+from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.mqtt import pages
 from node.limits import MESSAGE_SIZE_BYTES_MAX_DEFAULT
 from tests.relay.test_record_cache import record
 from tests.sim.scenarios.test_relay import Scene, until

@@ -18,11 +18,11 @@ from node.broker.metadata.accounts.topic_patterns import allows_key
 from node.broker.metadata.effects import UserChanged
 from node.broker.metadata.records import Permission, TopicPermission, UserRecord
 from node.broker.metadata.rows import PermissionRow, RowKind, TopicPermissionRow
-from node.broker.metadata.state.context import MetadataContext, check_name_size, split_tags
+from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size, split_tags
 from node.errors import AccessRefused, NotAllowed, NotFound
 
 
-class Accounts:
+class Accounts(MetadataPart):
     ROW_KINDS = (RowKind.USER, RowKind.PERMISSION, RowKind.TOPIC_PERMISSION)
 
     def __init__(self, context: MetadataContext) -> None:

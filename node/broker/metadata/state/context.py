@@ -1,6 +1,6 @@
 """What all parts of the metadata share."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.records import NAME_SIZE_MAX, UID_INDEX_SHIFT
@@ -38,6 +38,21 @@ class MetadataContext:
         if host is None:
             raise NotFound(f"no vhost '{name}'")
         return host
+
+
+class MetadataPart:
+    """What the machine asks of each part. `ROW_KINDS` are the rows that it restores."""
+
+    ROW_KINDS: ClassVar[tuple[RowKind, ...]]
+
+    def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
+        raise NotImplementedError
+
+    def clear(self) -> None:
+        raise NotImplementedError
+
+    def drop_node(self, node: int) -> None:
+        """End all that the clients of a node have here, because its process has ended."""
 
 
 def check_name_size(kind: str, name: str) -> None:

@@ -10,10 +10,10 @@ from node.broker.metadata.effects import LimitsChanged
 from node.broker.metadata.records import Limits, Owner, Scope
 from node.broker.metadata.rows import ConnectionRow, LimitsRow, RowKind
 from node.broker.metadata.state.accounts import Accounts
-from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.context import MetadataContext, MetadataPart
 
 
-class ResourceLimits:
+class ResourceLimits(MetadataPart):
     ROW_KINDS = (RowKind.LIMITS, RowKind.CONNECTION)
 
     def __init__(self, context: MetadataContext, accounts: Accounts) -> None:
@@ -86,7 +86,7 @@ class ResourceLimits:
             self._count(row, -1)
             self._context.rows.drop(RowKind.CONNECTION, row.uid)
 
-    def drop_connections_of(self, node: int) -> None:
+    def drop_node(self, node: int) -> None:
         for session in list(self._connections.get(node, {})):
             self.drop_connection(Owner(node, session))
 

@@ -1,26 +1,32 @@
 """`metadata.moves`: the last move of each queue between shards; see docs/internals/queue-moves.md."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.records import NO_MOVE, Move, Phase
 from node.broker.metadata.rows import RowKind
-from node.broker.metadata.state.context import MetadataContext
-from node.broker.metadata.state.mqtt import Mqtt
+from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
 
-class Moves:
-    """`active` has the moves that have not ended, by the uid of their queue."""
+class Moves(MetadataPart):
+    """`active` has the moves that have not ended, by the uid of their queue.
+
+    Args:
+        is_bound: whether a queue must stay with other state of its shard.
+    """
 
     ROW_KINDS = (RowKind.MOVE,)
 
-    def __init__(self, context: MetadataContext, topology: Topology, mqtt: Mqtt) -> None:
+    def __init__(
+        self, context: MetadataContext, topology: Topology, *, is_bound: Callable[[int], bool]
+    ) -> None:
         self._context = context
         self._topology = topology
-        self._mqtt = mqtt
+        self._is_bound = is_bound
         self._last: dict[int, Move] = {}
         self.active: dict[int, Move] = {}
         topology.on_drop.append(self._drop)
@@ -34,8 +40,8 @@ class Moves:
         record = self._topology.queue_by_uid(uid)
         if self._context.version < Behaviour.RELEASE_0_4 or record is None or record.exclusive:
             return False
-        if self._mqtt.is_session_queue(uid):
-            return False  # it must stay with its session
+        if self._is_bound(uid):
+            return False
         # One source at a time: each has chosen its target without knowing of the others.
         is_free = uid not in self.active and all(move.source == source for move in self.active.values())
         if not is_free or record.group != source or target == source:

@@ -7,13 +7,13 @@ from typing import Any
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.rows import RowKind
-from node.broker.metadata.state.context import MetadataContext, check_name_size
+from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size
 from node.errors import NotFound, PreconditionFailed
 
 PARAMETERS_MAX = 10_000
 
 
-class Parameters:
+class Parameters(MetadataPart):
     ROW_KINDS = (RowKind.PARAMETER,)
 
     def __init__(self, context: MetadataContext) -> None:

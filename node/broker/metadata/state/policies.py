@@ -14,7 +14,7 @@ from node.broker.metadata.changes import PRIORITY_BIAS
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.rows import RowKind
-from node.broker.metadata.state.context import MetadataContext, check_name_size
+from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size
 from node.broker.regex.automaton import decode_automaton
 from node.errors import NotFound, PreconditionFailed
 
@@ -22,7 +22,7 @@ POLICIES_MAX = 1000
 """Per vhost, and as many operator policies. Every new queue is matched against all of them."""
 
 
-class Policies:
+class Policies(MetadataPart):
     ROW_KINDS = (RowKind.POLICY,)
 
     def __init__(self, context: MetadataContext) -> None:

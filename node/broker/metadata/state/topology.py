@@ -17,12 +17,12 @@ from node.broker.metadata.graph import IMPLICIT_UID, Binding, BindingKey, Exchan
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
 from node.broker.metadata.rows import OnlineRow, RowKind
-from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.queue_arguments import settings_of
 from node.errors import NotFound, SoftError
 
 
-class Topology:
+class Topology(MetadataPart):
     """Indexes the queues across vhosts; each `Vhost` holds its own graph. `TopologyCommands` validates changes."""
 
     ROW_KINDS = (RowKind.EXCHANGE, RowKind.QUEUE, RowKind.BINDING, RowKind.ONLINE)
@@ -256,6 +256,9 @@ class Topology:
             if not sessions:
                 del self._owned[record.owner.node]
         self._context.effects.append(QueueDeleted(record, reason))
+
+    def drop_node(self, node: int) -> None:
+        self.drop_exclusive_queues(node)
 
     def drop_exclusive_queues(self, node: int, session: int | None = None) -> None:
         """Delete the exclusive queues of one session, or of all sessions of a node."""

@@ -12,7 +12,7 @@ from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import RECOVERED_VHOST, QueueRecord
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.accounts import Accounts
-from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.state.vhosts import Vhosts
 from node.broker.queue_arguments import settings_of
@@ -21,7 +21,7 @@ GAP_SIZE = 1 << 48
 """The uids of four billion entries."""
 
 
-class UidGaps:
+class UidGaps(MetadataPart):
     ROW_KINDS = (RowKind.UID_GAP,)
 
     def __init__(

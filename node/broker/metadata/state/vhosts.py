@@ -5,13 +5,13 @@ from typing import Any
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.records import VhostMetadata
 from node.broker.metadata.rows import RowKind, VhostMetadataRow
-from node.broker.metadata.state.context import MetadataContext, check_name_size, split_tags
+from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size, split_tags
 from node.broker.metadata.vhost import Vhost
 
 _NO_METADATA = VhostMetadata()
 
 
-class Vhosts:
+class Vhosts(MetadataPart):
     ROW_KINDS = (RowKind.VHOST, RowKind.VHOST_METADATA)
 
     def __init__(self, context: MetadataContext) -> None:

@@ -4,8 +4,8 @@ import struct
 from collections.abc import Iterator
 
 from node.broker.queues.checkpoint.layout import DEDUP, NUMBER_KEY, SOURCE, Rows
-from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.sequence_window import SequenceWindow
 
 RANGE = struct.Struct(">QQ")
 
@@ -42,7 +42,7 @@ def read_dedup(queue: Queue, key: bytes, value: bytes) -> None:
     queue.dedup_window.read_chunk(NUMBER_KEY.unpack(key)[3], value)
 
 
-def _source_value(source: DeadLetterSource) -> bytes:
+def _source_value(source: SequenceWindow) -> bytes:
     return b"".join(
         [RANGE.pack(source.low, len(source.taken)), *[RANGE.pack(*pair) for pair in source.taken]]
     )
@@ -51,4 +51,4 @@ def _source_value(source: DeadLetterSource) -> bytes:
 def read_source(queue: Queue, key: bytes, value: bytes) -> None:
     low, count = RANGE.unpack_from(value)
     pairs = [RANGE.unpack_from(value, RANGE.size * (number + 1)) for number in range(count)]
-    queue.sources[NUMBER_KEY.unpack(key)[3]] = DeadLetterSource(low, [(first, last) for first, last in pairs])
+    queue.sources[NUMBER_KEY.unpack(key)[3]] = SequenceWindow(low, [(first, last) for first, last in pairs])

@@ -1,14 +1,13 @@
-"""The layout of the queue machine's rows.
+"""The layout of the rows of queues. Other parts of a shard have other first bytes.
 
 Keys, all big-endian:
 
     0                                        version of the layout
-    M uid                                    the mark of its last move to or from another shard
     X uid                                    an expired queue
     Q uid 0                                  queue: version, numbers, config, lanes, consumers with credit
     Q uid 1 priority u8 chunk u64            ready runs at positions chunk * 256 ...
     Q uid 2 priority u8 chunk u64            returned runs, newest first
-    Q uid 3 origin u16 consumer u64          a consumer; origin 0: the holder of an MQTT session without a connection
+    Q uid 3 origin u16 consumer u64          a consumer; origin 0: it keeps deliveries between two connections
     Q uid 4 origin u16 consumer u64 chunk    what it holds: delivery ids chunk * 1024 ...
     Q uid 5 due u64 index u64 offset first   a delayed run
     Q uid 6 number u64                       dead letters that wait to be forwarded
@@ -19,11 +18,6 @@ Keys, all big-endian:
     Q uid 11 0 number u64                    a block of delayed runs
     Q uid 12 0 number u64                    how many runs of that block were released; no row: none
     Q uid 13 0 number u64                    a block of dead letters, by the number of its first message
-    T 0                                      MQTT: the last session uid and will number; the last will of each shard
-    T 1 session u64                          an MQTT session, with its will and its QoS 2 state
-    T 2 number u64                           a will that is due
-    T 3 vhost u64 SHA-256 of the client id   the requests that wait for a client's will
-    T 4 vhost u64 SHA-256 of the topic       a retained message
     Z origin u16                             the next reply to this node must report rejected messages
 
 Version 18 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
@@ -45,7 +39,6 @@ VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 EXPIRED_KEY = struct.Struct(">cQ")
-MOVE_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")
 LANE_KEY = struct.Struct(">cQBBQ")  # also the key of a block

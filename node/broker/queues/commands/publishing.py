@@ -1,12 +1,11 @@
 """The enqueue commands, and how to find the messages in a log entry."""
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from node.broker.errors import UnknownCommand
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
-from node.broker.queues.commands.mqtt import records_of
 from node.message import codec
 
 ENQUEUE = struct.Struct(">BIQIH")
@@ -19,12 +18,14 @@ RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
 RECORD_BYTES_MIN = RECORD.size
 KIND_ENQUEUE = int(CommandKind.ENQUEUE)
 KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
-KIND_MQTT_MIN = int(CommandKind.OPEN_SESSION)
+
+RecordFinder = Callable[[bytes, int, int], list[bytes]]
+"""Returns the packed records in the body of a command. An empty one stands for none."""
 
 NUMBERED = 1 << 62
 """In a `source_uid`: the messages are deduplicated like dead letters, but their source is no queue."""
 INBOX = 1 << 62
-"""With the uid of a vhost, the target of messages for the clean MQTT sessions of a transient group's owner.
+"""With the uid of a vhost, the target of messages that a transient group's owner passes on without a queue.
 
 Bit 63 must be clear: those uids are for direct replies, whose addresses clients can make up.
 """
@@ -168,7 +169,7 @@ def unpack_keys(packed: bytes) -> list[str]:
 # --- reading the messages of an entry ---
 
 
-def are_valid(data: bytes, offset: int) -> bool:
+def are_valid(data: bytes, offset: int, finders: Mapping[int, RecordFinder]) -> bool:
     """Whether all commands in `data[offset:]` have a known kind, and whether their messages can be read.
 
     `apply` ignores other malformed bodies. But it does not read messages, so damaged ones would reach a delivery.
@@ -179,8 +180,10 @@ def are_valid(data: bytes, offset: int) -> bool:
                 records, count = enqueue_layout(data, command_offset)
                 if not codec.are_records(data, records, count, end):
                     return False
-            elif kind >= KIND_MQTT_MIN and not all(
-                codec.are_records(record, 0, 1, len(record)) for record in records_of(kind, data, body, end)
+            elif kind in finders and not all(
+                codec.are_records(record, 0, 1, len(record))
+                for record in finders[kind](data, body, end)
+                if record
             ):
                 return False
     except (UnknownCommand, MalformedCommand, struct.error):

@@ -5,7 +5,6 @@ from itertools import chain
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import ALL_IDS
 from node.broker.queues.commands.consuming import UNSENT, decode_requeue, decode_settle, pairs
-from node.broker.queues.commands.mqtt import decode_hand_over
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.read_ahead import needs_more
@@ -25,7 +24,7 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     if queue.ready_count and needs_more(consumer) and queue.settings.is_plain_fifo:
         engine.effects.late = consumer
     held = consumer.unacked
-    engine.refcounts.release(queue, _release(engine, consumer, queue, ranges))
+    engine.refcounts.release(queue, release(engine, consumer, queue, ranges))
     engine.settled[queue.uid] = engine.settled.get(queue.uid, 0) + held - consumer.unacked
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
@@ -38,18 +37,7 @@ def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     if indexed is None:
         return
     consumer, queue = indexed
-    queue.dead_letter(_release(engine, consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
-    serve_or_remove(engine, consumer, queue)
-    engine.follow_up(queue)
-
-
-def hand_over(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    target, number, ranges = decode_hand_over(data, body, end)
-    indexed = engine.consumers.by_key.get((meta.origin, number))
-    if indexed is None or not target:
-        return
-    consumer, queue = indexed
-    queue.send(_release(engine, consumer, queue, ranges), DeathReason.HANDED_OVER, target, meta.ts)
+    queue.dead_letter(release(engine, consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
 
@@ -64,23 +52,23 @@ def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         if consumer.purged:
             purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
             engine.refcounts.release(
-                queue, _release(engine, consumer, queue, tuple(chain.from_iterable(purged)))
+                queue, release(engine, consumer, queue, tuple(chain.from_iterable(purged)))
             )
         queue.consumers.drop_read_ahead(consumer)
         engine.dirty.touch(queue.uid)
         as_redelivered = engine.version < Behaviour.RELEASE_0_3
-        queue.undo(_release(engine, consumer, queue, ranges), meta.ts, as_redelivered=as_redelivered)
+        queue.undo(release(engine, consumer, queue, ranges), meta.ts, as_redelivered=as_redelivered)
         queue.consumers.activate_next()
         if ranges[-1:] == (ALL_IDS,):
             engine.effects.rewound(consumer.key)
     else:
-        runs = _release(engine, consumer, queue, ranges)
+        runs = release(engine, consumer, queue, ranges)
         queue.requeue(runs, failed=bool(failed), now=meta.ts)
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
 
 
-def _release(engine: Engine, consumer: Consumer, queue: Queue, ranges: tuple[int, ...]) -> list[Run]:
+def release(engine: Engine, consumer: Consumer, queue: Queue, ranges: tuple[int, ...]) -> list[Run]:
     before = consumer.unacked
     runs = consumer.release(ranges[0], ranges[1]) if len(ranges) == 2 else []
     if len(ranges) > 2:

@@ -21,7 +21,7 @@ from node.broker.version import Behaviour
 def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, uid, config = decode_create_queue(data, body, end)
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
-    if uid not in engine.queues and uid not in engine.expired and not engine.moves.has_left(uid):
+    if uid not in engine.queues and uid not in engine.expired and uid not in engine.departed:
         engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.RELEASE_0_4)
     queue = engine.queues.get(uid)
     if queue is not None:
@@ -139,4 +139,4 @@ def queue_state(engine: Engine, uid: int) -> QueueState | Rejection:
 
 def _absence(engine: Engine, uid: int) -> Rejection:
     """For the requests whose senders answer NO_QUEUE by deleting the queue from the metadata."""
-    return Rejection.MOVED if engine.moves.has_left(uid) else Rejection.NO_QUEUE
+    return Rejection.MOVED if uid in engine.departed else Rejection.NO_QUEUE

@@ -2,6 +2,7 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands.framing import decode_one, decode_pair
+from node.broker.queues.commands.internal import decode_announce
 from node.broker.queues.engine import Engine
 
 
@@ -22,10 +23,9 @@ def drop_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -
     _drop_source(engine, decode_one(data, body, end))
 
 
-def drop_all_sources(engine: Engine, _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
+def drop_all_sources(engine: Engine) -> None:
     for uid in sorted(engine.targets):
         _drop_source(engine, uid)
-    engine.mqtt.retained.sources.clear()
     if engine.inbox is not None:
         engine.inbox.sources.clear()
 
@@ -42,6 +42,11 @@ def _drop_source(engine: Engine, uid: int) -> None:
 
 def sync_point(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     engine.effects.reply(meta, decode_one(data, body, end))
+
+
+def announce(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    """Only transient groups act on it."""
+    engine.effects.reply(meta, decode_announce(data, body, end)[0])
 
 
 def tick(_engine: Engine, _meta: Meta, _data: bytes, _body: int, _end: int) -> None:

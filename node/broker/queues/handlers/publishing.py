@@ -7,9 +7,9 @@ from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import admit, sizes_for, unmark_dead_letters
-from node.broker.queues.state.dead_letter_sources import DeadLetterSource, merge_ranges
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, PLAIN
+from node.broker.queues.state.sequence_window import SequenceWindow, merge_ranges
 from node.broker.version import Behaviour
 
 
@@ -38,7 +38,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     missing = len(uids) - len(queues)
     if missing:
         missing -= _pass_to_inbox(engine, uids, data, body, None)
-        if any(map(engine.moves.has_left, uids)):
+        if not engine.departed.isdisjoint(uids):
             rejected.append((0, count - 1))
     if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
@@ -69,7 +69,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     missing = len(uids) - len(queues)
     if missing:
         missing -= _pass_to_inbox(engine, uids, data, body, options)
-    if missing and any(map(engine.moves.has_left, uids)):
+    if missing and not engine.departed.isdisjoint(uids):
         if options.source_uid:  # a dead letter that is merely rejected may be dropped
             engine.effects.reply(meta, request_id, Rejection.MOVED)
             return
@@ -98,7 +98,7 @@ def _new_ranges(engine: Engine, queue: Queue, options: MessageOptions, count: in
         return [(0, count - 1)]
     source = queue.sources.get(uid)
     if source is None:
-        source = queue.sources[uid] = DeadLetterSource()
+        source = queue.sources[uid] = SequenceWindow()
         engine.targets.setdefault(uid, {})[queue.uid] = None
     queue.dirty_sources[uid] = None
     first = options.source_seq

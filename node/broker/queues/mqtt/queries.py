@@ -6,13 +6,12 @@ from itertools import islice
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Rope
-from node.broker.queues.commands import mqtt, pages
-from node.broker.queues.commands.mqtt import Position
-from node.broker.queues.commands.pages import SessionInfo, TopicInfo
-from node.broker.queues.engine import Engine
+from node.broker.queues.mqtt import commands, pages
+from node.broker.queues.mqtt.commands import Position
+from node.broker.queues.mqtt.pages import SessionInfo, TopicInfo
 from node.broker.queues.mqtt.retained import RetainedMessage, RetainedTopics
 from node.broker.queues.mqtt.sessions import Session
-from node.broker.queues.mqtt.state import ReadWork
+from node.broker.queues.mqtt.state import MqttState, ReadWork
 from node.broker.topics.topic_tree import TopicTree
 
 PAGE_ITEMS_MAX = 1000
@@ -25,19 +24,19 @@ ENTRY_BYTES_MAX = 4 * PAGE_BYTES_MAX
 """One entry may have the reads of thousands of clients. Beyond these sums, each gets an empty page and asks again."""
 
 
-def read_retained(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, vhost, filters, position = mqtt.decode_read_retained(data, body, end)
-    if not engine.effects.is_awaited(meta, request_id):
+def read_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, vhost, filters, position = commands.decode_read_retained(data, body, end)
+    if not state.engine.effects.is_awaited(meta, request_id):
         return
-    work = engine.mqtt.read_work
+    work = state.read_work
     if work.index != meta.index:
         work.index, work.steps, work.size_bytes = meta.index, 0, 0
     if work.steps < ENTRY_STEPS_MAX and work.size_bytes < ENTRY_BYTES_MAX:
-        pieces = _read_page(_tree(engine, vhost), filters, position, meta.ts, work)
+        pieces = _read_page(_tree(state, vhost), filters, position, meta.ts, work)
     else:
         pieces = pages.encode_retained_page({}, position)
-    is_local = meta.origin == engine.effects.local_node
-    engine.effects.reply(meta, request_id, b"".join(pieces) if is_local else Rope(pieces))
+    is_local = meta.origin == state.engine.effects.local_node
+    state.engine.effects.reply(meta, request_id, b"".join(pieces) if is_local else Rope(pieces))
 
 
 def _read_page(
@@ -74,29 +73,29 @@ def _scan(
             yield (index, topic), message
 
 
-def list_topics(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, vhost, prefix, after, count = mqtt.decode_list_topics(data, body, end)
-    if not engine.effects.is_awaited(meta, request_id):
+def list_topics(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, vhost, prefix, after, count = commands.decode_list_topics(data, body, end)
+    if not state.engine.effects.is_awaited(meta, request_id):
         return
     page = bytearray()
-    for number, (level, message, below) in enumerate(_tree(engine, vhost).children(prefix, after), 1):
+    for number, (level, message, below) in enumerate(_tree(state, vhost).children(prefix, after), 1):
         record, expires_ms = message or (b"", 0)
         page += pages.encode_topic(TopicInfo(level, below, len(record), expires_ms))
         # To resume after the empty level would mean to start again.
         if level and (number >= min(count, PAGE_ITEMS_MAX) or len(page) >= PAGE_BYTES_MAX):
             break
-    engine.effects.reply(meta, request_id, bytes(page))
+    state.engine.effects.reply(meta, request_id, bytes(page))
 
 
-def _tree(engine: Engine, vhost: int) -> TopicTree[RetainedMessage]:
-    return (engine.mqtt.retained.by_vhost.get(vhost) or RetainedTopics()).tree
+def _tree(state: MqttState, vhost: int) -> TopicTree[RetainedMessage]:
+    return (state.retained.by_vhost.get(vhost) or RetainedTopics()).tree
 
 
-def list_sessions(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, vhost, count, is_exact, named = mqtt.decode_list_sessions(data, body, end)
-    if not engine.effects.is_awaited(meta, request_id):
+def list_sessions(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, vhost, count, is_exact, named = commands.decode_list_sessions(data, body, end)
+    if not state.engine.effects.is_awaited(meta, request_id):
         return
-    by_vhost = engine.mqtt.sessions.by_vhost
+    by_vhost = state.sessions.by_vhost
     tables = [by_vhost.get(vhost, {})] if vhost else [by_vhost[uid] for uid in sorted(by_vhost)]
     found: dict[str, list[Session]] = {}
     for table in tables:
@@ -109,7 +108,7 @@ def list_sessions(engine: Engine, meta: Meta, data: bytes, body: int, end: int) 
         page += b"".join([pages.encode_session(_info(session)) for session in found[client_id]])
         if len(page) >= PAGE_BYTES_MAX:
             break
-    engine.effects.reply(meta, request_id, bytes(page))
+    state.engine.effects.reply(meta, request_id, bytes(page))
 
 
 def _info(session: Session) -> SessionInfo:

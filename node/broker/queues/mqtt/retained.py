@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import xxhash
 
-from node.broker.queues.mqtt.deadlines import Deadlines
+from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.topics.topic_tree import TopicTree
 
 TopicKey = tuple[int, str]
@@ -38,7 +38,7 @@ class RetainedStore:
         self.by_vhost: dict[int, RetainedTopics] = {}
         self.count = self.size_bytes = self.digest = 0
         self.sources: dict[int, int] = {}
-        self.deadlines: Deadlines[TopicKey] = Deadlines(self._due_of)
+        self.timers: TimerHeap[TopicKey] = TimerHeap(self._due_of)
         self.dirty: dict[TopicKey, None] = {}
 
     def get(self, vhost: int, topic: str) -> RetainedMessage | None:
@@ -64,7 +64,7 @@ class RetainedStore:
         topics.tree.put(topic, message)
         self._account(vhost, topic, message, 1)
         if message.expires_ms:
-            self.deadlines.add(message.expires_ms, (vhost, topic), len(topic))
+            self.timers.add(message.expires_ms, (vhost, topic), len(topic))
 
     def delete(self, vhost: int, topic: str) -> None:
         topics = self.by_vhost.get(vhost)

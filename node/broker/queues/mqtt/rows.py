@@ -1,4 +1,12 @@
-"""The checkpoint rows of the MQTT state; checkpoint/layout.py lists their keys.
+"""The checkpoint rows of the MQTT state.
+
+Keys, all big-endian:
+
+    T 0                                      the last session uid and will number; the last will of each shard
+    T 1 session u64                          a session, with its will and its QoS 2 state
+    T 2 number u64                           a will that is due
+    T 3 vhost u64 SHA-256 of the client id   the requests that wait for a client's will
+    T 4 vhost u64 SHA-256 of the topic       a retained message
 
 A client id or a topic name may be longer than a key of the store. So the key has its SHA-256, and the value the name.
 """
@@ -16,8 +24,8 @@ from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.mqtt.wills import Client, DueWill, Request
 
-_PREFIX = b"T"
-_COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (_PREFIX + bytes((section,)) for section in range(5))
+PREFIX = b"T"
+_COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (PREFIX + bytes((section,)) for section in range(5))
 _SORTED_BYTES_MAX = 256
 _SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
 
@@ -60,23 +68,17 @@ def _mark_saved(state: MqttState) -> None:
     state.sessions.dirty, state.wills.dirty, state.wills.dirty_waiters, state.retained.dirty = {}, {}, {}, {}
 
 
-def split(rows: Iterable[tuple[bytes, bytes]]) -> tuple[list[tuple[bytes, bytes]], MqttState]:
-    """Return the other rows of a queue machine, and the MQTT state. Raises ValueError for a malformed row."""
-    others, own, state = [], [], MqttState()
-    for row in rows:
-        if row[0][:2] in _READERS:
-            own.append(row)
-        else:
-            others.append(row)
-    own.sort(key=_restore_order, reverse=True)
-    while own:  # each row is freed as it is decoded
-        key, value = own.pop()
+def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> None:
+    """Fill a new state. Each row is freed as it is decoded. Raises ValueError for a malformed row."""
+    rows.sort(key=_restore_order, reverse=True)
+    while rows:
+        key, value = rows.pop()
+        if key[:2] not in _READERS:
+            raise ValueError(f"row {key!r} is not of a queue machine")
         reader = FieldReader(value)
         _READERS[key[:2]](state, FieldReader(key, 2), reader)
         reader.finish()
     _mark_saved(state)
-    state.refresh(0)
-    return others, state
 
 
 def _restore_order(row: tuple[bytes, bytes]) -> bytes:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from node.broker.queues.mqtt.deadlines import Deadlines
+from node.broker.queues.state.timer_heap import TimerHeap
 
 
 @dataclass(slots=True, eq=False)
@@ -51,7 +51,7 @@ class Sessions:
         self.by_node: dict[int, dict[int, Session]] = {}
         self.last_uid = self.saved_uid = 0
         self._newest = (0, "")
-        self.deadlines: Deadlines[int] = Deadlines(self._due_of)
+        self.timers: TimerHeap[int] = TimerHeap(self._due_of)
         self.dirty: dict[int, None] = {}
 
     def find(self, vhost: int, client_id: str) -> Session | None:
@@ -107,7 +107,7 @@ class Sessions:
         """Call this after each change to a session."""
         self.dirty[session.uid] = None
         if due_ts := session.due_ts:
-            self.deadlines.add(due_ts, session.uid)
+            self.timers.add(due_ts, session.uid)
 
     def _due_of(self, uid: int) -> int:
         session = self.by_uid.get(uid)

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from node.broker.queues.engine import Engine
 from node.broker.queues.mqtt.retained import RetainedStore
 from node.broker.queues.mqtt.sessions import Sessions
 from node.broker.queues.mqtt.wills import DueWill, WillOutbox
-from node.broker.queues.state.queue import TIME_MAX
 
 
 class MqttCounts(NamedTuple):
@@ -28,31 +28,15 @@ class ReadWork:
 
 
 class MqttState:
-    """The machine reads only two attributes for an entry without MQTT. Call `refresh` after a change.
+    """`engine` has the queues of the sessions. `saved_counters` is the row of the counters in the last checkpoint."""
 
-    Attributes:
-        due_ts: when the next timer fires. It may be too early. `TIME_MAX`: none is set.
-        is_unfinished: timers are due that one entry had no time for.
-        has_leader_tasks: that is so, or wills are due.
-        saved_counters: the row of the counters in the last checkpoint.
-    """
-
-    def __init__(self) -> None:
+    def __init__(self, engine: Engine) -> None:
+        self.engine = engine
         self.sessions = Sessions()
         self.wills = WillOutbox()
         self.retained = RetainedStore()
         self.read_work = ReadWork()
-        self.due_ts = TIME_MAX
-        self.is_unfinished = self.has_leader_tasks = False
         self.saved_counters: bytes | None = None
-
-    def refresh(self, now: int) -> None:
-        sessions, retained = self.sessions, self.retained
-        sessions.deadlines.trim(len(sessions.by_uid))
-        retained.deadlines.trim(retained.count, retained.size_bytes)
-        self.is_unfinished = sessions.deadlines.has_due(now) or retained.deadlines.has_due(now)
-        self.due_ts = min(sessions.deadlines.next_ts, retained.deadlines.next_ts)
-        self.has_leader_tasks = self.is_unfinished or bool(self.wills.due)
 
     def due_wills(self) -> Sequence[DueWill]:
         """In ascending order, and numbered without gaps. Do not change them."""

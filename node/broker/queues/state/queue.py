@@ -12,7 +12,6 @@ from node.broker.queues.state import packed
 from node.broker.queues.state.consumer import ConsumerKey, read_ahead_count
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
-from node.broker.queues.state.dead_letter_sources import DeadLetterSource
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.delayed import DelayedRuns
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
@@ -30,6 +29,7 @@ from node.broker.queues.state.runs import (
     TRAITS,
     Run,
 )
+from node.broker.queues.state.sequence_window import SequenceWindow
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -63,7 +63,7 @@ class Queue:
     consumers: ConsumerSet = field(default_factory=ConsumerSet)
     delayed: DelayedRuns = field(default_factory=DelayedRuns)
     outbox: DeadLetterOutbox = field(default_factory=DeadLetterOutbox)
-    sources: dict[int, DeadLetterSource] = field(default_factory=dict)  # by the uid of the sending queue
+    sources: dict[int, SequenceWindow] = field(default_factory=dict)  # by the uid of the sending queue
     dedup_window: DedupWindow = field(default_factory=DedupWindow)
     used_ts: int = 0  # the last use of the queue; x-expires counts from here
     due_ts: int = 0  # when its timer fires; 0: it has none
@@ -382,6 +382,12 @@ class Queue:
             self.dead_letters_done(first + dead_letter.run[COUNT] - 1)
 
     # --- time ---
+
+    def is_drained(self) -> bool:
+        """Whether nothing in the queue refers to its shard's log, and no request waits in it."""
+        has_messages = self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count
+        is_busy = self.backfill_pending[1] or len(self.consumers.by_key) > self.consumers.attached_count
+        return not (has_messages or is_busy)
 
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""

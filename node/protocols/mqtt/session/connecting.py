@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
-from node.broker.metadata.subscriptions import Subscription
-from node.broker.queues.commands import mqtt as mqtt_commands
-from node.broker.queues.commands.pages import decode_sessions
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.pages import decode_sessions
 from node.broker.version import Behaviour
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.records import pack_will

@@ -2,13 +2,13 @@
 
 from typing import TYPE_CHECKING
 
-from node.broker.metadata.subscriptions import session_queue_name
+from node.broker.metadata.mqtt.subscriptions import session_queue_name
 from node.protocols.mqtt.session.permissions import queue_error
 from node.session.access_control import has_tag
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 if TYPE_CHECKING:
-    from node.broker.queues.commands.pages import SessionInfo
+    from node.broker.queues.mqtt.pages import SessionInfo
     from node.protocols.mqtt.session.session import MqttSession
 
 

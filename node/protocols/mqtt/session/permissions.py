@@ -5,7 +5,7 @@ Each function returns why the client may not, or "". What a filter delivers is d
 
 from typing import TYPE_CHECKING
 
-from node.broker.metadata.subscriptions import session_queue_name, share_queue_name
+from node.broker.metadata.mqtt.subscriptions import session_queue_name, share_queue_name
 from node.broker.topics.names import split_share
 from node.session import access_control
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE

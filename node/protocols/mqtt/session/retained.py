@@ -9,14 +9,14 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from node.broker.queues.commands import Parts
-from node.broker.queues.commands import mqtt as mqtt_commands
-from node.broker.queues.commands.pages import decode_retained_page
+from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.pages import decode_retained_page
 from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
 from node.session.pending_requests import NoReply, Runner, Script
 
 if TYPE_CHECKING:
-    from node.broker.metadata.subscriptions import Subscription
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.service import MqttService
     from node.session.context import SessionContext

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, Inbound, TakenOver
-from node.broker.metadata import changes
+from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.version import Behaviour
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
@@ -97,7 +97,7 @@ class MqttService(Service):
     def _join(self, runner: Runner) -> Script:
         self._is_joining = True
         self.node.submit(
-            METADATA_GROUP, changes.join_mqtt(runner.request(METADATA_GROUP), self.node.shard_count)
+            METADATA_GROUP, mqtt_changes.join_mqtt(runner.request(METADATA_GROUP), self.node.shard_count)
         )
         uid = yield
         assert isinstance(uid, int), uid

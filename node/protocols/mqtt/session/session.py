@@ -43,7 +43,7 @@ from node.session.sequencer import Script, Sequencer
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from node.broker.metadata.subscriptions import Subscription
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.session.service import MqttService
     from node.session.client import Kind, Row
     from node.session.connection import Flushable

@@ -5,6 +5,7 @@ import pytest
 from node.broker.effects import Reply
 from node.broker.queues import commands
 from tests.broker.queues.driver import REQUEST_ID, Driver, records_of
+from tests.broker.queues.whole_state import state_bytes
 
 
 def _attached(prefetch: int) -> Driver:
@@ -52,8 +53,8 @@ def test_consumer_leaves_the_rotation_when_its_window_is_full() -> None:
 def test_nobody_to_resize_changes_nothing() -> None:
     driver = _attached(2)
     driver.run(commands.detach(0, 1))
-    state = driver.machine.state_bytes()
+    state = state_bytes(driver.machine)
     assert driver.run(commands.resize(1, 5)) == []
     assert driver.run(commands.resize(77, 5)) == []
     assert driver.run(commands.resize(1, 5), origin=2) == []
-    assert driver.machine.state_bytes() == state
+    assert state_bytes(driver.machine) == state

@@ -4,9 +4,11 @@ import pytest
 
 from node.broker.effects import Cancelled, Overflowed, Rejection
 from node.broker.queues import commands
-from node.broker.queues.commands import QueueConfig, moving
-from node.broker.queues.state.moves import Stage
+from node.broker.queues.commands import QueueConfig
+from node.broker.queues.moves import commands as moving
+from node.broker.queues.moves.marks import MoveMarks, Stage
 from tests.broker.queues.driver import CONFIG, Driver, config, enqueue_with, records_of, replies
+from tests.broker.queues.whole_state import state_bytes
 
 UID, MOVE = 7, 100
 
@@ -15,7 +17,7 @@ def seal(source: Driver, move: int = MOVE) -> Stage:
     for node in (1, 2):
         source.run(moving.stop_publishing(0, UID, move), origin=node)
     source.run(moving.seal_queue(0, UID, move, 2))
-    return source.machine.moves.get(UID).stage
+    return source.machine.state_of(MoveMarks).get(UID).stage
 
 
 def moved(source: Driver, target: Driver | None = None, move: int = MOVE) -> Driver:
@@ -23,10 +25,10 @@ def moved(source: Driver, target: Driver | None = None, move: int = MOVE) -> Dri
     for each in (source, target):
         each.checkpoint()
     assert seal(source, move) is Stage.SEALED
-    target.run(moving.import_queue(0, UID, move, source.machine.moves.get(UID).exported))
+    target.run(moving.import_queue(0, UID, move, source.machine.state_of(MoveMarks).get(UID).exported))
     for each in (source, target):
         each.checkpoint()
-        assert each.restored().state_bytes() == each.machine.state_bytes() == each.machines[2].state_bytes()
+        assert state_bytes(each.restored()) == state_bytes(each.machine) == state_bytes(each.machines[2])
     return target
 
 
@@ -60,7 +62,7 @@ def test_first_of_seal_and_abort_counts():
     assert seal(source) is Stage.STAYING
     assert seal(source, MOVE + 1) is Stage.SEALED
     source.run(moving.keep_queue(0, UID, MOVE + 1))
-    assert source.machine.moves.has_left(UID)
+    assert source.machine.state_of(MoveMarks).get(UID).stage is Stage.SEALED
 
 
 def test_tombstone_takes_nothing_and_is_not_mistaken_for_a_deleted_queue():
@@ -81,7 +83,7 @@ def test_repeated_import_changes_nothing():
     source = with_queue()
     target = moved(source)
     target.publish(2)
-    target.run(moving.import_queue(0, UID, MOVE, source.machine.moves.get(UID).exported))
+    target.run(moving.import_queue(0, UID, MOVE, source.machine.state_of(MoveMarks).get(UID).exported))
     assert target.machine.counts(UID) == (2, 0, 0)
 
 
@@ -126,6 +128,11 @@ def test_consumers_that_nobody_claims_end_and_an_auto_delete_queue_with_the_last
     source.attach(2, origin=2)
     target = moved(source)
     assert target.run(moving.claim_consumers(0, UID, MOVE, [(8, 1)])) == [Cancelled(8)]
-    assert target.machine.counts(UID) == (0, 0, 1) and target.machine.moves.get(UID).nodes == (2,)
+    assert target.machine.counts(UID) == (0, 0, 1) and target.machine.state_of(MoveMarks).get(UID).nodes == (
+        2,
+    )
     target.run(moving.drop_unclaimed(0, UID, MOVE, 2))
-    assert target.machine.leader_tasks().expired == [UID] and not target.machine.moves.get(UID).nodes
+    assert (
+        target.machine.leader_tasks().expired == [UID]
+        and not target.machine.state_of(MoveMarks).get(UID).nodes
+    )

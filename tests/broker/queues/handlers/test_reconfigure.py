@@ -19,6 +19,7 @@ from tests.broker.queues.driver import (
     packed,
     replies,
 )
+from tests.broker.queues.whole_state import state_bytes
 
 Q = 7
 ENTRIES_MAX = 100
@@ -50,7 +51,7 @@ def counts(driver: Driver) -> tuple[int, int]:
 def check(driver: Driver) -> None:
     """Both replicas are equal, and so is one that starts from the store."""
     driver.checkpoint()
-    states = [machine.state_bytes() for machine in (*driver.machines.values(), driver.restored())]
+    states = [state_bytes(machine) for machine in (*driver.machines.values(), driver.restored())]
     assert states[0] == states[1] == states[2]
 
 

@@ -4,7 +4,9 @@ from typing import Any, NamedTuple
 
 from node.broker.effects import Deliver, Reply, SessionOpened
 from node.broker.queues import commands
-from node.broker.queues.commands import Parts, mqtt
+from node.broker.queues.commands import Parts
+from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.mqtt.state import MqttState
 from tests.broker.queues.driver import CONFIG, enqueue, packed
 from tests.broker.queues.replicas import Effects, Replicas
 
@@ -72,4 +74,4 @@ class Shard(Replicas):
         return client
 
     def wills(self) -> list[tuple[int, str]]:
-        return [(will.number, will.client_id) for will in self.machine.mqtt.due_wills()]
+        return [(will.number, will.client_id) for will in self.machine.state_of(MqttState).due_wills()]

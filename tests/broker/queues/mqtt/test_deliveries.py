@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.effects import Cancelled, Rejection
 from node.broker.queues import commands
-from node.broker.queues.commands import mqtt
+from node.broker.queues.mqtt import commands as mqtt
 from tests.broker.queues.driver import CONFIG, config, enqueue
 from tests.broker.queues.mqtt.shard import QUEUE, Shard, deliveries
 

@@ -6,13 +6,17 @@ import pytest
 
 from cluster.replication.state_machine import Meta
 from node.broker.queues import commands
-from node.broker.queues.commands import Parts, mqtt
+from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.mqtt import deadlines, handlers, lifecycle
+from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.mqtt import handlers, lifecycle
+from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state import consumer as consumer_module
+from node.broker.queues.state import timer_heap
 from tests.broker.golden_mqtt import make_mqtt_command
 from tests.broker.queues.driver import config, enqueue
 from tests.broker.queues.mqtt.shard import VHOST, WILL, Shard
+from tests.broker.queues.whole_state import state_bytes
 
 NODES = (1, 2, 3)
 CONFIGS = (
@@ -26,7 +30,7 @@ CONFIGS = (
 
 def draw(rng: random.Random, machine: QueueMachine, node: int, ts: int) -> Parts:
     """Mostly a command of a session that the node owns."""
-    owned = list(machine.mqtt.sessions.by_node.get(node, {}).values())
+    owned = list(machine.state_of(MqttState).sessions.by_node.get(node, {}).values())
     if not owned or rng.random() < 0.3:
         return make_mqtt_command(rng, ts)
     session = rng.choice(owned)
@@ -86,14 +90,16 @@ def check_deliveries(machine: QueueMachine) -> None:
     )
     assert stored == sum(machine.live().values())
     for (node, uid), (holder, queue) in engine.consumers.by_key.items():
-        assert node or (holder.unacked and machine.mqtt.sessions.by_uid[uid].queue_uid == queue.uid)
+        assert node or (
+            holder.unacked and machine.state_of(MqttState).sessions.by_uid[uid].queue_uid == queue.uid
+        )
 
 
 @pytest.mark.parametrize("seed", range(8))
 def test_restored_replica_stays_equal(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr(lifecycle, "FIRED_TIMERS_MAX", 1)
     monkeypatch.setattr(handlers, "DROPPED_MAX", 2)
-    monkeypatch.setattr(deadlines, "STALE_TIMERS_MAX", 0)
+    monkeypatch.setattr(timer_heap, "STALE_TIMERS_MAX", 0)
     monkeypatch.setattr(consumer_module, "HELD_SHIFT", 1)
     rng, ts = random.Random(seed), 1_000_000
     steady, restarting, store = QueueMachine(1), QueueMachine(1), dict[bytes, bytes]()
@@ -111,9 +117,12 @@ def test_restored_replica_stays_equal(monkeypatch: pytest.MonkeyPatch, seed: int
             save(restarting, store)
             if rng.random() < 0.5:
                 restarting.restore(rng.sample(list(store.items()), len(store)))
-        assert restarting.state_bytes() == steady.state_bytes()
+        assert state_bytes(restarting) == state_bytes(steady)
         assert all_checksums(restarting, 3) == all_checksums(steady, 99)
-        assert (restarting.serves(), restarting.mqtt.counts()) == (steady.serves(), steady.mqtt.counts())
+        assert (restarting.serves(), restarting.state_of(MqttState).counts()) == (
+            steady.serves(),
+            steady.state_of(MqttState).counts(),
+        )
         check_deliveries(restarting)
 
 

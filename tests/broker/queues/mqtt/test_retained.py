@@ -7,9 +7,11 @@ import pytest
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
-from node.broker.queues.commands import mqtt, pages
-from node.broker.queues.commands.mqtt import Retained
-from node.broker.queues.mqtt import deadlines, lifecycle, queries
+from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.mqtt import lifecycle, pages, queries
+from node.broker.queues.mqtt.commands import Retained
+from node.broker.queues.mqtt.state import MqttState
+from node.broker.queues.state import timer_heap
 from node.storage.lmdb.schema import ROW_KEY_BYTES_MAX
 from tests.broker.queues.mqtt.shard import VHOST, Shard
 
@@ -42,11 +44,14 @@ def read(shard: Shard, *filters: str) -> list[list[tuple[int, str]]]:
 def test_message_is_replaced_and_deleted() -> None:
     shard = Shard()
     assert store(shard, *named("a", "b"), Retained("a", b"new")) is None
-    assert shard.machine.mqtt.counts()[2:4] == (2, 7)
+    assert shard.machine.state_of(MqttState).counts()[2:4] == (2, 7)
     store(shard, Retained("b", b""), Retained("never/there", b""))
     assert read(shard, "#") == [[(0, "new")]]
     store(shard, Retained("a", b""))
-    assert shard.machine.mqtt.counts()[2:4] == (0, 0) and shard.machine.mqtt.vhosts() == []
+    assert (
+        shard.machine.state_of(MqttState).counts()[2:4] == (0, 0)
+        and shard.machine.state_of(MqttState).vhosts() == []
+    )
 
 
 def test_limits_refuse_only_what_grows_the_vhost() -> None:
@@ -65,20 +70,20 @@ def test_expired_messages_are_not_read_while_they_wait_for_their_timers(
     shard = Shard()
     store(shard, *[Retained(topic, b"old ", shard.now_ms + 100) for topic in "abcd"], *named("d"))
     shard.now_ms += 100
-    assert read(shard, "#") == [[(0, "d")]] and shard.machine.mqtt.counts().retained == 3
+    assert read(shard, "#") == [[(0, "d")]] and shard.machine.state_of(MqttState).counts().retained == 3
     shard.wait(0)
-    assert shard.machine.mqtt.counts().retained == 1 and shard.machine.due_ts == 0
+    assert shard.machine.state_of(MqttState).counts().retained == 1 and shard.machine.due_ts == 0
 
 
 def test_timers_of_replaced_messages_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(deadlines, "STALE_TIMERS_MAX", 5)
+    monkeypatch.setattr(timer_heap, "STALE_TIMERS_MAX", 5)
     shard = Shard()
     store(shard, *[Retained("a", b"a", shard.now_ms + ms) for ms in range(1, 20)])
     assert shard.machine.due_ts == shard.now_ms + 19
 
 
 def test_timers_of_replaced_messages_with_long_topics_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(deadlines, "STALE_SIZE_MAX", 5_000)
+    monkeypatch.setattr(timer_heap, "STALE_SIZE_MAX", 5_000)
     shard = Shard()
     store(shard, *[Retained("a" * 1_000, b"a", shard.now_ms + ms) for ms in range(1, 20)])
     assert shard.machine.due_ts == shard.now_ms + 19
@@ -132,7 +137,7 @@ def test_page_for_a_gateway_refers_to_the_stored_record() -> None:
     data = b"".join(mqtt.read_retained(1, VHOST, ["a"], (0, "")))
     effects: Any = shard.machine.apply(Meta(99, shard.now_ms, 3), data, 0)
     page = effects[0].by_origin[3][0].value
-    assert page.pieces[-1] is shard.machine.mqtt.retained.get(VHOST, "a").record  # type: ignore[union-attr]  # it is there
+    assert page.pieces[-1] is shard.machine.state_of(MqttState).retained.get(VHOST, "a").record  # type: ignore[union-attr]  # it is there
     assert pages.decode_retained_page(bytes(page)) == ([(0, 1, b"a ")], None)
 
 

@@ -5,12 +5,15 @@ import pytest
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Rejection, TakenOver
 from node.broker.queues import commands
-from node.broker.queues.commands import mqtt, pages
+from node.broker.queues.commands.internal import announce
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.mqtt import handlers, lifecycle
+from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.mqtt import handlers, lifecycle, pages
+from node.broker.queues.mqtt.state import MqttState
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import packed
 from tests.broker.queues.mqtt.shard import QUEUE, VHOST, WILL, Shard
+from tests.broker.queues.whole_state import state_bytes
 
 
 def open_command(will: bytes) -> bytes:
@@ -25,7 +28,7 @@ def test_takeover_tells_the_old_owner_and_rejects_its_commands() -> None:
     assert (1, TakenOver(old.connection)) in shard.effects
     assert (old.opened.is_present, new.opened.is_present) == (False, True)
     assert new.opened.session == old.opened.session
-    state = shard.machine.state_bytes()
+    state = state_bytes(shard.machine)
     for command in (
         mqtt.attach_session(1, *old.owner, QUEUE, 1, window=1),
         mqtt.receive_qos2(1, *old.owner, 1, [1]),
@@ -35,7 +38,7 @@ def test_takeover_tells_the_old_owner_and_rejects_its_commands() -> None:
         mqtt.end_connection(1, *new.owner, has_will=True, expiry_s=0, first_unsent=0),  # from the wrong node
     ):
         assert shard.ask(command) is Rejection.TAKEN_OVER
-    assert shard.machine.state_bytes() == state
+    assert state_bytes(shard.machine) == state
 
 
 @pytest.mark.parametrize("cause", ["clean start", "expiry of 0", "deleted queue", "expired queue"])
@@ -52,7 +55,9 @@ def test_session_starts_afresh(cause: str) -> None:
         shard.close(old)
     new = shard.open(clean_start=cause == "clean start", user="bob", replaces=replaces).opened
     assert (new.is_present, new.queue_uid) == (False, 0)
-    assert new.session > old.opened.session and not shard.machine.mqtt.has_session(old.opened.session)
+    assert new.session > old.opened.session and not shard.machine.state_of(MqttState).has_session(
+        old.opened.session
+    )
     assert not shard.machine.has_queue(QUEUE) and not shard.machine.live()
 
 
@@ -61,25 +66,25 @@ def test_session_starts_afresh(cause: str) -> None:
 def test_another_user_cannot_resume_or_disturb_a_session(expiry_s: int, options: dict[str, int]) -> None:
     shard = Shard()
     shard.open(will=WILL, expiry_s=expiry_s)
-    state = shard.machine.state_bytes()
+    state = state_bytes(shard.machine)
     assert shard.open(user="bob", **options).opened is Rejection.OTHER_USER
-    assert len(shard.effects) == 1 and shard.machine.state_bytes() == state
+    assert len(shard.effects) == 1 and state_bytes(shard.machine) == state
 
 
 def test_client_ids_of_different_vhosts_do_not_meet() -> None:
     shard = Shard()
     shard.open()
     assert not shard.open(vhost=6).opened.is_present
-    assert shard.machine.mqtt.counts()[:2] == (2, 2)
+    assert shard.machine.state_of(MqttState).counts()[:2] == (2, 2)
 
 
 def test_session_expires_with_its_queue_after_the_interval_of_its_disconnect() -> None:
     shard = Shard()
     shard.close(shard.subscriber(), expiry_s=2)
     shard.wait(1999)
-    assert shard.machine.mqtt.counts()[:2] == (1, 0)
+    assert shard.machine.state_of(MqttState).counts()[:2] == (1, 0)
     shard.wait(1)
-    assert shard.machine.mqtt.vhosts() == []
+    assert shard.machine.state_of(MqttState).vhosts() == []
     assert shard.machine.leader_tasks().expired == [QUEUE] and not shard.machine.live()
 
 
@@ -89,7 +94,7 @@ def test_resumed_session_and_one_without_expiry_stay() -> None:
     shard.close(shard.open("for ever"), expiry_s=mqtt.NEVER_EXPIRES_S)
     shard.open("resumed")
     shard.wait(1000 << 33)
-    assert shard.machine.mqtt.counts().sessions == 2
+    assert shard.machine.state_of(MqttState).counts().sessions == 2
 
 
 def test_node_is_served_while_it_owns_a_session() -> None:
@@ -106,7 +111,7 @@ def test_sessions_of_a_dead_node_end_over_several_entries(monkeypatch: pytest.Mo
     for client_id in "abcde":
         shard.open(client_id, node=2, expiry_s=0, will=WILL)
     shard.end(2)
-    assert shard.machine.mqtt.counts()[:2] == (4, 0)
+    assert shard.machine.state_of(MqttState).counts()[:2] == (4, 0)
     assert shard.machine.has_leader_tasks and shard.machine.leader_tasks().unfinished
     opened = shard.open("e").opened  # its timer has not fired yet
     assert opened.has_will_pending and not opened.is_present
@@ -160,9 +165,9 @@ def test_dropped_vhost_goes_in_parts_and_without_wills(monkeypatch: pytest.Monke
     items = [mqtt.Retained(topic, WILL) for topic in ("$a", "b", "c")]
     shard.ask(mqtt.store_retained(1, VHOST, items, count_max=9, bytes_max=999))
     shard.submit(mqtt.drop_vhost(VHOST))
-    assert shard.machine.mqtt.counts()[:3] == (2, 2, 1)
+    assert shard.machine.state_of(MqttState).counts()[:3] == (2, 2, 1)
     assert shard.submit(mqtt.drop_vhost(VHOST)) == [(1, TakenOver(last.connection, is_deleted=True))]
-    assert shard.machine.mqtt.vhosts() == [6] and shard.wills() == []
+    assert shard.machine.state_of(MqttState).vhosts() == [6] and shard.wills() == []
 
 
 def test_sessions_are_listed_by_client_id() -> None:
@@ -188,7 +193,7 @@ def test_commands_do_nothing_before_their_version() -> None:
     machine = QueueMachine(1)
     machine.version = Behaviour.RELEASE_0_3
     assert machine.apply(Meta(1, 1000, 1), open_command(WILL), 0) == []
-    assert machine.state_bytes() == QueueMachine(1).state_bytes()
+    assert state_bytes(machine) == state_bytes(QueueMachine(1))
 
 
 def test_damaged_messages_do_not_get_into_the_log() -> None:
@@ -201,4 +206,4 @@ def test_damaged_messages_do_not_get_into_the_log() -> None:
 
 def test_only_commands_with_a_reply_have_request_ids() -> None:
     parts = mqtt.forget_released(1, 2, [3]) + mqtt.wills_done(4) + mqtt.drop_vhost(5) + mqtt.expire_queue(6)
-    assert commands.request_ids(parts + mqtt.await_will(7, 1, "c") + mqtt.announce(8, b"")) == [7, 8]
+    assert commands.request_ids(parts + mqtt.await_will(7, 1, "c") + announce(8, b"")) == [7, 8]

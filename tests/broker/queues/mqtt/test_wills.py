@@ -3,8 +3,10 @@
 import pytest
 
 from node.broker.effects import Reply
-from node.broker.queues.commands import mqtt
+from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.mqtt.state import MqttState
 from tests.broker.queues.mqtt.shard import VHOST, WILL, Shard
+from tests.broker.queues.whole_state import state_bytes
 
 
 @pytest.mark.parametrize(("delay_s", "expiry_s"), [(2, 60), (60, 2), (2, mqtt.NEVER_EXPIRES_S)])
@@ -15,7 +17,10 @@ def test_will_is_due_after_its_delay_or_with_the_end_of_its_session(delay_s: int
     shard.wait(1999)
     assert not shard.machine.has_leader_tasks
     shard.wait(1)
-    assert list(shard.machine.mqtt.due_wills()) == [(1, VHOST, WILL, "c")] and shard.machine.has_leader_tasks
+    assert (
+        list(shard.machine.state_of(MqttState).due_wills()) == [(1, VHOST, WILL, "c")]
+        and shard.machine.has_leader_tasks
+    )
     shard.submit(mqtt.wills_done(1))
     shard.wait(100_000)
     assert shard.wills() == [] and not shard.machine.has_leader_tasks
@@ -24,7 +29,7 @@ def test_will_is_due_after_its_delay_or_with_the_end_of_its_session(delay_s: int
 def test_normal_disconnect_discards_the_will() -> None:
     shard = Shard()
     shard.close(shard.open(will=WILL), has_will=False, expiry_s=0)
-    assert shard.machine.mqtt.counts() == (0, 0, 0, 0, 0)
+    assert shard.machine.state_of(MqttState).counts() == (0, 0, 0, 0, 0)
 
 
 @pytest.mark.parametrize("is_connected", [False, True])
@@ -58,8 +63,8 @@ def test_request_of_a_dead_node_leaves_nothing_behind() -> None:
     shard = Shard()
     shard.close(shard.open(will=WILL))
     shard.submit(mqtt.await_will(7, VHOST, "c"))
-    state = shard.machine.state_bytes()
+    state = state_bytes(shard.machine)
     shard.submit(mqtt.await_will(8, VHOST, "c"), 2)
     shard.end(2)
-    assert shard.machine.state_bytes() == state
+    assert state_bytes(shard.machine) == state
     assert shard.submit(mqtt.wills_done(1)) == [(1, Reply(7, None))]

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.broker.queues.driver import Driver, enqueue_with
+from tests.broker.queues.whole_state import state_bytes
 
 
 def test_dedup_window_evicts_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -18,4 +19,4 @@ def test_dedup_window_evicts_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None
     driver.machines[1] = driver.restored()
     driver.run(enqueue_with([7], 2, dedup_ids=(b"1199", b"3")))
     assert driver.machine.counts(7)[0] == 1201
-    assert driver.machine.state_bytes() == driver.machines[2].state_bytes()
+    assert state_bytes(driver.machine) == state_bytes(driver.machines[2])

@@ -8,6 +8,7 @@ import pytest
 
 from cluster.replication.envelope import Health
 from node.broker.queues.mqtt import queries
+from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.topic_tree import TopicTree
 from node.protocols.mqtt.session.delivery import backlog, fan_out
 from node.protocols.mqtt.session.publishing.batch import BATCH_RUNS_MAX
@@ -127,4 +128,6 @@ def test_memory_alarm_admits_no_new_kept_session(fleet: Fleet) -> None:
     set_alarm(fleet, Health.LOW_ON_MEMORY)
     assert (fleet.kept("old").connack.is_present, fleet.connect().connack.reason) == (True, 0)
     assert fleet.kept("new").connack is None
-    assert sum(len(shard.mqtt.sessions.by_uid) for shard in fleet.cores[1].shards.values()) == 2
+    assert (
+        sum(len(shard.state_of(MqttState).sessions.by_uid) for shard in fleet.cores[1].shards.values()) == 2
+    )

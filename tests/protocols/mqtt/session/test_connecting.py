@@ -3,6 +3,7 @@
 import pytest
 
 from node.broker.metadata import changes
+from node.broker.queues.mqtt.state import MqttState
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Will
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
@@ -142,7 +143,7 @@ def test_deleted_vhost_leaves_nothing(fleet: Fleet) -> None:
     fleet.change(changes.delete_vhost(0, "v"))
     fleet.wait(2_000)
     assert not device.socket.is_open
-    assert not any(list(shard.mqtt.vhosts()) for shard in fleet.cores[1].shards.values())
+    assert not any(list(shard.state_of(MqttState).vhosts()) for shard in fleet.cores[1].shards.values())
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from node.broker.queues.mqtt.state import MqttState
 from node.protocols.mqtt.session.service import MqttService
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Packet, Will
@@ -77,8 +78,10 @@ def leftovers(fleet: Fleet) -> dict[tuple[int, str], object]:
             "remote filters": any(frontend.context.topics.remote.values()),
             "kept filters": core.metadata.mqtt.subscription_count,
             "queues": [record.name for record in core.metadata.topology.queues()],
-            "sessions": sum(len(shard.mqtt.sessions.by_uid) for shard in core.shards.values()),
-            "wills": [will for shard in core.shards.values() for will in shard.mqtt.due_wills()],
+            "sessions": sum(len(shard.state_of(MqttState).sessions.by_uid) for shard in core.shards.values()),
+            "wills": [
+                will for shard in core.shards.values() for will in shard.state_of(MqttState).due_wills()
+            ],
         }
         found |= {(node, name): value for name, value in state.items() if value}
     return found

@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from pydantic import Field
 
-from node.broker.queues.commands import mqtt as mqtt_commands
-from node.broker.queues.commands.pages import decode_retained_page, decode_topics
+from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.pages import decode_retained_page, decode_topics
 from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
 from node.errors import AccessRefused
 from node.management.api import errors

@@ -14,7 +14,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
-    from node.broker.metadata.subscriptions import Subscription
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.delivery.outbound import Outbound
 

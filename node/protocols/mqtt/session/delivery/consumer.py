@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from node.broker.effects import Slice
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.broker.metadata.records import QueueRecord
-    from node.broker.metadata.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.delivery.options import Options
     from node.protocols.mqtt.session.delivery.outbound import Outbound

@@ -13,7 +13,7 @@ from node.protocols.mqtt.session.delivery.options import Options, merged, size_o
 
 if TYPE_CHECKING:
     from node.broker.effects import Inbound
-    from node.broker.metadata.subscriptions import Subscription
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.delivery.backlog import Backlog
     from node.protocols.mqtt.session.service import MqttCounters

@@ -10,7 +10,7 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
 from node.broker.queues import commands
-from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.mqtt import commands as mqtt_commands
 from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
@@ -19,7 +19,7 @@ from node.session.access_control import ReadableTopics
 from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:
-    from node.broker.metadata.subscriptions import Subscription
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.connection.events import Acks
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.session import MqttSession

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
-from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.mqtt import commands as mqtt_commands
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.delivery.options import size_of

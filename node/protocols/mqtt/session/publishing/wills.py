@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.queues import commands
-from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.mqtt import commands as mqtt_commands
 from node.protocols.mqtt.records import pack_records, unpack_records, user_of_will
 from node.protocols.mqtt.session.pages import pages
 from node.protocols.mqtt.session.publishing.routing import Router

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from node.broker.metadata.subscriptions import Subscription
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.retained import Replay

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.types import transient_group_of
-from node.broker.queues.commands.mqtt import announce
+from node.broker.queues.commands.internal import announce
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.pages import pages
 from node.session.pending_requests import Runner, Script

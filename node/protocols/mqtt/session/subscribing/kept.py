@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
-from node.broker.metadata import changes
+from node.broker.metadata.mqtt import changes as mqtt_changes
+from node.broker.metadata.mqtt.subscriptions import Subscription, session_queue_name
 from node.broker.metadata.records import QueueRecord
-from node.broker.metadata.subscriptions import Subscription, session_queue_name
 from node.broker.queues import commands
-from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.mqtt import commands as mqtt_commands
 from node.errors import AmqpError, ResourceLocked
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
@@ -172,7 +172,7 @@ class KeptSubscriptions(Subscriptions):
         is_foreign = other is not None and metadata.mqtt.queue(other.uid) is None
         if other is not None and is_foreign and (error := queue_error(session, other.name, "configure")):
             raise Refusal(Reason.NOT_AUTHORIZED, error)  # the command would delete that queue
-        command = changes.subscribe(
+        command = mqtt_changes.subscribe(
             session.request(METADATA_GROUP),
             session.vhost,
             session.client_id,

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
-from node.broker.queues.commands import mqtt as mqtt_commands
+from node.broker.queues.mqtt import commands as mqtt_commands
 from node.session.pending_requests import Runner, Script
 
 if TYPE_CHECKING:

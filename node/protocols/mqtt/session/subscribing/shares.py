@@ -4,9 +4,9 @@ from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
-from node.broker.metadata import changes
+from node.broker.metadata.mqtt import changes as mqtt_changes
+from node.broker.metadata.mqtt.subscriptions import share_queue_name
 from node.broker.metadata.records import QueueRecord
-from node.broker.metadata.subscriptions import share_queue_name
 from node.broker.queues import commands
 from node.errors import AmqpError
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator
     from typing import Any
 
-    from node.broker.metadata.subscriptions import Subscription
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.session.session import MqttSession
     from node.session.sequencer import Script
 
@@ -72,7 +72,7 @@ class Shares:
                 service.await_tick(session.request(METADATA_GROUP))
             elif record is None or node.metadata.mqtt.queue(record.uid) is None:
                 request_id, arguments = session.request(METADATA_GROUP), service.queue_arguments
-                command = changes.declare_share(
+                command = mqtt_changes.declare_share(
                     request_id, session.vhost, share, group=shard, arguments=arguments
                 )
                 node.submit(METADATA_GROUP, command)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
-from node.broker.metadata.subscriptions import Subscription
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
 from node.limits import MQTT_FILTER_SHAPES_MAX, MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer

@@ -1,11 +1,11 @@
-"""The inbox of a node: messages for its clean sessions, which pass through its transient group and are not stored."""
+"""The inbox of a node: messages for subscribers without a queue. They only pass through its transient group."""
 
 from collections import OrderedDict
 
 from node.broker.effects import Inbound
 from node.broker.queues.commands import INBOX, MessageOptions
 from node.broker.queues.commands.publishing import enqueue_layout
-from node.broker.queues.state.dead_letter_sources import DeadLetterSource
+from node.broker.queues.state.sequence_window import SequenceWindow
 from node.message import codec
 
 SOURCES_MAX = 200_000
@@ -14,7 +14,7 @@ SOURCES_MAX = 200_000
 
 class Inbox:
     def __init__(self) -> None:
-        self.sources: OrderedDict[int, DeadLetterSource] = OrderedDict()
+        self.sources: OrderedDict[int, SequenceWindow] = OrderedDict()
 
     def receive(
         self, uids: tuple[int, ...], data: bytes, command_offset: int, options: MessageOptions | None
@@ -35,10 +35,10 @@ class Inbox:
                 parts = []
         return len(vhosts), [Inbound(vhost, data, *part) for vhost in vhosts for part in parts]
 
-    def _source(self, uid: int) -> DeadLetterSource:
+    def _source(self, uid: int) -> SequenceWindow:
         source = self.sources.get(uid)
         if source is None:
-            source = self.sources[uid] = DeadLetterSource()
+            source = self.sources[uid] = SequenceWindow()
             if len(self.sources) > SOURCES_MAX:
                 self.sources.popitem(last=False)
         else:

@@ -1,7 +1,7 @@
-"""Deduplicates dead letters: a queue accepts one only once, however often its source sends it.
+"""Deduplicates numbered messages, such as dead letters: a target accepts each once, however often it is sent.
 
-A dead letter comes with the uid of its source queue, its number there, and a low-water mark `low`: all numbers below
-it are settled at the source. So the queue remembers only numbers from `low` on. They are few, because the source has
+A message comes with the uid of its source, its number there, and a low-water mark `low`: all numbers below
+it are settled at the source. So the target remembers only numbers from `low` on. They are few, because the source has
 few in flight.
 """
 
@@ -12,8 +12,8 @@ Range = tuple[int, int]
 
 
 @dataclass(slots=True, eq=False)
-class DeadLetterSource:
-    """The dead letters of one source queue that would be duplicates: all below `low`, and the ranges `taken`."""
+class SequenceWindow:
+    """The numbers of one source that would be duplicates: all below `low`, and the ranges `taken`."""
 
     low: int = 0
     taken: list[Range] = field(default_factory=list)
@@ -40,7 +40,7 @@ class DeadLetterSource:
         return new
 
     def refuse(self, first: int, last: int) -> None:
-        """Unmark dead letters that the queue has rejected after all. They may come again."""
+        """Unmark messages that the queue has rejected after all. They may come again."""
         left: list[Range] = []
         for start, end in self.taken:
             left += [(start, min(end, first - 1))] if start < first else []

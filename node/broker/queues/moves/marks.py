@@ -3,6 +3,8 @@
 from enum import IntEnum
 from typing import NamedTuple
 
+from node.broker.queues.engine import Engine
+
 
 class Stage(IntEnum):
     """The numbers are stored."""
@@ -33,25 +35,31 @@ NO_MARK = MoveMark(0, Stage.STAYING)
 
 
 class MoveMarks:
-    """`by_uid` has the marks, and `dirty` the uids whose marks have changed since the last checkpoint."""
+    """`by_uid` has the marks, and `dirty` the uids whose marks have changed since the last checkpoint.
 
-    __slots__ = ("by_uid", "dirty")
+    Invariant: `Engine.departed` has the uids of the sealed marks.
+    """
 
-    def __init__(self) -> None:
+    __slots__ = ("by_uid", "dirty", "engine")
+
+    def __init__(self, engine: Engine) -> None:
+        self.engine = engine
         self.by_uid: dict[int, MoveMark] = {}
         self.dirty: set[int] = set()
 
     def get(self, uid: int) -> MoveMark:
         return self.by_uid.get(uid, NO_MARK)
 
-    def has_left(self, uid: int) -> bool:
-        return self.get(uid).stage is Stage.SEALED
-
     def put(self, uid: int, mark: MoveMark) -> None:
         self.by_uid[uid] = mark
+        if mark.stage is Stage.SEALED:
+            self.engine.departed.add(uid)
+        else:
+            self.engine.departed.discard(uid)
         self.dirty.add(uid)
 
     def drop(self, uid: int) -> None:
+        self.engine.departed.discard(uid)
         if self.by_uid.pop(uid, None) is not None:
             self.dirty.add(uid)
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from node.broker.queues.commands.fields import U32, FieldReader, pack_text
-from node.broker.queues.commands.mqtt import Position
+from node.broker.queues.mqtt.commands import Position
 
 _SESSION = struct.Struct(">QQHQIQQ?II")
 _TOPIC = struct.Struct(">QQQ")

@@ -1,20 +1,23 @@
-"""The commands by which nodes begin to serve MQTT, and kept sessions subscribe."""
+"""Applies the commands by which nodes begin to serve MQTT, and kept sessions subscribe."""
 
 # ruff: noqa: PLR0917 - every handler takes `meta` and the fields of its command, in order
+
+from collections.abc import Callable
 
 from cluster.replication.state_machine import Meta
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
-from node.broker.metadata.changes import decode_filters, decode_subscriptions
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.declare_checks import check_queue_arguments, describe_queue, locked_error
 from node.broker.metadata.effects import QueueEnd
+from node.broker.metadata.mqtt.changes import decode_filters, decode_subscriptions
+from node.broker.metadata.mqtt.state import Mqtt
+from node.broker.metadata.mqtt.subscriptions import Subscription, session_queue_name, share_queue_name
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.metadata.state.context import MetadataContext
 from node.broker.metadata.state.limits import ResourceLimits
-from node.broker.metadata.state.mqtt import Mqtt
 from node.broker.metadata.state.topology import Topology
-from node.broker.metadata.subscriptions import Subscription, session_queue_name, share_queue_name
 from node.broker.queue_arguments import settings_of
 from node.broker.topics.names import split_share
 from node.broker.version import Behaviour
@@ -31,6 +34,11 @@ class MqttCommands:
         self._topology = topology
         self._limits = limits
         self._mqtt = mqtt
+        self.handlers: dict[int, Callable[..., object]] = {
+            ChangeKind.JOIN_MQTT: self.apply_join,
+            ChangeKind.SUBSCRIBE: self.apply_subscribe,
+            ChangeKind.DECLARE_SHARE: self.apply_declare_share,
+        }
 
     def apply_join(self, meta: Meta, shard_count: int) -> int:
         self._check_version()

@@ -368,28 +368,15 @@ def decode_list_topics(data: bytes, body: int, end: int) -> tuple[int, int, str 
     return request_id, vhost, prefix if has_prefix else None, after, count
 
 
-# --- between nodes ---
+# --- for `are_valid` ---
 
 
-def announce(request_id: int, payload: bytes) -> Parts:
-    """Give the owner of a transient group the effect `Announced`. The reply is None."""
-    return frame(CommandKind.ANNOUNCE, U64.pack(request_id) + payload)
+def wills_in(data: bytes, body: int, end: int) -> list[bytes]:
+    return [decode_open_session(data, body, end).will]
 
 
-def decode_announce(data: bytes, body: int, end: int) -> tuple[int, bytes]:
-    reader = FieldReader(data, body, end)
-    return reader.fixed(U64)[0], data[reader.offset : end]
-
-
-def records_of(kind: int, data: bytes, body: int, end: int) -> list[bytes]:
-    """Return the packed records in a command of this module."""
-    if kind == CommandKind.OPEN_SESSION:
-        records = [decode_open_session(data, body, end).will]
-    elif kind == CommandKind.STORE_RETAINED:
-        records = [item.record for item in decode_store_retained(data, body, end).items]
-    else:
-        return []
-    return [record for record in records if record]
+def retained_in(data: bytes, body: int, end: int) -> list[bytes]:
+    return [item.record for item in decode_store_retained(data, body, end).items]
 
 
 def _decode_fixed(layout: struct.Struct, data: bytes, body: int, end: int) -> tuple[int, ...]:

@@ -1,0 +1,74 @@
+"""The commands by which nodes begin to serve MQTT, and kept sessions subscribe, as bytes."""
+
+import struct
+from collections.abc import Mapping, Sequence
+
+from node.broker.argument_tables import Arguments, encode_table
+from node.broker.metadata.changes import ChangeKind, Parts, command
+from node.broker.metadata.mqtt.subscriptions import IDENTIFIER_MAX, Subscription
+from node.broker.topics.names import is_valid_filter
+from node.errors import PreconditionFailed
+
+_OPTIONS = struct.Struct(">I")
+
+
+def join_mqtt(request_id: int, shard_count: int) -> Parts:
+    """The submitting node serves MQTT until its epoch ends (`Behaviour.RELEASE_0_4`). Reply: the uid of its join.
+
+    The cluster's first join fixes the shard count. A node that has joined already gets the same uid again.
+    """
+    return command(ChangeKind.JOIN_MQTT, request_id, shard_count)
+
+
+def subscribe(
+    request_id: int,
+    vhost: str,
+    client_id: str,
+    session: int,
+    *,
+    generation: int,
+    group: int,
+    arguments: Arguments,
+    added: Mapping[str, Subscription],
+    removed: Sequence[str],
+) -> Parts:
+    """Change the filters of a kept session. Reply: its QueueRecord, or 404, 405 (it has a newer connection), 406.
+
+    The session's first command declares its queue, in place of any other of that name. Raises 406 here for an invalid
+    filter to add.
+    """
+    for topic_filter, subscription in added.items():
+        _check_filter(topic_filter)
+        assert subscription.qos in (0, 1, 2)
+        assert 0 <= subscription.identifier <= IDENTIFIER_MAX
+    options = b"".join([_OPTIONS.pack(subscription.pack()) for subscription in added.values()])
+    filters = ("\0".join(added), options, "\0".join(filter(is_valid_filter, removed)))
+    queue = (group, encode_table(arguments))
+    return command(ChangeKind.SUBSCRIBE, request_id, vhost, client_id, session, generation, *queue, *filters)
+
+
+def declare_share(
+    request_id: int, vhost: str, share_filter: str, *, group: int, arguments: Arguments
+) -> Parts:
+    """Give a shared subscription its queue, unless it has one. Reply: the QueueRecord, or 404, 405, 406."""
+    _check_filter(share_filter)
+    return command(ChangeKind.DECLARE_SHARE, request_id, vhost, share_filter, group, encode_table(arguments))
+
+
+def _check_filter(topic_filter: str) -> None:
+    if not is_valid_filter(topic_filter):
+        raise PreconditionFailed(f"invalid topic filter {topic_filter!r}")
+
+
+def decode_filters(text: str) -> list[str]:
+    """No filter is empty or holds U+0000, so that character separates them."""
+    return [topic_filter for topic_filter in text.split("\0") if topic_filter]
+
+
+def decode_subscriptions(text: str, options: bytes) -> dict[str, Subscription]:
+    filters = decode_filters(text)
+    if len(options) != len(filters) * _OPTIONS.size:
+        raise PreconditionFailed("each topic filter needs its options")
+    return dict(
+        zip(filters, [Subscription.unpack(bits) for (bits,) in _OPTIONS.iter_unpack(options)], strict=True)
+    )

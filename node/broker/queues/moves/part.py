@@ -1,0 +1,62 @@
+"""The marks of queue moves as a part of a shard: their commands, and a row `M uid` for each."""
+
+import struct
+from collections.abc import Mapping
+from functools import partial
+
+from cluster.replication.state_machine import Meta, Row
+from node.broker.queues.engine import Engine
+from node.broker.queues.moves.commands import decode_move
+from node.broker.queues.moves.handlers import STEPS, Step
+from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
+from node.broker.queues.part import Handler, ShardPart, StoredRows
+from node.broker.version import Behaviour
+
+_KEY = struct.Struct(">cQ")
+_PREFIX = b"M"
+_HEAD = struct.Struct(">QBQH")  # move, stage, target, number of nodes
+
+
+class MovePart(ShardPart):
+    SINCE = Behaviour.RELEASE_0_4
+    KEY_PREFIXES = _PREFIX
+
+    def __init__(self, engine: Engine) -> None:
+        super().__init__(engine)
+        self.state: MoveMarks = MoveMarks(engine)
+
+    def handlers(self) -> Mapping[int, Handler]:
+        return {kind: partial(self._apply, step) for kind, step in STEPS.items()}
+
+    def _apply(self, step: Step, meta: Meta, data: bytes, body: int, end: int) -> None:
+        request_id, uid, move, rest = decode_move(data, body, end)
+        step(self.state, meta.origin, uid, move, rest)
+        self._engine.effects.reply(meta, request_id, self.state.get(uid).move)
+
+    def take_rows(self, _version: int, *, full: bool) -> list[Row]:
+        marks = self.state
+        uids, marks.dirty = sorted(marks.by_uid if full else marks.dirty), set()
+        return [
+            (_KEY.pack(_PREFIX, uid), _encode(marks.by_uid[uid]) if uid in marks.by_uid else None)
+            for uid in uids
+        ]
+
+    def restore(self, _version: int, rows: StoredRows) -> None:
+        self.state = MoveMarks(self._engine)
+        self._engine.departed.clear()
+        for key, value in rows:
+            if len(key) != _KEY.size:
+                raise ValueError(f"row {key!r} is not of a queue machine")
+            self.state.put(_KEY.unpack(key)[1], _decode(value))
+        self.state.dirty.clear()
+
+
+def _encode(mark: MoveMark) -> bytes:
+    head = _HEAD.pack(mark.move, mark.stage, mark.target, len(mark.nodes))
+    return head + struct.pack(f">{len(mark.nodes)}H", *mark.nodes) + mark.exported
+
+
+def _decode(value: bytes) -> MoveMark:
+    move, stage, target, count = _HEAD.unpack_from(value)
+    nodes = struct.unpack_from(f">{count}H", value, _HEAD.size)
+    return MoveMark(move, Stage(stage), nodes, target, value[_HEAD.size + 2 * count :])

@@ -1,0 +1,67 @@
+"""Joins the MQTT state, its commands and its rows to a part of a shard."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import ClassVar
+
+from cluster.replication.state_machine import Meta, Row
+from node.broker.queues.commands import CommandKind
+from node.broker.queues.commands.publishing import RecordFinder
+from node.broker.queues.engine import Engine
+from node.broker.queues.mqtt import checksums, commands, lifecycle, rows
+from node.broker.queues.mqtt.handlers import HANDLERS
+from node.broker.queues.mqtt.state import MqttState
+from node.broker.queues.part import Handler, ShardPart, StoredRows
+from node.broker.version import Behaviour
+
+
+class MqttPart(ShardPart):
+    SINCE = Behaviour.RELEASE_0_4
+    KEY_PREFIXES = rows.PREFIX
+    RECORD_FINDERS: ClassVar[Mapping[int, RecordFinder]] = {
+        CommandKind.OPEN_SESSION: commands.wills_in,
+        CommandKind.STORE_RETAINED: commands.retained_in,
+    }
+
+    def __init__(self, engine: Engine) -> None:
+        super().__init__(engine)
+        self.state: MqttState = MqttState(engine)
+
+    def handlers(self) -> Mapping[int, Handler]:
+        return {kind: partial(self._apply, handler) for kind, handler in HANDLERS.items()}
+
+    def _apply(self, handler: Callable[..., None], meta: Meta, data: bytes, body: int, end: int) -> None:
+        handler(self.state, meta, data, body, end)
+        self._refresh(meta.ts)
+
+    def take_rows(self, _version: int, *, full: bool) -> list[Row]:
+        return rows.take_rows(self.state, full=full)
+
+    def restore(self, _version: int, stored: StoredRows) -> None:
+        self.state = MqttState(self._engine)
+        rows.restore(self.state, stored)
+        self._refresh(0)
+
+    def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
+        return checksums.checksums(self.state, start, size)
+
+    def fire_timers(self, now: int) -> None:
+        lifecycle.fire_timers(self.state, now)
+        self._refresh(now)
+
+    def origin_gone(self, node: int, now: int) -> None:
+        if lifecycle.origin_gone(self.state, node, now):
+            self.fire_timers(now)
+
+    def drop_sources(self) -> None:
+        self.state.retained.sources.clear()
+
+    def _refresh(self, now: int) -> None:
+        state = self.state
+        sessions, retained = state.sessions, state.retained
+        sessions.timers.trim(len(sessions.by_uid))
+        retained.timers.trim(retained.count, retained.size_bytes)
+        self.is_unfinished = sessions.timers.has_due(now) or retained.timers.has_due(now)
+        self.due_ts = min(sessions.timers.next_ts, retained.timers.next_ts)
+        self.has_leader_tasks = self.is_unfinished or bool(state.wills.due)
+        self.is_serving = self._engine.effects.local_node in sessions.by_node

@@ -1,0 +1,68 @@
+"""What the queue machine asks of each part of a shard. `parts.PARTS` lists them."""
+
+from collections.abc import Callable, Mapping
+from typing import ClassVar
+
+from cluster.replication.state_machine import Meta, Row
+from cluster.replication.version import FIRST
+from node.broker.queues.commands.publishing import RecordFinder
+from node.broker.queues.engine import Engine
+from node.broker.queues.state.queue import TIME_MAX
+
+Handler = Callable[[Meta, bytes, int, int], None]
+"""Applies a command. It gets the entry's data, and the start and end of the command's body in it."""
+StoredRows = list[tuple[bytes, bytes]]
+
+
+class ShardPart:
+    """State of a shard with its own commands and rows. A part overrides what it needs.
+
+    All parts work on one `Engine`, which has the queues and the effects of the present entry. What the machine must
+    know after each entry is in attributes, so a part that is not used costs no call.
+
+    Attributes:
+        state: for queries; see `QueueMachine.state_of`.
+        due_ts: when `fire_timers` has work. It may be too early.
+        is_unfinished: one entry had no time for all that was due, so the leader must propose another.
+        has_leader_tasks: that is so, or the part has other work for the leader.
+        is_serving: a client of this node has state in the part.
+    """
+
+    SINCE: ClassVar[int] = FIRST
+    """Before this version, the part has no rows and its commands are ignored."""
+    KEY_PREFIXES: ClassVar[bytes]
+    """Each key of its rows begins with one of these bytes."""
+    RECORD_FINDERS: ClassVar[Mapping[int, RecordFinder]] = {}
+    """For those of its commands that carry messages; see `are_valid`."""
+
+    due_ts = TIME_MAX
+    is_unfinished = has_leader_tasks = is_serving = False
+    state: object
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+
+    def handlers(self) -> Mapping[int, Handler]:
+        """By the kind of their command."""
+        raise NotImplementedError
+
+    def take_rows(self, version: int, *, full: bool) -> list[Row]:
+        """Return the rows that changed since the last call, or all rows if `full`."""
+        raise NotImplementedError
+
+    def restore(self, version: int, rows: StoredRows) -> None:
+        """Replace the state by that of `rows`, which are in no order. It may empty the list. Raises ValueError."""
+        raise NotImplementedError
+
+    def checksums(self, _start: int, _size: int) -> tuple[dict[int, int], int]:
+        """See `StateMachine.checksums`. The entities of a part are above those of the parts before it."""
+        return {}, 0
+
+    def fire_timers(self, now: int) -> None:
+        """Do what is due, before the commands of an entry."""
+
+    def origin_gone(self, node: int, now: int) -> None:
+        """End all that the clients of a node have here, because its process has ended."""
+
+    def drop_sources(self) -> None:
+        """Forget which numbered messages have arrived: a recovery makes their sources use numbers again."""

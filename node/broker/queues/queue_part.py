@@ -1,0 +1,92 @@
+"""The first part of a shard: the commands and the rows of its queues."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from cluster.replication.state_machine import Meta, Row
+from node.broker.queues import checksums
+from node.broker.queues.checkpoint import machine_rows
+from node.broker.queues.checkpoint.layout import OVERFLOW_KEY
+from node.broker.queues.commands import CommandKind
+from node.broker.queues.engine import Engine
+from node.broker.queues.handlers import acks, admin, consuming, gets, internal, publishing
+from node.broker.queues.part import Handler, ShardPart, StoredRows
+from node.broker.version import Behaviour
+
+_OVERFLOW = b"Z"
+
+HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
+    CommandKind.ENQUEUE: publishing.enqueue,
+    CommandKind.ENQUEUE_WITH: publishing.enqueue_with,
+    CommandKind.ATTACH: consuming.attach,
+    CommandKind.VOUCH: consuming.vouch,
+    CommandKind.DETACH: consuming.detach,
+    CommandKind.RESIZE: consuming.resize,
+    CommandKind.SET_READ_AHEAD: consuming.set_read_ahead,
+    CommandKind.CLOSE_SESSION: consuming.close_session,
+    CommandKind.SETTLE: acks.settle,
+    CommandKind.REQUEUE: acks.requeue,
+    CommandKind.DISCARD: acks.discard,
+    CommandKind.GET: gets.get_one,
+    CommandKind.GET_SOME: gets.get_some,
+    CommandKind.CREATE_QUEUE: admin.create_queue,
+    CommandKind.CHANGE_QUEUE: admin.change_queue,
+    CommandKind.BACKFILL: admin.backfill,
+    CommandKind.DELETE_QUEUE: admin.delete_queue,
+    CommandKind.PURGE: admin.purge,
+    CommandKind.PAUSE: admin.pause,
+    CommandKind.MESSAGE_OP: admin.message_op,
+    CommandKind.TICK: internal.tick,
+    CommandKind.SYNC_POINT: internal.sync_point,
+    CommandKind.DEAD_LETTERS_DONE: internal.dead_letters_done,
+    CommandKind.DROP_SOURCE: internal.drop_source,
+    CommandKind.PROBE: admin.probe,
+    CommandKind.ANSWER: internal.tick,  # only transient groups act on it
+    CommandKind.ANNOUNCE: internal.announce,
+}
+
+
+class QueuePart(ShardPart):
+    """Its state is the engine, whose timers and unfinished work the machine reads without this class."""
+
+    KEY_PREFIXES = b"0QX" + _OVERFLOW
+
+    def __init__(self, engine: Engine) -> None:
+        super().__init__(engine)
+        self.state = engine
+        self._saved_overflows: set[int] = set()
+
+    def handlers(self) -> Mapping[int, Handler]:
+        return {kind: partial(handler, self._engine) for kind, handler in HANDLERS.items()}
+
+    def take_rows(self, version: int, *, full: bool) -> list[Row]:
+        engine, is_new_format = self._engine, version >= Behaviour.RELEASE_0_4
+        take = engine.dirty.all_rows if full else engine.dirty.changed_rows
+        rows: list[Row] = [*take(engine.queues, engine.expired, in_blocks=is_new_format)]
+        if is_new_format:
+            origins = engine.effects.unreported_overflows
+            nodes = sorted(origins if full else origins ^ self._saved_overflows)
+            rows += [(OVERFLOW_KEY.pack(_OVERFLOW, node), b"" if node in origins else None) for node in nodes]
+            self._saved_overflows = set(origins)
+        return rows
+
+    def restore(self, version: int, rows: StoredRows) -> None:
+        engine = self._engine
+        origins = {key for key, _ in rows if key[:1] == _OVERFLOW and len(key) == OVERFLOW_KEY.size}
+        rows[:] = [row for row in rows if row[0] not in origins]
+        engine.load(*machine_rows.restore(rows, in_blocks=version >= Behaviour.RELEASE_0_4))
+        engine.dirty = machine_rows.DirtyQueues(is_started=bool(rows))
+        self._saved_overflows = {OVERFLOW_KEY.unpack(key)[1] for key in origins}
+        engine.effects.unreported_overflows = set(self._saved_overflows)
+
+    def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
+        return checksums.checksums(self._engine.queues, self._engine.expired, start, size)
+
+    def origin_gone(self, node: int, now: int) -> None:
+        engine = self._engine
+        sessions = sorted(key for key in engine.consumers.by_session if key[0] == node)
+        consuming.end_sessions(engine, sessions, now, failed=False)
+        engine.effects.unreported_overflows.discard(node)
+
+    def drop_sources(self) -> None:
+        internal.drop_all_sources(self._engine)
