@@ -218,7 +218,7 @@ class Config(BaseSettings):
         description="rate limit of the snapshots that this node sends, and of those that it receives",
     )
     move_queues: bool = Field(
-        True, description="the shards that this node leads give short queues to emptier or idle shards"
+        True, description="the shards that this node leads give short queues to emptier shards"
     )
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")
