@@ -4,6 +4,8 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from cluster.host import Host
+from cluster.membership.lifecycle import REVIEW_MS
+from cluster.membership.trades import DELAY_MS
 from cluster.replication import version
 from cluster.replication.envelope import UsageReport
 from cluster.types import METADATA_GROUP
@@ -11,8 +13,9 @@ from node.broker.queues.machine import QueueMachine
 
 ENTRY_WEIGHT = 10
 """A round of consensus counts as so many messages."""
-SMOOTHING_MS = 10_000
-SIZES_MS = 5_000
+SMOOTHING_MS = DELAY_MS // 3
+"""So a burst has faded from the load before a trade for it is due."""
+SIZES_MS = REVIEW_MS
 """Between two measurements of the sizes, which cost more than those of the load."""
 
 

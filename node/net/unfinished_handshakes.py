@@ -9,10 +9,11 @@ from typing import Final
 
 from node.auth.failed_logins import RejectionLog
 from node.config.addresses import Address
+from node.limits import HANDSHAKE_TIMEOUT_MS
 
 WAITING_MAX: Final = 2_000
 """In each list. With TLS, a socket takes up to 40 KiB of memory."""
-TIMEOUT_S: Final = 10.0
+TIMEOUT_S: Final = HANDSHAKE_TIMEOUT_MS / 1000
 
 
 class UnfinishedHandshakes:

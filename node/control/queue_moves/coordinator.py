@@ -8,6 +8,7 @@ later.
 from collections.abc import Callable, Mapping
 
 from cluster.host import Host
+from cluster.timeouts import SESSION_GRACE_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
@@ -16,14 +17,17 @@ from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
+from node.limits import REQUEST_TIMEOUT_MS
 from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
 
 DRAIN_MS_MAX = 1000
 """A move is aborted if its queue is not empty, or a node still publishes to it, after so long."""
-CLAIM_MS_MAX = 8000
-"""The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on."""
-STANDBY_MS = 3000
+CLAIM_MS_MAX = REQUEST_TIMEOUT_MS - 2 * DRAIN_MS_MAX
+"""The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on
+before the requests that wait for it time out."""
+assert CLAIM_MS_MAX > SESSION_GRACE_MS, "a node that is silent within its grace keeps its consumers"
+STANDBY_MS = 3 * DRAIN_MS_MAX
 """After so long in one phase, every replica of the shard takes the steps: a leader with a stalled disk takes none."""
 SWEPT_MAX = 200
 """Commands of one sweep."""
