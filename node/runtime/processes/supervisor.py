@@ -20,7 +20,6 @@ from node.runtime.processes.child import Child
 from node.runtime.processes.directories import directory_of, empty_trash, is_member, retire, stored_processes
 from node.runtime.processes.ports import claim_ports
 from node.runtime.processes.shares import check_shares
-from node.runtime.processes.siblings import REPORT_S
 from node.storage.data_directory import StartupError, claim, describe
 from node.storage.roster_file import read_roster
 from node.system import logs
@@ -29,9 +28,9 @@ logger = logging.getLogger(__name__)
 
 POLL_S = 1.0
 """Reports and signals end the wait earlier."""
-UNREADY_S = 5 * REPORT_S
+UNREADY_S = 5.0
 """A process that has not reported for so long is not ready."""
-SILENT_S_MAX = 30 * REPORT_S
+SILENT_S_MAX = 30.0
 """A process that is frozen still gets its share of new connections, so after this time it is killed."""
 STOP_S_MAX = 25.0
 """Less than the 30 s after which Kubernetes would kill the whole node."""
