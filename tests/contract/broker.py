@@ -67,10 +67,6 @@ class Broker(SimCluster):
         self.config = _config(**settings)
         self.dialect = dialect
         super().__init__(1, nodes, 1, Limits(silent_ms_max=GRACE_MS))
-        for core in self.cores.values():
-            core.frontend = (
-                core.frontend._frontend
-            )  # what the core sets on the simulator's wrapper would get lost
         self.shells = {
             node: Shell(self.config, core, partial(self.world.wake, self.world.nodes[node]))
             for node, core in self.cores.items()

@@ -24,6 +24,7 @@ from cluster.wire import peer_pb2 as pb
 from node.core import NodeCore
 from node.errors import AmqpError
 from node.protocols.amqp091.wire.methods import BasicDeliver
+from node.session.frontend import Frontend
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
@@ -185,7 +186,7 @@ class LyingCluster(SimCluster):
     def _start(self, world: World, sim: SimNode) -> NodeCore:
         core = super()._start(world, sim)
         # A lie about the past is no fault of the node that believes it.
-        core.frontend = core.frontend._frontend  # type: ignore[attr-defined]
+        core.frontend.__class__ = Frontend
         return WireReceiver(self, sim.id, core)  # type: ignore[return-value]  # it stands in for the core
 
 

@@ -21,6 +21,7 @@ from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from node.runtime.protocols.mqtt import mqtt_services
 from node.session.context import SessionOptions
+from node.session.frontend import Frontend
 from node.session.interfaces import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.session.service import Service
 from node.session.token_scopes import Identity
@@ -110,23 +111,19 @@ class SimMqttClient(SimSocket):
         return taken
 
 
-class WatchedFrontend:
+class WatchedFrontend(Frontend):
     """A node's sessions; the effects they get must be for this process, not for an earlier one."""
 
-    def __init__(self, core: NodeCore) -> None:
-        self._core = core
-        self._frontend = core.frontend
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._frontend, name)
+    __slots__ = ()
 
     def on_effects(self, group: int, effects: Iterable[object]) -> None:
         """Effects name requests and consumers by numbers that the process has given out."""
+        core: Any = self._node
         for effect in effects:
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
-            if number > self._core._ids:
-                raise Violation("effect of an earlier process", f"n{self._core.node_id} g{group} {effect}")
-        self._frontend.on_effects(group, effects)
+            if number > core._ids:
+                raise Violation("effect of an earlier process", f"n{core.node_id} g{group} {effect}")
+        super().on_effects(group, effects)
 
 
 class SimCluster:
@@ -241,7 +238,7 @@ class SimCluster:
             services=self.services,
             disk=DiskGauges(),
         )
-        core.frontend = WatchedFrontend(core)  # type: ignore[assignment]  # it stands in for a Frontend
+        core.frontend.__class__ = WatchedFrontend
         self.cores[sim.id] = core
         sim.reached = lambda: core.host.upgrade.reached
         core.host.membership.register(self.profiles[sim.id])

@@ -9,6 +9,7 @@ import random
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, Protocol
 
 from cluster.interfaces import DamagedRow
@@ -131,7 +132,7 @@ class World:
     def run(self, *, steps: int | None = None, until_ms: int | None = None) -> None:
         """Run that many actions, or up to a time."""
         done = 0
-        heap, checks = self._heap, self.on_step
+        heap, checks, touched = self._heap, self.on_step, self.touched
         while heap and (steps is None or done < steps):
             if until_ms is not None and heap[0][0] > until_ms:
                 break
@@ -142,9 +143,16 @@ class World:
             self.steps += 1
             for check in checks:
                 check()
-            self.touched.clear()
+            touched.clear()
         if until_ms is not None:
             self.now_ms = max(self.now_ms, until_ms)
+
+    def _draw(self, low: int, high: int) -> int:
+        """The number that `randint` would give, without its layers of calls: each envelope needs three."""
+        count = high - low + 1
+        while (drawn := self.random.getrandbits(count.bit_length())) >= count:
+            pass
+        return low + drawn
 
     def note(self, who: str, what: str, *values: Any) -> None:
         """One line of the trace; values are put into words only if somebody reads it."""
@@ -184,7 +192,7 @@ class World:
             self._too_old(sim, error)
             return
         boot = sim.boot
-        self.after(self.random.randint(1, TICK_MS), lambda: self._tick(sim, boot))
+        self.after(self.random.randint(1, TICK_MS), partial(self._tick, sim, boot))
         for other in self.nodes:
             if other != node:
                 self.plan_connect(node, other)
@@ -280,7 +288,8 @@ class World:
             return
         if not sim.paused:
             self.touched[sim.id] = sim
-            sim.clock_ms += max(-SLEW_MS, min(sim.wall_ms - sim.clock_ms, SLEW_MS))
+            if sim.clock_ms != sim.wall_ms:
+                sim.clock_ms += max(-SLEW_MS, min(sim.wall_ms - sim.clock_ms, SLEW_MS))
             try:
                 sim.process.tick(self.now_ms + sim.clock_ms)
             except DamagedRow:
@@ -289,14 +298,13 @@ class World:
                 return
             sim.process.broadcast_if_stalled(self.now_ms + sim.clock_ms)
             self.wake(sim)
-        self.after(TICK_MS, lambda: self._tick(sim, boot))
+        self.after(TICK_MS, partial(self._tick, sim, boot))
 
     def wake(self, sim: SimNode) -> None:
         """The node has something to do: a turn soon."""
         if not sim.flush_planned and sim.process is not None:
             sim.flush_planned = True
-            boot = sim.boot
-            self.after(0, lambda: self._flush(sim, boot))
+            self.after(0, partial(self._flush, sim, sim.boot))
 
     def _flush(self, sim: SimNode, boot: int) -> None:
         if sim.process is None or sim.boot != boot:
@@ -362,7 +370,7 @@ class World:
                 return
             self.synced(sim, sim.disk.sync(count))
 
-        self.after(self.random.randint(*sim.sync_ms), sync)
+        self.after(self._draw(*sim.sync_ms), sync)
 
     def stall_disk(self, node: int, *, is_stalled: bool = True) -> None:
         """The disk finishes no write, or goes on. The process runs all the while."""
@@ -394,26 +402,26 @@ class World:
         if peer not in sim.links_up:
             return
         rules = self.rules[(sim.id, peer)]
-        if rules.cut or self.random.randrange(100) < rules.loss:
+        if rules.cut or self._draw(0, 99) < rules.loss:
             return
         if rules.bytes_max is not None and size_of(envelope) > rules.bytes_max:
             return
         if self.relay_trouble and envelope.peer_messages:
             envelope = self._hold_back_relayed(sim.id, peer, envelope)
-        copies = 2 if self.random.randrange(100) < rules.double else 1
+        copies = 2 if self._draw(0, 99) < rules.double else 1
         for _ in range(copies):
-            at_ms = self.now_ms + self.random.randint(*rules.delay_ms)
+            at_ms = self.now_ms + self._draw(*rules.delay_ms)
             if rules.is_ordered:
                 at_ms = max(at_ms, self._arrivals.get((sim.id, peer), 0))
                 self._arrivals[sim.id, peer] = at_ms
-            self.after(at_ms - self.now_ms, lambda: self._arrive(sim.id, peer, envelope))
+            self.after(at_ms - self.now_ms, partial(self._arrive, sim.id, peer, envelope))
 
     def _hold_back_relayed(self, source: int, target: int, envelope: Envelope) -> Envelope:
         """A bad link stops Raft too, and then there is little to relay. This hits the relay alone."""
         held = [
             message for message in envelope.peer_messages if type(message) in (RelayFrame, *notes.NUMBERS)
         ]
-        if not held or self.random.randrange(100) >= self.relay_trouble:
+        if not held or self._draw(0, 99) >= self.relay_trouble:
             return envelope
         if delay_ms := self.random.choice((0, 3, 10, 30, 200)):
             late = replace(envelope, messages=[], batches=[], expects=[], peer_messages=held)
