@@ -8,6 +8,7 @@ more memory than it costs a replica.
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 
+from cluster.backoff import Backoff
 from cluster.cluster_time import Clock
 from cluster.interfaces import RepairPending
 from cluster.replica_set import ReplicaSet
@@ -15,6 +16,7 @@ from cluster.replication.envelope import PeerProtocolError, RecordsReply, Record
 from cluster.replication.messenger import Messenger
 from cluster.replication.relay import ReadEntry
 from node.broker.effects import Slice
+from node.limits import NEVER_MS
 from node.relay import payload
 from node.relay.frames import MALFORMED, FrameCodec, read_excerpts
 from node.relay.payload import Span
@@ -46,8 +48,8 @@ class RelayEndpoint:
         self.fetches = 0  # for the metrics
         messenger.on(RecordsRequest, self._receive_request)
         messenger.on(RecordsReply, self._receive_reply)
-        # By group and first span: the leader that was asked, when to ask again, and how long the last wait was.
-        self._fetches: dict[tuple[int, Span], tuple[int, int, int]] = {}
+        # By group and first span: the leader that was asked, and when to ask again.
+        self._fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
 
     @property
     def sent_bytes(self) -> int:
@@ -61,7 +63,9 @@ class RelayEndpoint:
         now_ms = self._clock.now_ms
         self.cache.expire(now_ms)
         if self._fetches:
-            self._fetches = {key: each for key, each in self._fetches.items() if now_ms < each[1] + each[2]}
+            self._fetches = {
+                key: each for key, each in self._fetches.items() if now_ms < each[1].due_ms + each[1].delay_ms
+            }
 
     def _receive_request(self, node: int, request: RecordsRequest) -> None:
         group, spans = request.group, [Span._make(each) for each in request.spans]
@@ -94,7 +98,11 @@ class RelayEndpoint:
     def _receive_pending(self, node: int, group: int, numbers: Sequence[int]) -> None:
         """An answer names a span while its entry is repaired. A repair goes on only while it is asked for."""
         if len(numbers) == len(Span._fields) and (key := (group, Span._make(numbers))) in self._fetches:
-            self._fetches[key] = (node, self._clock.now_ms + FETCH_RETRY_MS, FETCH_RETRY_MS // 2)
+            due_ms = self._clock.now_ms + FETCH_RETRY_MS
+            self._fetches[key] = (
+                node,
+                Backoff(FETCH_RETRY_MS, NEVER_MS, delay_ms=FETCH_RETRY_MS // 2, due_ms=due_ms),
+            )
 
     def locate(self, group: int, piece: Slice) -> tuple[bytes, int]:
         """See `NodeInterface.relayed_records`."""
@@ -108,11 +116,13 @@ class RelayEndpoint:
         leader, now_ms = self._replicas.handles[group].leader, self._clock.now_ms
         spans = (Span._make(piece[:4]) for piece in slices)
         first = next(spans)
-        asked, due_ms, wait_ms = self._fetches.get((group, first), (0, 0, 0))
-        if not leader or (leader == asked and now_ms < due_ms) or self.cache.has(group, first):
+        asked, backoff = self._fetches.get((group, first), (0, None))
+        if backoff is None or leader != asked:
+            backoff = Backoff(FETCH_RETRY_MS, NEVER_MS)
+        if not leader or not backoff.is_due(now_ms) or self.cache.has(group, first):
             return
-        wait_ms = 2 * wait_ms if leader == asked else FETCH_RETRY_MS
-        self._fetches[group, first] = (leader, now_ms + wait_ms, wait_ms)
+        backoff.start(now_ms)
+        self._fetches[group, first] = (leader, backoff)
         lacking = [span for span in islice(spans, FETCH_SPANS_MAX - 1) if not self.cache.has(group, span)]
         self.fetches += 1
         self._messenger.send(leader, RecordsRequest(group, (first, *lacking)))
