@@ -5,31 +5,8 @@ from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
 from node.broker.effects import QueueState, Rejection
 from node.broker.queues import commands
 from node.broker.version import NEWEST
-from node.core import NodeCore
+from node.session.pending_requests import Runner, Script
 from tests.node.single_node import FIRST_UID, SHARD, SingleNode
-
-
-class QueueQuery:
-    """Collects replies, like a client's pending request."""
-
-    session = None
-
-    def __init__(self, core: NodeCore) -> None:
-        self._core = core
-        self.replies: list[object] = []
-
-    def send(self, group: int, uid: int) -> None:
-        requests = self._core.frontend._context.requests
-        self._core.query_queue(group, uid, requests.issue(self, group, has_deadline=False))
-
-    def answered(self, value: object) -> None:
-        self.replies.append(value)
-
-    def expired(self) -> None:
-        raise AssertionError
-
-    def abandoned(self) -> None:
-        self.replies.append(None)
 
 
 def test_queue_query_writes_no_log_entry() -> None:
@@ -41,12 +18,17 @@ def test_queue_query_writes_no_log_entry() -> None:
         core.submit(group, commands.enqueue(0, commands.targets([FIRST_UID]), 3, [bytes(24)]))
     node.turn()
     applied = core.host.groups[SHARD].applied
-    query = QueueQuery(core)
+    replies = []
+
+    def query(runner: Runner, group: int, uid: int) -> Script:
+        core.query_queue(group, uid, runner.request(group))
+        replies.append((yield))
+
     for group in (SHARD, transient):
-        query.send(group, FIRST_UID)
-        query.send(group, FIRST_UID + 1)
+        for uid in (FIRST_UID, FIRST_UID + 1):
+            core.frontend.context.requests.run(query, group, uid)
     core.flush(node.now_ms)
-    assert sorted(query.replies, key=str) == sorted([QueueState(3, 0), Rejection.NO_QUEUE] * 2, key=str)
+    assert sorted(replies, key=str) == sorted([QueueState(3, 0), Rejection.NO_QUEUE] * 2, key=str)
     assert core.host.groups[SHARD].applied == applied
     assert not core._queue_queries
 

@@ -16,6 +16,7 @@ from node.message.field_types import Decimal, Long
 from node.protocols.amqp091.wire import methods as m
 from node.session import events
 from node.session.interfaces import LocalEnd
+from node.session.pending_requests import Runner, Script
 from node.session.token_scopes import Identity, read_scopes
 from tests.session.client import Client, content
 from tests.session.loopback import OTHER_NODE, SHARDS, Loopback
@@ -206,14 +207,13 @@ def test_administration_makes_the_events_of_rabbitmq() -> None:
 
 
 def test_event_names_the_user_for_whom_the_node_asks() -> None:
-    class Ignoring:
-        session = None
-        answered = expired = abandoned = staticmethod(lambda *_: None)
+    def add_vhost(runner: Runner) -> Script:
+        context.node.submit(0, changes.add_vhost(runner.request(0), "v"))
+        yield
 
     audit = Audit("vhost.*")
-    audit.broker.frontend.submit_request(
-        Ignoring(), 0, lambda request_id: changes.add_vhost(request_id, "v"), "anna"
-    )
+    context = audit.broker.frontend.context
+    context.requests.run(add_vhost, user="anna")
     audit.broker.run()
     assert [headers[ACTOR] for _, headers in audit.take()] == ["anna"]
 

@@ -1,7 +1,7 @@
 """Somebody deletes, moves and delays single messages: each happens once, and nothing else gets lost."""
 
 import random
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cluster.types import GroupId
 from node.broker.queues import commands
@@ -11,6 +11,7 @@ from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.message import codec
 from node.message.records import read_record
+from node.session.pending_requests import Runner, Script
 from tests.amqp_client import Received
 from tests.sim.checks.history import Message
 from tests.sim.clients.actors import Actor, Consumer
@@ -88,13 +89,18 @@ class Operator(Actor):
         for message in deleted:
             self.run.history.acked[self.feature.name, message] = None
         self.run.world.note(f"n{core.node_id}", action.name.lower(), *message_range)
-        core.frontend.submit_request(
-            PendingOperation(self, deleted),
-            group,
-            lambda request_id: commands.message_op(
-                request_id, record.uid, action, value.get(action, 0), [message_range]
-            ),
-        )
+
+        def operate(runner: Runner) -> Script:
+            """If all messages were there, none of those that it deletes may come again."""
+            request_id = runner.request(group, has_deadline=True)
+            core.submit(
+                group,
+                commands.message_op(request_id, record.uid, action, value.get(action, 0), [message_range]),
+            )
+            if (yield) == len(deleted):
+                self.run.history.settled.update({(self.feature.name, message): None for message in deleted})
+
+        core.frontend.context.requests.run(operate)
         self.run.world.wake(self.run.world.nodes[core.node_id])
 
     @staticmethod
@@ -112,24 +118,3 @@ class Operator(Actor):
             channel, _, number = record.body[1:].partition(b">")[0].partition(b":")
             found.append((int(channel), int(number)))
         return found
-
-
-class PendingOperation:
-    """Waits for the result of a message operation. Args: deleted: the messages, if it deletes them."""
-
-    session = None
-
-    def __init__(self, operator: Operator, deleted: list[Message]) -> None:
-        self.operator, self.deleted = operator, deleted
-
-    def answered(self, value: Any) -> None:
-        """If all were there, none of them may come again."""
-        if self.deleted and value == len(self.deleted):
-            name = self.operator.feature.name
-            self.operator.run.history.settled.update({(name, message): None for message in self.deleted})
-
-    def expired(self) -> None:
-        """Nobody knows whether it has happened."""
-
-    def abandoned(self) -> None:
-        """As above."""

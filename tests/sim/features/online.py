@@ -5,6 +5,7 @@ All replicas come to follow the last change, for all messages alike.
 
 import random
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP, GroupId
@@ -16,6 +17,7 @@ from node.broker.queues.handlers import reconfigure
 from node.broker.queues.state import packed
 from node.core import NodeCore
 from node.errors import AmqpError
+from node.session.pending_requests import Runner, Script
 from node.session.queue_creation import arguments_command
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
@@ -82,12 +84,15 @@ class Administrator(Actor):
             value = self.rng.choice(VALUES[argument])
             is_policy = self.rng.random() < 0.5
             self.run.world.note(f"n{core.node_id}", "changes", argument, value, "by policy" * is_policy)
-            PendingChange(self, core, METADATA_GROUP).ask(
+            core.frontend.context.requests.run(
+                self._change,
+                core,
+                METADATA_GROUP,
                 self.set_policy(argument, value)
                 if is_policy
                 else lambda request_id: changes.change_queue(
                     request_id, "/", self.feature.name, {argument: value}
-                )
+                ),
             )
         self.check_queue(core)
 
@@ -120,33 +125,16 @@ class Administrator(Actor):
             if expected != [(run[6][1], run[6][2] if queue.counts_bytes else 0)]:
                 self.run.violate("not reviewed", f"n{core.node_id} {run}, by its entry {judged}")
 
-
-class PendingChange:
-    """Waits for a group, and then has the queue's own group follow."""
-
-    session = None
-
-    def __init__(self, actor: Administrator, core: NodeCore, group: int) -> None:
-        self.actor, self.core, self.group = actor, core, group
-
-    def ask(self, command: Command) -> None:
-        """Submit a command. Args: command: makes it with its request id."""
-        self.core.frontend.submit_request(self, self.group, command)
-        self.actor.run.world.wake(self.actor.run.world.nodes[self.core.node_id])
-
-    def answered(self, value: object) -> None:
-        if isinstance(value, AmqpError):
-            self.actor.run.violate("change refused", value.text)
-        if isinstance(value, QueueRecord | PolicyChanged):
-            self.actor.feature.changed += 1
-            record = self.core.metadata.topology.queue("/", self.actor.feature.name)
-            if record is not None and self.actor.rng.random() < 0.8:  # else who asked has died in between
-                PendingChange(self.actor, self.core, record.group).ask(
-                    lambda request_id: arguments_command(self.core.metadata, record.uid, request_id)
-                )
-
-    def expired(self) -> None:
-        """The leader brings the change, if it was made."""
-
-    def abandoned(self) -> None:
-        """As above."""
+    def _change(self, runner: Runner, core: NodeCore, group: int, command: Command) -> Script:
+        """Has the queue's own group follow. Without a reply, the leader brings the change, if it was made."""
+        core.submit(group, command(runner.request(group, has_deadline=True)))
+        self.run.world.wake(self.run.world.nodes[core.node_id])
+        reply = yield
+        if isinstance(reply, AmqpError):
+            self.run.violate("change refused", reply.text)
+        if isinstance(reply, QueueRecord | PolicyChanged):
+            self.feature.changed += 1
+            record = core.metadata.topology.queue("/", self.feature.name)
+            if record is not None and self.rng.random() < 0.8:  # else who asked has died in between
+                follow = partial(arguments_command, core.metadata, record.uid)
+                yield from self._change(runner, core, record.group, follow)

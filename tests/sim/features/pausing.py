@@ -1,7 +1,5 @@
 """The consumers of a queue are paused again and again. When they go on, they get every message."""
 
-from typing import Any
-
 from cluster.types import GroupId
 from node.broker.queues.commands import pause_queue
 from node.broker.version import Behaviour
@@ -45,11 +43,8 @@ class Pauser(Actor):
         if record is None or not core.has_version(record.group, Behaviour.RELEASE_0_3):
             return
         self.run.world.note(f"n{core.node_id}", "pauses" if is_paused else "continues", record.name)
-        core.frontend.submit_request(
-            IgnoredReply(),
-            record.group,
-            lambda request_id: pause_queue(request_id, record.uid, is_paused=is_paused, by="pauser"),
-        )
+        request_id = core.next_id()  # nobody waits for the reply
+        core.submit(record.group, pause_queue(request_id, record.uid, is_paused=is_paused, by="pauser"))
         self.run.world.wake(self.run.world.nodes[core.node_id])
 
     def stop(self) -> None:
@@ -66,18 +61,3 @@ class Pauser(Actor):
                 self.ask(core, is_paused=False)
                 break
         self.run.world.after(POLL_MS, self._end_pause)
-
-
-class IgnoredReply:
-    """Does not wait for the answer."""
-
-    session = None
-
-    def answered(self, value: Any) -> None:
-        """It has happened."""
-
-    def expired(self) -> None:
-        """Nobody knows whether it has happened."""
-
-    def abandoned(self) -> None:
-        """As above."""
