@@ -9,18 +9,14 @@ In a membership change, the old voters still count: they are `outgoing` (`Config
 recovering member may have lost its votes (recovering.py).
 """
 
-from typing import TYPE_CHECKING
-
 from cluster.interfaces import RepairPending
 from cluster.raft import follower, leader
 from cluster.raft.membership import is_voter
 from cluster.raft.quorum import Election, vote_outcome
 from cluster.raft.ready import Role
-from cluster.raft.rpc import AppendEntries, Heartbeat, InstallSnapshot, RequestVote, VoteReply
+from cluster.raft.rpc import AppendEntries, Heartbeat, InstallSnapshot, RequestVote, TimeoutNow, VoteReply
+from cluster.raft.state import RaftState
 from cluster.types import EntryKind
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
 
 RESEND_TICKS = 2
 """Ticks until a candidate repeats an unanswered request. A voter does not answer while it hears from the old leader."""
@@ -30,14 +26,14 @@ between two of them, in ticks."""
 SCAN_BYTES_MAX = 1 << 20
 
 
-def campaign(raft: "Raft") -> None:
+def campaign(raft: RaftState) -> None:
     """Request pre-votes, unless this member must not campaign."""
     raft.reset_election_timer()
     if can_campaign(raft):
         _become_pre_candidate(raft)
 
 
-def can_campaign(raft: "Raft") -> bool:
+def can_campaign(raft: RaftState) -> bool:
     """Whether this member may campaign.
 
     - It is a voter, and not recovering.
@@ -64,7 +60,7 @@ def can_campaign(raft: "Raft") -> bool:
     return True
 
 
-def leader_lost(raft: "Raft", lost: int) -> None:
+def leader_lost(raft: RaftState, lost: int) -> None:
     """The link to the leader broke: campaign soon, one survivor after the other. The group decides who is first."""
     configuration = raft.configuration
     survivors = sorted({*configuration.voters, *configuration.outgoing} - {lost})
@@ -77,7 +73,7 @@ def leader_lost(raft: "Raft", lost: int) -> None:
         raft.campaign_in = rank * STAGGER_TICKS
 
 
-def tick(raft: "Raft") -> None:
+def tick(raft: RaftState) -> None:
     """One tick of a member that does not lead."""
     raft.election_elapsed += 1
     if raft.campaign_in > 0:
@@ -91,7 +87,7 @@ def tick(raft: "Raft") -> None:
         _request_votes(raft)
 
 
-def _become_pre_candidate(raft: "Raft") -> None:
+def _become_pre_candidate(raft: RaftState) -> None:
     """Begin a pre-vote. It changes neither the term nor the vote."""
     raft.enter(Role.PRE_CANDIDATE, leader=0)
     raft.is_transfer = False
@@ -100,7 +96,7 @@ def _become_pre_candidate(raft: "Raft") -> None:
     record_vote(raft, raft.id, granted=True)
 
 
-def become_candidate(raft: "Raft", *, transfer: bool = False) -> None:
+def become_candidate(raft: RaftState, *, transfer: bool = False) -> None:
     """Enter the next term, vote for this member, and ask the others. The own vote counts once it is durable."""
     raft.enter(Role.CANDIDATE, leader=0)
     raft.reset_election_timer()
@@ -111,7 +107,7 @@ def become_candidate(raft: "Raft", *, transfer: bool = False) -> None:
     _request_votes(raft)
 
 
-def _request_votes(raft: "Raft") -> None:
+def _request_votes(raft: RaftState) -> None:
     pre = raft.role is Role.PRE_CANDIDATE
     term = raft.term + 1 if pre else raft.term
     log, configuration = raft.log, raft.configuration
@@ -133,7 +129,7 @@ def _request_votes(raft: "Raft") -> None:
             )
 
 
-def record_vote(raft: "Raft", voter: int, *, granted: bool) -> None:
+def record_vote(raft: RaftState, voter: int, *, granted: bool) -> None:
     """Count a voter's answer. Only the first answer of each voter counts."""
     raft.votes.setdefault(voter, granted)
     outcome = vote_outcome(raft.configuration.voters, raft.configuration.outgoing, raft.votes)
@@ -146,7 +142,7 @@ def record_vote(raft: "Raft", voter: int, *, granted: bool) -> None:
             leader.become_leader(raft)
 
 
-def step_vote_reply(raft: "Raft", message: VoteReply) -> None:
+def step_vote_reply(raft: RaftState, message: VoteReply) -> None:
     """Count an answer to the campaign in flight. An answer to the other kind of campaign does not count."""
     if _learn_commit(raft, message) and not can_campaign(raft):
         # A membership change is committed that this member has not applied. So it has asked the voters of an old
@@ -161,7 +157,7 @@ def step_vote_reply(raft: "Raft", message: VoteReply) -> None:
     record_vote(raft, message.source, granted=message.granted)
 
 
-def step_request_vote(raft: "Raft", message: RequestVote) -> None:
+def step_request_vote(raft: RaftState, message: RequestVote) -> None:
     """Answer a candidate, in every role (Raft 5.2, 5.4.1).
 
     A learner answers, too: a change that it has not applied yet may have made it a voter.
@@ -192,7 +188,7 @@ def step_request_vote(raft: "Raft", message: RequestVote) -> None:
         raft.reset_election_timer()
 
 
-def _learn_commit(raft: "Raft", message: RequestVote | VoteReply) -> bool:
+def _learn_commit(raft: RaftState, message: RequestVote | VoteReply) -> bool:
     """Take over the sender's commit index if this log holds that very entry. Returns whether the commit index rose.
 
     Without this, a group could get stuck. An example: a leader takes away its own vote, and dies before the others hear
@@ -206,7 +202,19 @@ def _learn_commit(raft: "Raft", message: RequestVote | VoteReply) -> bool:
     return log.matches(message.commit, message.commit_term) and log.commit_to(message.commit)
 
 
-def step_leader_message(raft: "Raft", message: AppendEntries | Heartbeat | InstallSnapshot) -> None:
+def step_timeout_now(raft: RaftState, message: TimeoutNow) -> None:
+    """The leader transfers leadership: campaign at once (dissertation 3.10).
+
+    A pre-vote would fail, because the others still hear from the leader.
+    """
+    if message.source != raft.leader:
+        return
+    raft.no_campaign_until = 0  # the leader takes no proposals while it waits for this member
+    if can_campaign(raft):
+        become_candidate(raft, transfer=True)
+
+
+def step_leader_message(raft: RaftState, message: AppendEntries | Heartbeat | InstallSnapshot) -> None:
     """Another member leads this term: give up the campaign and follow it (Raft 5.2)."""
     raft.become_follower(raft.term, message.source)
     follower.STEPS[message.__class__](raft, message)

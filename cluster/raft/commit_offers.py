@@ -7,15 +7,11 @@ The rule is that of Raft 5.4.2: an entry of the current term is committed once i
 So a follower's commit index may be ahead of the leader's. A read must wait for all that was offered.
 """
 
-from typing import TYPE_CHECKING
-
 from cluster.raft.progress import Progress, ProgressState
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
+from cluster.raft.state import RaftState
 
 
-def offer_for(raft: "Raft", progress: Progress) -> int:
+def offer_for(raft: RaftState, progress: Progress) -> int:
     """As the leader: the index that a peer may commit once it holds it durably. 0: none above the commit index."""
     lead, log = raft.leadership, raft.log
     assert lead is not None
@@ -28,7 +24,7 @@ def offer_for(raft: "Raft", progress: Progress) -> int:
     return index if is_majority and is_settled and index > log.commit else 0
 
 
-def commit_offered(raft: "Raft") -> None:
+def commit_offered(raft: RaftState) -> None:
     """As a follower: commit what was offered and is durable here."""
     log = raft.log
     index = min(raft.commit_offer, log.persisted)

@@ -17,10 +17,10 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from cluster.interfaces import RepairPending
+from cluster.raft.state import RaftState
 from cluster.types import Entry
 
 if TYPE_CHECKING:
-    from cluster.raft.core import Raft
     from cluster.raft.log import RaftLog
 
 
@@ -43,7 +43,7 @@ def intact_entries(log: "RaftLog", first: int, last: int) -> Iterator[Entry]:
             first += len(entries)
 
 
-def blocks_followers(raft: "Raft") -> bool:
+def blocks_followers(raft: RaftState) -> bool:
     """Whether another member should lead: this one commits nothing, and cannot read an entry that others may need."""
     lead, log, now_ms = raft.leadership, raft.log, raft.clock.now_ms
     if lead is None or log.commit == log.last_index or now_ms - lead.moved_ms <= STUCK_MS:
@@ -51,18 +51,18 @@ def blocks_followers(raft: "Raft") -> bool:
     return bool(log.damaged) or now_ms <= lead.lacks_until_ms
 
 
-def step_down(raft: "Raft") -> None:
+def step_down(raft: RaftState) -> None:
     """Step down, and do not campaign for a while. This member has the longest log, so it would win again."""
     raft.no_campaign_until = raft.ticks + NO_CAMPAIGN_TIMEOUTS * raft.options.election_ticks
     raft.become_follower(raft.term, 0)
 
 
-def on_snapshot_unavailable(raft: "Raft") -> None:
+def on_snapshot_unavailable(raft: RaftState) -> None:
     """A member waits for a snapshot, and this leader cannot read an entry of that state now."""
     if raft.leadership is not None:
         raft.leadership.lacks_until_ms = raft.clock.now_ms + STUCK_MS
 
 
-def on_repaired(raft: "Raft", index: int) -> None:
+def on_repaired(raft: RaftState, index: int) -> None:
     if raft.log.damaged.pop(index, None) is not None and raft.leadership is not None:
         raft.leadership.wants_broadcast = True

@@ -4,9 +4,7 @@ An answer that the leader may count leaves only when all that it acknowledges is
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
-from cluster.raft import candidate
 from cluster.raft.commit_offers import commit_offered
 from cluster.raft.ready import ReadState
 from cluster.raft.rpc import (
@@ -16,14 +14,11 @@ from cluster.raft.rpc import (
     HeartbeatReply,
     InstallSnapshot,
     ReadIndexReply,
-    TimeoutNow,
 )
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
+from cluster.raft.state import RaftState
 
 
-def step_append(raft: "Raft", message: AppendEntries) -> None:
+def step_append(raft: RaftState, message: AppendEntries) -> None:
     """Store the leader's entries, if the logs match before them, and learn up to where the log is committed."""
     raft.on_leader_message(message.source)
     log = raft.log
@@ -47,7 +42,7 @@ def step_append(raft: "Raft", message: AppendEntries) -> None:
         acknowledge(raft, matched)
 
 
-def acknowledge(raft: "Raft", index: int) -> None:
+def acknowledge(raft: RaftState, index: int) -> None:
     """Answer that the log matches up to `index`; several appends of one turn get one answer."""
     waiting = raft.messages_after_persist
     if waiting:
@@ -65,7 +60,7 @@ def acknowledge(raft: "Raft", index: int) -> None:
     )
 
 
-def _reject(raft: "Raft", message: AppendEntries) -> None:
+def _reject(raft: RaftState, message: AppendEntries) -> None:
     hint_index, hint_term = raft.log.conflict_hint(message.prev_log_index, message.prev_log_term)
     raft.messages_after_persist.append(
         AppendReply(
@@ -81,7 +76,7 @@ def _reject(raft: "Raft", message: AppendEntries) -> None:
     )
 
 
-def step_heartbeat(raft: "Raft", message: Heartbeat) -> None:
+def step_heartbeat(raft: RaftState, message: Heartbeat) -> None:
     """The leader is alive. Take over its commit index, which does not pass what the leader knows this member to hold.
 
     A recovering member does not take it over: it may have lost entries that the leader still counts on.
@@ -94,7 +89,7 @@ def step_heartbeat(raft: "Raft", message: Heartbeat) -> None:
     raft.messages.append(HeartbeatReply(raft.id, message.source, raft.term, token))
 
 
-def step_snapshot(raft: "Raft", message: InstallSnapshot) -> None:
+def step_snapshot(raft: RaftState, message: InstallSnapshot) -> None:
     """The leader's snapshot is complete here: install it, unless this log has got that far by itself."""
     raft.on_leader_message(message.source)
     log, meta = raft.log, message.meta
@@ -111,19 +106,7 @@ def step_snapshot(raft: "Raft", message: InstallSnapshot) -> None:
         acknowledge(raft, meta.index)
 
 
-def step_timeout_now(raft: "Raft", message: TimeoutNow) -> None:
-    """The leader transfers leadership: campaign at once (dissertation 3.10).
-
-    A pre-vote would fail, because the others still hear from the leader.
-    """
-    if message.source != raft.leader:
-        return
-    raft.no_campaign_until = 0  # the leader takes no proposals while it waits for this member
-    if candidate.can_campaign(raft):
-        candidate.become_candidate(raft, transfer=True)
-
-
-def step_read_reply(raft: "Raft", message: ReadIndexReply) -> None:
+def step_read_reply(raft: RaftState, message: ReadIndexReply) -> None:
     raft.read_states.append(ReadState(message.token, message.index))
 
 
@@ -131,6 +114,5 @@ STEPS: dict[type, Callable[..., None]] = {
     AppendEntries: step_append,
     Heartbeat: step_heartbeat,
     InstallSnapshot: step_snapshot,
-    TimeoutNow: step_timeout_now,
     ReadIndexReply: step_read_reply,
 }

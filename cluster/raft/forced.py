@@ -10,27 +10,24 @@ source only in entries that they may truncate. Entries that only the lost member
 """
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING
 
 from cluster.raft.membership import MembershipChange, Operation, encode_change
+from cluster.raft.state import RaftState
 from cluster.types import Entry, EntryKind
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
 
 PAUSE_ELECTIONS = 10
 """A pause ends by itself after so many election timeouts: whoever asked for it may have died."""
 CAMPAIGN_TICKS = 2
 
 
-def pause(raft: "Raft") -> None:
+def pause(raft: RaftState) -> None:
     """Neither lead nor campaign for a while. Once all members are paused, their logs stand still."""
     raft.become_follower(raft.term, 0)
     raft.no_campaign_until = raft.ticks + PAUSE_ELECTIONS * raft.options.election_ticks
 
 
 def force(
-    raft: "Raft", term: int, members: Collection[int], entries: Sequence[tuple[int, bytes]] = ()
+    raft: RaftState, term: int, members: Collection[int], entries: Sequence[tuple[int, bytes]] = ()
 ) -> None:
     """Make this member the only voter of `members`. `entries`, as kind and data, are committed in the same write."""
     assert term > raft.term

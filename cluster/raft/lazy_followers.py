@@ -10,13 +10,10 @@ others little.
 """
 
 from operator import attrgetter
-from typing import TYPE_CHECKING
 
 from cluster.raft.progress import NEVER, Progress, ProgressState
 from cluster.raft.quorum import Election, vote_outcome
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
+from cluster.raft.state import RaftState
 
 LAZY_BYTES_MAX = 512 << 10
 """A lazy follower that lacks more than this gets its entries now: one more message costs little beside them (ADR 17).
@@ -27,7 +24,7 @@ COMMIT_MS_MAX = 10
 """If a commit takes longer, all members get the entries: the quick ones may be slow now, or have died in silence."""
 
 
-def lazy_followers(raft: "Raft") -> list[Progress]:
+def lazy_followers(raft: RaftState) -> list[Progress]:
     """Peers to which the leader need not send its newest entries yet."""
     lead, log, configuration = raft.leadership, raft.log, raft.configuration
     assert lead is not None
@@ -59,7 +56,7 @@ def lazy_followers(raft: "Raft") -> list[Progress]:
     return lazy
 
 
-def window_bytes(raft: "Raft", progress: Progress) -> int:
+def window_bytes(raft: RaftState, progress: Progress) -> int:
     """How much data may be in flight to a peer. It is little while the peer catches up and the others do without it.
 
     The entries that the peer has missed are read, sent and written beside those for which clients wait.
@@ -76,14 +73,14 @@ def window_bytes(raft: "Raft", progress: Progress) -> int:
     return min(usual, BEHIND_BYTES_MAX) if do_without else usual
 
 
-def is_stuck(raft: "Raft") -> bool:
+def is_stuck(raft: RaftState) -> bool:
     """Whether entries have waited for a majority for too long."""
     lead, log = raft.leadership, raft.log
     assert lead is not None
     return log.commit < log.last_index and raft.clock.now_ms - lead.moved_ms > COMMIT_MS_MAX
 
 
-def _is_idle(raft: "Raft", progress: Progress) -> bool:
+def _is_idle(raft: RaftState, progress: Progress) -> bool:
     """Whether the peer is needed for no client, recovery, leadership transfer, membership change or lost append."""
     lead = raft.leadership
     assert lead is not None

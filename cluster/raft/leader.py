@@ -15,8 +15,6 @@ new commit index at once. Two kinds of peers learn of it later:
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from cluster.interfaces import Compacted, RepairPending
 from cluster.raft import membership, recovering
@@ -27,7 +25,6 @@ from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
 from cluster.raft.progress import Progress, ProgressState
 from cluster.raft.quorum import Election, joint_value, vote_outcome
-from cluster.raft.read_index import ReadRounds
 from cluster.raft.ready import ReadState, Role
 from cluster.raft.rpc import (
     AppendEntries,
@@ -38,48 +35,14 @@ from cluster.raft.rpc import (
     ReadIndexReply,
     TimeoutNow,
 )
+from cluster.raft.state import Leadership, RaftState
 from cluster.types import Entry, EntryKind
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
 
 Slices = dict[int, tuple[tuple[Entry, ...], int]]
 """first index -> entries for one message, and their bytes. Most peers need the same, so a broadcast reads them once."""
 
 
-@dataclass(slots=True)
-class Leadership:
-    """What a leader knows, for one term.
-
-    Args:
-        term_start: index of this leader's first entry, the no-op. Only entries from here on are committed by counting
-            (Raft 5.4.2).
-        pending_change: no new membership change is accepted until this index is applied.
-        offered: the highest index that a follower may have committed by itself.
-        uncommitted_bytes: data of this leader's entries that were not handed out for applying yet.
-        appended_bytes: data of all entries that this leader was asked to append.
-        moved_ms: when the commit index last rose, or when an entry came while all others were committed.
-        lacks_until_ms: until then this leader counts as one that cannot read an entry of a snapshot; see
-            damaged_entries.py.
-        transferee: the member that is to lead next, 0 if none.
-    """
-
-    term_start: int
-    pending_change: int
-    progress: dict[int, Progress] = field(default_factory=dict)
-    peers: list[Progress] = field(default_factory=list)  # the values of `progress`, by ascending id
-    reads: ReadRounds = field(default_factory=ReadRounds)
-    offered: int = 0
-    uncommitted_bytes: int = 0
-    appended_bytes: int = 0
-    moved_ms: int = 0
-    lacks_until_ms: int = 0
-    transferee: int = 0
-    transfer_elapsed: int = 0
-    wants_broadcast: bool = True
-
-
-def become_leader(raft: "Raft") -> None:
+def become_leader(raft: RaftState) -> None:
     """Lead the term, and begin it with an empty entry (Raft 8)."""
     raft.enter(Role.LEADER, leader=raft.id)
     raft.reset_election_timer()
@@ -91,14 +54,14 @@ def become_leader(raft: "Raft") -> None:
     _append(raft, EntryKind.NOOP, [b""])
 
 
-def _last_ts(raft: "Raft") -> int:
+def _last_ts(raft: RaftState) -> int:
     log = raft.log
     if log.last_index >= log.first_index:
         return log.entries(log.last_index, log.last_index + 1, 0)[0].ts
     return log.view.snapshot_meta().ts
 
 
-def _sync_progress(raft: "Raft", *, is_active: bool) -> None:
+def _sync_progress(raft: RaftState, *, is_active: bool) -> None:
     lead = raft.leadership
     assert lead is not None
     progress_before, next_index = lead.progress, raft.log.last_index + 1
@@ -109,7 +72,7 @@ def _sync_progress(raft: "Raft", *, is_active: bool) -> None:
     lead.progress = {progress.id: progress for progress in lead.peers}
 
 
-def _append(raft: "Raft", kind: int, payloads: list[bytes]) -> int:
+def _append(raft: RaftState, kind: int, payloads: list[bytes]) -> int:
     lead, log = raft.leadership, raft.log
     assert lead is not None
     ts = raft.time.stamp()
@@ -121,7 +84,7 @@ def _append(raft: "Raft", kind: int, payloads: list[bytes]) -> int:
     return first
 
 
-def propose(raft: "Raft", kind: int, payloads: list[bytes]) -> int | None:
+def propose(raft: RaftState, kind: int, payloads: list[bytes]) -> int | None:
     lead = raft.leadership
     if lead is None or lead.transferee:
         return None
@@ -134,7 +97,7 @@ def propose(raft: "Raft", kind: int, payloads: list[bytes]) -> int | None:
     return _append(raft, kind, payloads)
 
 
-def propose_membership(raft: "Raft", change: MembershipChange) -> int | None:
+def propose_membership(raft: RaftState, change: MembershipChange) -> int | None:
     """Append a change, if all earlier changes are applied and the present configuration allows this one."""
     lead = raft.leadership
     if lead is None or lead.transferee or lead.pending_change > raft.log.applied:
@@ -147,7 +110,7 @@ def propose_membership(raft: "Raft", change: MembershipChange) -> int | None:
     return lead.pending_change
 
 
-def leave_joint(raft: "Raft") -> None:
+def leave_joint(raft: RaftState) -> None:
     """Propose the end of an applied joint change, once all earlier changes are applied. Each tick tries it."""
     lead = raft.leadership
     if lead is not None and raft.configuration.auto_leave and lead.pending_change <= raft.log.applied:
@@ -155,7 +118,7 @@ def leave_joint(raft: "Raft") -> None:
         lead.pending_change = _append(raft, EntryKind.MEMBERSHIP, [membership.encode_change(LEAVE_JOINT)])
 
 
-def configuration_changed(raft: "Raft") -> None:
+def configuration_changed(raft: RaftState) -> None:
     """Take the new configuration for quorum and peers at the same moment. A leader that lost its vote steps down."""
     lead = raft.leadership
     assert lead is not None
@@ -170,7 +133,7 @@ def configuration_changed(raft: "Raft") -> None:
     maybe_commit(raft)
 
 
-def tick(raft: "Raft") -> None:
+def tick(raft: RaftState) -> None:
     """One tick. Once per election timeout, the leader steps down if a majority is silent or if it holds up others."""
     lead = raft.leadership
     assert lead is not None
@@ -193,7 +156,7 @@ def tick(raft: "Raft") -> None:
         _send_heartbeats(raft, lead)
 
 
-def _has_quorum(raft: "Raft", lead: Leadership) -> bool:
+def _has_quorum(raft: RaftState, lead: Leadership) -> bool:
     """Whether a majority has answered since the last call (CheckQuorum). The next period begins now."""
     active = {progress.id: progress.is_active for progress in lead.peers}
     active[raft.id] = True
@@ -203,7 +166,7 @@ def _has_quorum(raft: "Raft", lead: Leadership) -> bool:
     return vote_outcome(configuration.voters, configuration.outgoing, active) is Election.WON
 
 
-def _send_heartbeats(raft: "Raft", lead: Leadership) -> None:
+def _send_heartbeats(raft: RaftState, lead: Leadership) -> None:
     commit, token = raft.log.commit, lead.reads.number
     for progress in lead.peers:
         # Only up to the last entry that is known to match: after it, the peer's log may differ.
@@ -211,7 +174,7 @@ def _send_heartbeats(raft: "Raft", lead: Leadership) -> None:
         raft.messages.append(Heartbeat(raft.id, progress.id, raft.term, known, token))
 
 
-def on_persisted(raft: "Raft") -> None:
+def on_persisted(raft: RaftState) -> None:
     """More of this leader's log is durable. Offers leave at once: they need no Ready."""
     lead = raft.leadership
     assert lead is not None
@@ -222,7 +185,7 @@ def on_persisted(raft: "Raft") -> None:
                 _send_commit(raft, progress)
 
 
-def maybe_commit(raft: "Raft") -> None:
+def maybe_commit(raft: RaftState) -> None:
     """Commit what a majority holds durably, if the last of these entries is of this term (Raft 5.4.2, figure 8)."""
     lead, log, configuration = raft.leadership, raft.log, raft.configuration
     assert lead is not None
@@ -239,7 +202,7 @@ def maybe_commit(raft: "Raft") -> None:
             _answer_reads(raft, lead)
 
 
-def broadcast(raft: "Raft") -> None:
+def broadcast(raft: RaftState) -> None:
     """Send each peer the entries and the commit index that it may get now, and begin a round if reads wait."""
     lead = raft.leadership
     assert lead is not None
@@ -261,7 +224,7 @@ def broadcast(raft: "Raft") -> None:
         _answer_reads(raft, lead)
 
 
-def _send_entries(raft: "Raft", progress: Progress, slices: Slices) -> None:
+def _send_entries(raft: RaftState, progress: Progress, slices: Slices) -> None:
     """Send entries until the window is full. If there are none, send the commit index, if the peer needs it now."""
     lead, log, options = raft.leadership, raft.log, raft.options
     assert lead is not None
@@ -288,7 +251,7 @@ def _send_entries(raft: "Raft", progress: Progress, slices: Slices) -> None:
         _send_commit(raft, progress)
 
 
-def _needs_commit(raft: "Raft", progress: Progress) -> bool:
+def _needs_commit(raft: RaftState, progress: Progress) -> bool:
     """Whether the peer must get a message for a new commit index or offer alone.
 
     It need not if nobody waits at the peer, or if a batch of the peer is still uncommitted: then it learns of both
@@ -301,7 +264,7 @@ def _needs_commit(raft: "Raft", progress: Progress) -> bool:
     return progress.commit_sent < index and (not is_deferred or lead.pending_change > progress.commit_sent)
 
 
-def _send_commit(raft: "Raft", progress: Progress) -> None:
+def _send_commit(raft: RaftState, progress: Progress) -> None:
     """Send an append without entries."""
     if progress.next_index < raft.log.first_index:
         _want_snapshot(raft, progress)
@@ -310,7 +273,7 @@ def _send_commit(raft: "Raft", progress: Progress) -> None:
     progress.wants_echo = False
 
 
-def _probe(raft: "Raft", progress: Progress, slices: Slices) -> None:
+def _probe(raft: RaftState, progress: Progress, slices: Slices) -> None:
     """Send one message to find out where the logs match."""
     log = raft.log
     progress.is_paused = True
@@ -325,7 +288,7 @@ def _probe(raft: "Raft", progress: Progress, slices: Slices) -> None:
     _send_append(raft, progress, progress.next_index - 1, entries)
 
 
-def _slice(raft: "Raft", first: int, slices: Slices) -> tuple[tuple[Entry, ...], int] | None:
+def _slice(raft: RaftState, first: int, slices: Slices) -> tuple[tuple[Entry, ...], int] | None:
     """Entries for one message from `first` on, with their bytes. None if they are compacted."""
     piece = slices.get(first)
     if piece is None:
@@ -339,7 +302,7 @@ def _slice(raft: "Raft", first: int, slices: Slices) -> tuple[tuple[Entry, ...],
 
 
 def _send_append(
-    raft: "Raft", progress: Progress, previous: int, entries: tuple[Entry, ...], *, quiet: bool = False
+    raft: RaftState, progress: Progress, previous: int, entries: tuple[Entry, ...], *, quiet: bool = False
 ) -> None:
     lead, log = raft.leadership, raft.log
     assert lead is not None
@@ -354,7 +317,7 @@ def _send_append(
     )
 
 
-def _want_snapshot(raft: "Raft", progress: Progress) -> None:
+def _want_snapshot(raft: RaftState, progress: Progress) -> None:
     """The peer needs entries that are compacted. Request a snapshot, but not for a peer that does not answer."""
     lead = raft.leadership
     assert lead is not None
@@ -366,7 +329,7 @@ def _want_snapshot(raft: "Raft", progress: Progress) -> None:
         progress.become_probe(paused=True)
 
 
-def step_append_reply(raft: "Raft", message: AppendReply) -> None:
+def step_append_reply(raft: RaftState, message: AppendReply) -> None:
     """A peer stored entries durably, or its log does not match."""
     lead, log = raft.leadership, raft.log
     assert lead is not None
@@ -406,7 +369,7 @@ def step_append_reply(raft: "Raft", message: AppendReply) -> None:
             _send_timeout_now(raft, progress)
 
 
-def step_heartbeat_reply(raft: "Raft", message: HeartbeatReply) -> None:
+def step_heartbeat_reply(raft: RaftState, message: HeartbeatReply) -> None:
     """The peer is alive: send again what may have been lost, and count the answer for the waiting reads."""
     lead = raft.leadership
     assert lead is not None
@@ -428,11 +391,11 @@ def step_heartbeat_reply(raft: "Raft", message: HeartbeatReply) -> None:
         _answer_reads(raft, lead)
 
 
-def step_read_index(raft: "Raft", message: ReadIndex) -> None:
+def step_read_index(raft: RaftState, message: ReadIndex) -> None:
     read(raft, message.source, message.token)
 
 
-def read(raft: "Raft", node: int, token: int) -> bool:
+def read(raft: RaftState, node: int, token: int) -> bool:
     """Take a read of this or another node. False if too many reads wait: ask again later."""
     lead = raft.leadership
     assert lead is not None
@@ -443,7 +406,7 @@ def read(raft: "Raft", node: int, token: int) -> bool:
     return True
 
 
-def _answer_reads(raft: "Raft", lead: Leadership) -> None:
+def _answer_reads(raft: RaftState, lead: Leadership) -> None:
     for confirmed in lead.reads.take_confirmed(raft.configuration, raft.id, raft.log.commit):
         for node, token in confirmed.requests:
             if node == raft.id:
@@ -453,7 +416,7 @@ def _answer_reads(raft: "Raft", lead: Leadership) -> None:
                 raft.messages.append(ReadIndexReply(raft.id, node, raft.term, token, confirmed.commit))
 
 
-def broadcast_if_stalled(raft: "Raft") -> bool:
+def broadcast_if_stalled(raft: RaftState) -> bool:
     """Whether entries wait for a majority. If they wait for too long, even lazy followers get them."""
     lead = raft.leadership
     if lead is None or not raft.awaits_commit:
@@ -464,7 +427,7 @@ def broadcast_if_stalled(raft: "Raft") -> bool:
     return True
 
 
-def peer_waits(raft: "Raft", peer: int, index: int = 0) -> None:
+def peer_waits(raft: RaftState, peer: int, index: int = 0) -> None:
     """A client of this peer waits for commits. `index`: the entry that the client waits for, if it is known."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
@@ -476,7 +439,7 @@ def peer_waits(raft: "Raft", peer: int, index: int = 0) -> None:
         lead.wants_broadcast = True
 
 
-def transfer(raft: "Raft", target: int) -> bool:
+def transfer(raft: RaftState, target: int) -> bool:
     """Transfer leadership to a voter as soon as its log is complete. Until then this leader accepts no proposals."""
     lead = raft.leadership
     if lead is None:
@@ -491,12 +454,12 @@ def transfer(raft: "Raft", target: int) -> bool:
     return True
 
 
-def _send_timeout_now(raft: "Raft", progress: Progress) -> None:
+def _send_timeout_now(raft: RaftState, progress: Progress) -> None:
     if progress.match_index == raft.log.last_index:
         raft.messages.append(TimeoutNow(raft.id, progress.id, raft.term))
 
 
-def peer_lost(raft: "Raft", peer: int) -> None:
+def peer_lost(raft: RaftState, peer: int) -> None:
     """The link to the peer broke: all messages in flight to it are lost, and probably its process has ended."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
@@ -509,7 +472,7 @@ def peer_lost(raft: "Raft", peer: int) -> None:
         lead.transferee = 0
 
 
-def snapshot_reported(raft: "Raft", peer: int, *, ok: bool) -> None:
+def snapshot_reported(raft: RaftState, peer: int, *, ok: bool) -> None:
     """The snapshot was sent, or could not be. Go on when the peer answers, or after a heartbeat."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None

@@ -16,17 +16,12 @@ as the vote, so it lacks the new entry. To win, the candidate needs the vote of 
 such a member refuses.
 """
 
-from typing import TYPE_CHECKING
-
 from cluster.raft.progress import Progress
 from cluster.raft.rpc import AppendReply
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
-    from cluster.raft.leader import Leadership
+from cluster.raft.state import Leadership, RaftState
 
 
-def finish(raft: "Raft") -> None:
+def finish(raft: RaftState) -> None:
     """This member has applied an entry that was proposed after its process had started: nothing is missing any more."""
     raft.recovering = False
     if raft.leader not in (0, raft.id):
@@ -35,7 +30,7 @@ def finish(raft: "Raft") -> None:
         raft.messages_after_persist.append(AppendReply(raft.id, raft.leader, raft.term, raft.commit))
 
 
-def on_append_reply(lead: "Leadership", progress: Progress, message: AppendReply) -> None:
+def on_append_reply(lead: Leadership, progress: Progress, message: AppendReply) -> None:
     """Take the answer of a peer that is or was recovering. The peer may have lost entries that it acknowledged."""
     began_recovery = message.recovering and not progress.recovering
     has_lost_entries = message.rejected and message.index <= progress.match_index

@@ -3,7 +3,7 @@
 from functools import partial
 
 from cluster.membership.roster_changes import set_replicas
-from cluster.raft.core import CLOSE_ENTRIES
+from cluster.raft.state import CLOSE_ENTRIES
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.test_cluster import step
