@@ -31,7 +31,10 @@ def frame(gateway: Gateway, after: int, upto: int, **fields: int) -> GroupOutput
     output = GroupOutput()
     whole = RelayFrame(GROUP, EPOCH, after, upto, 0, is_over=False, payload=bytes(range(after + 1, upto + 1)))
     gateway.receive_frame(
-        whole._replace(**fields), lambda _, data, cursor: [each for each in data if each > cursor], 0, output
+        whole._replace(**fields),
+        lambda _, data, cursor, __: [each for each in data if each > cursor],
+        0,
+        output,
     )
     return output
 
