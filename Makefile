@@ -72,7 +72,7 @@ lock: install ## renew requirements.lock, the exact packages that all installati
 run: install ## start a cluster of three nodes on this machine
 	@$(BIN)/warren dev
 
-test: install ## run the tests, on every core (JOBS=0: one at a time)
+test: install ## run the tests, on every core (JOBS=0: one at a time; TEST_SWEEPS=1: with all seeds, as in CI)
 	$(PYTEST) $(PARALLEL) -m "not long" $(ARGS)
 
 # The long integration tests run one at a time: some of them need a quiet machine.

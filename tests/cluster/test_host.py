@@ -22,6 +22,7 @@ from cluster.types import TRANSIENT_GROUP, Entry, EntryKind, GroupId
 from node.relay.frames import FrameCodec
 from tests.rosters import roster_of
 from tests.sim.world import LinkRules, SimNode, World
+from tests.sweeps import sweep
 
 GROUPS = (0, 1, 2)
 
@@ -394,7 +395,7 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
         assert all(not passed for left, passed in reports if left)
 
 
-@pytest.mark.parametrize("seed", range(int(os.environ.get("HOST_SEEDS", "15"))))
+@pytest.mark.parametrize("seed", sweep(range(int(os.environ.get("HOST_SEEDS", "15"))), sample=[2, 12]))
 def test_faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Crashes, pauses, cuts, losses and small checkpoints: never twice, never out of order, never different."""
     import cluster.replication.compactor

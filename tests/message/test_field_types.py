@@ -22,6 +22,7 @@ from node.message.field_types import (
     type_name,
 )
 from tests.protocols.amqp091.wire.streams import TABLES
+from tests.sweeps import examples
 
 # tag, payload, value, name in error texts: typed in from section 1 of RabbitMQ's list of field types
 FIELDS: list[tuple[bytes, bytes, FieldValue, str]] = [
@@ -61,14 +62,14 @@ def test_field_value_of_tag_upper_l_is_a_long() -> None:
     assert type_name(Reader(b"L" + bytes(8)).value()) == "long"
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(TABLES)
 def test_table_survives_a_round_trip(table: field_types.Table) -> None:
     encoded = encode_table(table)
     assert encode_table(decode_table(encoded)) == encoded
 
 
-@settings(max_examples=500)
+@settings(max_examples=examples(500))
 @given(st.binary(max_size=60) | st.binary(max_size=40).map(lambda b: struct.pack(">I", len(b)) + b))
 def test_table_decodes_or_raises_an_amqp_error(data: bytes) -> None:
     try:

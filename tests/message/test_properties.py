@@ -18,6 +18,7 @@ from node.message.properties import (
 )
 from node.message.records import pack_record, with_header
 from tests.protocols.amqp091.wire.streams import DIRECTIVE_NAMES, PROPERTIES
+from tests.sweeps import examples
 
 # AMQP 1.8.1, typed in: name and flag
 FLAGS = {
@@ -48,7 +49,7 @@ def test_property_has_the_flag_of_the_specification(name: str, flag: int) -> Non
     assert getattr(decode_header(payload)[1], name) == value
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(PROPERTIES)
 def test_properties_survive_a_round_trip(properties: BasicProperties) -> None:
     payload = encode_header(7, properties)
@@ -58,7 +59,7 @@ def test_properties_survive_a_round_trip(properties: BasicProperties) -> None:
     assert str(decode_only_headers(payload)) == str(decoded.headers or {})
 
 
-@settings(max_examples=500)
+@settings(max_examples=examples(500))
 @given(PROPERTIES)
 def test_directives_match_the_full_decode(properties: BasicProperties) -> None:
     """The fast decoder agrees with the full one."""

@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from node.errors import AmqpError
 from node.message import codec, field_types, reference
 from tests.protocols.amqp091.wire.streams import TABLES
+from tests.sweeps import examples
 
 pytestmark = pytest.mark.skipif(not codec.COMPILED, reason="there is only the reference")
 
@@ -53,7 +54,7 @@ def outcome(function: Callable[..., Any], *arguments: Any) -> Any:
         return type(error), str(error)
 
 
-@settings(max_examples=150)
+@settings(max_examples=examples(150))
 @given(sized(b"", entries(VALUES)), st.sampled_from(["strict", "surrogateescape"]), st.data())
 def test_any_bytes_are_decoded_alike(table: bytes, errors: str, data: st.DataObject) -> None:
     at = data.draw(st.integers(0, len(table) - 1))

@@ -13,39 +13,40 @@ from tests.sim.hunt import PLANTED, hunt
 from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
 from tests.sim.trace import digest
-from tests.sim.workloads import Case
+from tests.sim.workloads import MODES, Case
+from tests.sweeps import sweep
 
 SEEDS = 30
 EVENTS = 1_000
 LIVENESS_SEEDS = 8
-CHANGING_SEEDS = {"safety": 10, "liveness": 3}
 SEEDS_FILE = Path(__file__).parent / "seeds.txt"
 FOUND = re.findall(r"(?m)^(?!#| )(\S+) (\S+) (\d+) (.*)\n(?: +(\S+))?", SEEDS_FILE.read_text())
 """Workload, mode, seed, the bug, and what keeps it away."""
+RECORDED = [Case(name, mode, int(seed)) for name, mode, seed, *_ in FOUND]
 
 
-@pytest.mark.parametrize("seed", range(1, SEEDS + 1))
+@pytest.mark.parametrize("seed", sweep(range(1, SEEDS + 1), sample=[8, 13, 23, 27, 29]))
 def test_nothing_is_violated_whatever_fails(seed: int) -> None:
     report = Run(seed, EVENTS, has_fixed_members=True).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("seed", range(1, LIVENESS_SEEDS + 1))
+@pytest.mark.parametrize("seed", sweep(range(1, LIVENESS_SEEDS + 1), sample=[1, 5]))
 def test_a_quorum_in_good_health_serves(seed: int) -> None:
     report = Run(seed, EVENTS, "liveness", has_fixed_members=True).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("mode", CHANGING_SEEDS)
+@pytest.mark.parametrize("mode", sweep(MODES, sample=["safety"]))
 def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
-    """It runs further seeds until each kind of change has happened, because schedules move with the code."""
+    """It runs seeds until each kind of change has happened; `make sim` goes on from there."""
     changes: Counter[str] = Counter()
     for seed in range(1, SEEDS + 1):
         report = Run(seed, mode=mode).execute()
         assert not report.failure, f"seed {seed}: {report.failure}\n{report.where}"
         changes += report.changes
         is_covered = changes["joined"] and changes["joint changes"] and changes["stopped as removed"]
-        if is_covered and seed >= CHANGING_SEEDS[mode]:
+        if is_covered:
             break
     assert is_covered, changes
 
@@ -56,7 +57,7 @@ def test_nothing_is_violated_in_a_scripted_run(script: str) -> None:
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("case", [Case(name, mode, int(seed)) for name, mode, seed, *_ in FOUND], ids=str)
+@pytest.mark.parametrize("case", sweep(RECORDED, sample=RECORDED[:1]), ids=str)
 def test_bugs_found_once_stay_away(case: Case) -> None:
     report = case.run()
     assert not report.failure, f"{report.failure}\n{report.where}"
@@ -71,12 +72,13 @@ def test_each_fixed_bug_keeps_more_than_its_seed() -> None:
     assert [bug for *_, bug, keeper in FOUND if keeper not in known and not bug.startswith("sim: ")] == []
 
 
-def test_a_seed_always_gives_the_same_trace() -> None:
+@pytest.mark.parametrize("seed", sweep([7, 8], sample=[8]))
+def test_a_seed_always_gives_the_same_trace(seed: int) -> None:
     """Twice here, and once each under two orders of hashes."""
-    digests = {digest(Run(7, EVENTS, keep_trace=True).execute().trace) for _ in range(2)}
+    digests = {digest(Run(seed, EVENTS, keep_trace=True).execute().trace) for _ in range(2)}
     command = (
         "from tests.sim.run import Run; from tests.sim.trace import digest;"
-        f"print(digest(Run(7, {EVENTS}, keep_trace=True).execute().trace))"
+        f"print(digest(Run({seed}, {EVENTS}, keep_trace=True).execute().trace))"
     )
     for hash_seed in ("1", "2"):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}

@@ -24,6 +24,7 @@ from node.storage.log_store import LmdbStore
 from tests.sim.disk import Disk
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries, entry, finish
 from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
+from tests.sweeps import sweep
 
 
 def stored(environment: Environment, group: int = 1) -> list[int]:
@@ -250,7 +251,7 @@ def open_environment(path: Path) -> Environment:
     )
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
 def test_every_crash_leaves_what_was_durable(tmp_path: Path, seed: int) -> None:
     """Power may go between or within append, flush and release: recovery finds each durable write, none torn."""
     steps = Steps(tmp_path, seed)
@@ -260,7 +261,7 @@ def test_every_crash_leaves_what_was_durable(tmp_path: Path, seed: int) -> None:
     steps.environment.close()
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_crash_between_the_transactions_of_a_flush_leaves_what_was_durable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:

@@ -8,6 +8,7 @@ import pytest
 from cluster.interfaces import GroupWrite
 from tests.storage.conftest import FIRST, Harness
 from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
+from tests.sweeps import sweep
 
 
 class Twins:
@@ -57,7 +58,7 @@ class Twins:
         assert_alike(self.harness.store, self.disk)
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", sweep(range(12), sample=range(3)))
 def test_store_and_simulated_disk_do_the_same(tmp_path: Path, seed: int) -> None:
     """Reads of both agree after each write, before and after it is durable, and after a restart.
 

@@ -12,6 +12,7 @@ from node.broker.metadata.vhost import ROUTE_CACHE_WEIGHT_MAX
 from tests.broker.exchanges.test_topic import naive_match
 from tests.broker.metadata.driver import MetadataDriver, message, queue
 from tests.counting import counted
+from tests.sweeps import examples
 
 
 def test_default_exchange_routes_to_the_queue_of_that_name() -> None:
@@ -214,7 +215,7 @@ class Naive:
         return kind == "fanout" or HeadersPattern(table).matches(headers)
 
 
-@settings(max_examples=150)
+@settings(max_examples=examples(150))
 @given(STEPS)
 def test_routes_agree_with_naive_model(steps: list[Step]) -> None:
     """After each change, for each exchange: cached or not, the route is what a full search finds."""
@@ -270,7 +271,7 @@ CHANGES = st.lists(
 ALTERNATES = {"a": {"alternate-exchange": "c"}, "b": {"alternate-exchange": ""}, "c": {}}
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(CHANGES)
 def test_cached_route_is_valid_while_routes_version_is_unchanged(steps: list[tuple[str, str, str]]) -> None:
     """A new queue or exchange leaves the version alone if no cached route can be stale."""

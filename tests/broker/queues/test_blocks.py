@@ -18,6 +18,7 @@ from node.broker.queues.state import dead_letter_outbox, delayed, lane, queue, r
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, packed
 from tests.broker.queues.whole_state import state_bytes
+from tests.sweeps import sweep
 
 Q = 7
 BLOCK_SECTIONS = {
@@ -121,7 +122,7 @@ def random_history(seed: int) -> Driver:
     return driver
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=range(2)))
 def test_replicas_agree_however_their_runs_are_packed(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """No block is saved before all members can read it, and a deleted queue leaves no row of either form."""
     use_tiny_blocks(monkeypatch)

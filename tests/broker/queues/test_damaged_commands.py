@@ -33,6 +33,7 @@ from tests.broker.queues.driver import (
     packed,
 )
 from tests.broker.queues.whole_state import state_bytes
+from tests.sweeps import examples
 
 VALID = [
     commands.create_queue(REQUEST_ID, 8, b"\1\4args"),
@@ -143,7 +144,7 @@ def busy_driver() -> Driver:
     return driver
 
 
-@settings(max_examples=250)
+@settings(max_examples=examples(250))
 @given(st.lists(bodies(), max_size=6), st.binary(max_size=8), st.sampled_from(NODES))
 def test_apply_is_total_for_known_kinds(batch: list[bytes], rest: bytes, origin: int) -> None:
     """raft.md: apply is a total function; replicas stay equal and can be saved, whatever the commands."""
@@ -155,7 +156,7 @@ def test_apply_is_total_for_known_kinds(batch: list[bytes], rest: bytes, origin:
     assert driver.restored().live() == driver.machines[2].live()
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(st.binary(max_size=60))
 def test_apply_of_any_bytes_raises_nothing_but_unknown_command(data: bytes) -> None:
     """An unknown kind stops the group with the state as it was."""

@@ -19,6 +19,7 @@ from node.broker.queues.state import consumer, lane
 from node.broker.queues.state.consumer import read_ahead_count
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
 from tests.broker.queues.whole_state import state_bytes
+from tests.sweeps import examples
 
 Message = tuple[int, int, int]  # log index, command offset, record
 UIDS = (1, 2, 3)
@@ -465,5 +466,5 @@ class QueueRules(RuleBasedStateMachine):
 
 TestQueueRules = QueueRules.TestCase
 TestQueueRules.settings = settings(
-    max_examples=int(os.environ.get("QUEUE_EXAMPLES", "120")), stateful_step_count=40
+    max_examples=int(os.environ.get("QUEUE_EXAMPLES", examples(120))), stateful_step_count=40
 )

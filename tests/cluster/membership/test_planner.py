@@ -12,6 +12,7 @@ from cluster.membership.roster_changes import admit, set_profile, set_replicas, 
 from cluster.membership.usage import Usage
 from cluster.roster import Departure, Profile, Roster, State
 from tests.rosters import roster_of, with_active
+from tests.sweeps import sweep
 
 SHARDS = 16
 
@@ -174,7 +175,7 @@ def test_large_shards_are_not_copied_for_fewer_copysets() -> None:
     assert refined(before, size_bytes=1 << 30) == before
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", sweep(range(40), sample=range(10)))
 def test_no_node_ever_has_two_votes_in_a_group(seed: int) -> None:
     rng = random.Random(seed)
     roster = roster_of(1, rng.choice((1, 4, SHARDS)))

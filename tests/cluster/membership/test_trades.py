@@ -13,6 +13,7 @@ from cluster.membership.usage import Usage
 from cluster.roster import Departure, Roster, State
 from tests.cluster.membership.test_planner import NINE, grown, moved_votes, refined
 from tests.rosters import roster_of
+from tests.sweeps import sweep
 
 GIB = 1 << 30
 BUSY = 20_000
@@ -116,7 +117,7 @@ def test_drain_fills_a_node_up_to_its_alarm_and_then_waits() -> None:
     assert (len(shards_of(planned, 4)), len(shards_of(planned, 1))) == (6, 10)
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", sweep(range(30), sample=range(6)))
 def test_steady_load_comes_to_rest_and_no_disk_overflows(seed: int) -> None:
     """The figures jitter by 2 %, and the planner has its say between the trades."""
     rng = random.Random(seed)

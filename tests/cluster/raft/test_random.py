@@ -3,12 +3,13 @@
 import pytest
 
 from tests.cluster.raft.simulation import Simulation
+from tests.sweeps import sweep
 
 SEEDS = 60
 EVENTS = 3000
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", sweep(range(SEEDS), sample=range(15)))
 def test_group_stays_safe_and_gets_on(seed: int) -> None:
     """Under loss, disorder, power cuts and changes nothing committed is lost; calm brings progress."""
     simulation = Simulation(seed)

@@ -8,6 +8,7 @@ from node.session.flow_control import consumer_lag
 from tests.amqp_client import ClientEvent, Confirmed, Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import ready_cluster, step
+from tests.sweeps import sweep
 
 WINDOW = 40
 MEASURED_MS = 2000
@@ -100,7 +101,10 @@ def _working(
 
 @pytest.mark.parametrize(
     ("publish_at", "work_at", "delay_ms"),
-    [(1, [1], 2), (1, [2], 2), (2, [1], 2), (3, [1], 2), (2, [3], 2), (1, [1, 2, 3], 0)],
+    sweep(
+        [(1, [1], 2), (1, [2], 2), (2, [1], 2), (3, [1], 2), (2, [3], 2), (1, [1, 2, 3], 0)],
+        sample=[(1, [1], 2), (2, [3], 2)],
+    ),
 )
 def test_workers_stay_busy_while_the_publisher_waits_for_them(
     publish_at: int, work_at: list[int], delay_ms: int

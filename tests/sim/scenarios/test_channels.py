@@ -9,6 +9,7 @@ from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ChannelGone, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import ready_cluster, step
+from tests.sweeps import sweep
 
 REPLIES = "amq.rabbitmq.reply-to"
 
@@ -34,7 +35,7 @@ def _depths(cluster: SimCluster, client: SimClient, *queues: str) -> list[int]:
     return [reply.message_count for reply in replies if isinstance(reply, methods.QueueDeclareOk)]
 
 
-@pytest.mark.parametrize("seed", range(1, 9))
+@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[1, 4]))
 def test_commit_is_answered_though_a_leader_goes_and_is_done_once(seed: int) -> None:
     """The commands of a commit are one piece of a stream, and apply counts: nothing is lost or doubled."""
     cluster = ready_cluster(seed)

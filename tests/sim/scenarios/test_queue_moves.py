@@ -14,6 +14,7 @@ from tests.sim import moves
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sweeps import sweep
 
 
 class Stream:
@@ -252,7 +253,7 @@ def test_requests_wait_for_the_move():
     assert [event.body for event in client.events if isinstance(event, Received)] == [b"x"]
 
 
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", sweep([1, 2], sample=[1]))
 def test_nothing_is_violated_while_queues_move(seed):
     report = moves.run(seed)
     assert not report.failure, f"{report.failure}\n{report.where}"

@@ -3,13 +3,14 @@
 import pytest
 
 from tests.sim.clients.random_requests import play
+from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize("seed", range(1, 13))
+@pytest.mark.parametrize("seed", sweep(range(1, 13), sample=[1, 2, 4]))
 def test_clients_may_ask_for_anything_in_any_order(seed: int) -> None:
     play(seed, acts=100)
 
 
-@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize("seed", sweep(range(1, 4), sample=[1]))
 def test_clients_of_several_nodes_may_ask_for_anything_in_any_order(seed: int) -> None:
     play(seed, nodes=3, acts=100)

@@ -17,6 +17,7 @@ from tests.broker.golden_mqtt import make_mqtt_command
 from tests.broker.queues.driver import config, enqueue
 from tests.broker.queues.mqtt.shard import VHOST, WILL, Shard
 from tests.broker.queues.whole_state import state_bytes
+from tests.sweeps import sweep
 
 NODES = (1, 2, 3)
 CONFIGS = (
@@ -95,7 +96,7 @@ def check_deliveries(machine: QueueMachine) -> None:
         )
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=range(2)))
 def test_restored_replica_stays_equal(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr(lifecycle, "FIRED_TIMERS_MAX", 1)
     monkeypatch.setattr(handlers, "DROPPED_MAX", 2)

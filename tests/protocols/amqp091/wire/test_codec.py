@@ -35,6 +35,7 @@ from tests.protocols.amqp091.wire.streams import (
     publish_frame,
     streams,
 )
+from tests.sweeps import examples
 
 RUN_MAX = 262144
 EXRK = b"\x01x\x03key"
@@ -235,7 +236,7 @@ def test_scan_takes_a_frame_of_exactly_the_limit(codec: ModuleType) -> None:
 
 
 def test_scan_is_the_same_by_all_codecs_on_any_bytes() -> None:
-    @settings(max_examples=300)
+    @settings(max_examples=examples(300))
     @given(st.binary(max_size=200), any_frame_max, any_run_max)
     def check(data: bytes, frame_max: int, run_max: int) -> None:
         same("scan", data, frame_max, run_max)
@@ -243,7 +244,7 @@ def test_scan_is_the_same_by_all_codecs_on_any_bytes() -> None:
     check()
 
 
-@settings(max_examples=400)
+@settings(max_examples=examples(400))
 @given(streams(), any_frame_max, any_run_max)
 def test_scan_is_the_same_by_all_codecs_on_near_streams(stream: bytes, frame_max: int, run_max: int) -> None:
     answer = same("scan", stream, frame_max, run_max)
@@ -251,7 +252,7 @@ def test_scan_is_the_same_by_all_codecs_on_near_streams(stream: bytes, frame_max
     assert 0 <= answer[1] <= len(stream)
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(streams(), st.sampled_from((0, 131072)), st.data())
 def test_scan_means_the_same_however_the_stream_is_cut(
     stream: bytes, frame_max: int, data: st.DataObject
@@ -288,7 +289,7 @@ def test_scan_of_a_dribbled_stream_costs_no_more_than_in_proportion(piece: int) 
     assert cost(60000) < 40 * cost(6000)
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(
     st.lists(st.tuples(st.binary(max_size=30), st.binary(max_size=60), EXRKS), max_size=5),
     st.binary(max_size=5),
@@ -314,7 +315,7 @@ def test_content_frames_are_the_same_by_all_codecs(  # noqa: PLR0917 - one for e
         same("are_records", data, len(before), len(contents), len(data) - cut)
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(200))
 @given(st.binary(max_size=60), st.integers(-2, 70), st.integers(-1, 5))
 def test_skip_is_the_same_by_all_codecs_on_any_bytes(data: bytes, offset: int, count: int) -> None:
     same("skip", data, offset, count)
@@ -390,7 +391,7 @@ def test_content_frames_and_scan_are_inverse(codec: ModuleType) -> None:
     assert codec.content_frames(packed, 0, count, 1, head, -1, b"", b"\0", 4096)[0] == stream
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 @given(PROPERTIES, st.integers(0, (1 << 64) - 1), st.data())
 def test_check_header_agrees_with_the_decoder(
     properties: BasicProperties, size: int, data: st.DataObject
@@ -410,7 +411,7 @@ def test_check_header_agrees_with_the_decoder(
         assert adds_up
 
 
-@settings(max_examples=500)
+@settings(max_examples=examples(500))
 @given(PROPERTIES)
 def test_is_special_agrees_with_the_decoded_properties(properties: BasicProperties) -> None:
     """The bit of a run is found without decoding, and is right for all properties."""

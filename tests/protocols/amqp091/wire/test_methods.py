@@ -21,6 +21,7 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from tests.protocols.amqp091.wire.streams import TABLES
+from tests.sweeps import examples
 
 VALUES: dict[str, st.SearchStrategy[object]] = {
     "Octet": st.integers(0, 255),
@@ -34,7 +35,7 @@ VALUES: dict[str, st.SearchStrategy[object]] = {
 }
 
 
-@settings(max_examples=400)
+@settings(max_examples=examples(400))
 @given(st.data())
 def test_method_survives_a_round_trip(data: st.DataObject) -> None:
     method_class = data.draw(st.sampled_from(list(METHODS_BY_ID.values())))
@@ -46,7 +47,7 @@ def test_method_survives_a_round_trip(data: st.DataObject) -> None:
     assert decoded.encode() == payload
 
 
-@settings(max_examples=400)
+@settings(max_examples=examples(400))
 @given(st.sampled_from(list(METHODS_BY_ID.values())), st.binary(max_size=40))
 def test_method_decodes_or_raises_an_amqp_error(method_class: type[Method], args: bytes) -> None:
     try:

@@ -5,6 +5,7 @@ import pytest
 from node.protocols.mqtt.session import retained
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+from tests.sweeps import sweep
 
 
 @pytest.fixture(params=["clean", "kept"])
@@ -40,7 +41,7 @@ def test_many_pages_arrive_whole(fleet: Fleet, device: Device) -> None:
     assert len(set(device.messages())) == 2_100
 
 
-@pytest.mark.parametrize("delay_ms", range(0, 40, 4))
+@pytest.mark.parametrize("delay_ms", sweep(range(0, 40, 4), sample=[8, 16, 24]))
 def test_subscriber_ends_with_the_newest_value(fleet: Fleet, device: Device, delay_ms: int) -> None:
     publisher = fleet.connect(node=3)
     publisher.publish("t", b"old", retain=True)
