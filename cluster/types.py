@@ -7,7 +7,7 @@ Nodes have the ids 1, 2, 3 ..., which the roster gives out (roster.py). No id is
 
 from dataclasses import dataclass
 from enum import IntEnum
-from typing import NamedTuple, NewType
+from typing import ClassVar, NamedTuple, NewType, dataclass_transform
 
 GroupId = NewType("GroupId", int)
 """A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP` on are transient groups."""
@@ -95,3 +95,17 @@ class SnapshotMeta(NamedTuple):
     ts: int
     configuration: Configuration
     machine_version: int
+
+
+@dataclass_transform(frozen_default=True)
+class Query:
+    """What the shell of one node asks others (node/management/queries.py).
+
+    A subclass is a frozen dataclass, whose fields travel as JSON. `about` is its name there, and never changes.
+    """
+
+    about: ClassVar[str]
+
+    def __init_subclass__(cls, about: str = "") -> None:
+        cls.about = about
+        dataclass(frozen=True)(cls)

@@ -29,8 +29,9 @@ from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.http.server import AdminServer, build, build_metrics
-from node.management.metrics.endpoints import Scrapes
-from node.management.stats.cluster import ClusterStats, answer_peer
+from node.management.queries import Queries
+from node.management.served_queries import serve_queries
+from node.management.stats.cluster import ClusterStats
 from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
 from node.management.stats.recorder import record
@@ -213,9 +214,9 @@ class Node:
         )
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._alarms = ResourceAlarms(config, core, store, self._writer)
-        local_stats = self._build_local_stats()
-        self._build_network(local_stats)
-        self._build_management(local_stats)
+        self._queries = Queries(core.node_id, core.names, self._query_peer)
+        self._build_network()
+        self._build_management()
         self._processes = ProcessReconciler(core.host.membership, core.node_id, config.processes)
         self._housekeeping = Housekeeping(
             core,
@@ -228,7 +229,7 @@ class Node:
             driver.wake,
         )
 
-    def _build_network(self, local_stats: LocalStats) -> None:
+    def _build_network(self) -> None:
         bootstrap, driver, host = self._bootstrap, self._driver, self._core.host
         identity = replace(
             bootstrap.identity(),
@@ -243,21 +244,23 @@ class Node:
             {},
             driver.receive,
             LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer, self._on_later_boot),
-            on_query=partial(answer_peer, local_stats),
+            on_query=self._queries.answer_peer,
             admit=partial(admit, host),
         )
         self._follower = RosterFollower(
             bootstrap.local, host, self._network, adopt=driver.adopt_roster, on_change=self._on_roster
         )
 
-    def _build_management(self, local_stats: LocalStats) -> None:
+    def _build_management(self) -> None:
         """Wire what operators see and change: status, metrics and the HTTP API."""
         config, core, names = self._config, self._core, self._core.names
         self._guest = GuestWarning(lambda: core.metadata.accounts.user("guest"), self._logins.admits_guest)
+        self._cluster_stats = ClusterStats(self._build_local_stats(), self._queries)
         self._status = CoreStatus(
             config,
             core,
             self._logins.identify,
+            self._cluster_stats,
             local_alarms=[
                 LocalAlarm("disk", lambda: self._alarms.disk),
                 LocalAlarm("memory", lambda: self._alarms.memory),
@@ -271,8 +274,6 @@ class Node:
         )
         self._status.pid = self._siblings.pid
         self._administration = Administration(core, self._driver.wake)
-        self._cluster_stats = ClusterStats(local_stats, names, self._network.query)
-        self._status.attach(self._cluster_stats)
         managed = ManagedNode(
             core,
             self._status,
@@ -280,6 +281,7 @@ class Node:
             names,
             self._listener.accept,
             _open_ports(config),
+            self._queries,
             self._cluster_stats,
             Backups(
                 core.host.backups,
@@ -289,7 +291,7 @@ class Node:
             ),
             self._resources.tls.expiries,
         )
-        local_stats.scrape = Scrapes(self._status, managed).of_process
+        serve_queries(managed, self._driver.wake)
         self._http_server = AdminServer(build(self._status, managed, trusts_loopback=config.trust_loopback))
         self._metrics_server = AdminServer(build_metrics(self._status, managed))
         self._default_user = DefaultUser(config, core, self._administration)
@@ -356,7 +358,7 @@ class Node:
             )
         await self._ports.start(resources.clients)
         self._status.serving = True
-        self._tasks.append(_spawn(record(self._core, self._cluster_stats)))
+        self._tasks.append(_spawn(record(self._core, self._cluster_stats, self._status.update_copied)))
         if self._config.guest_warning:
             self._tasks.append(
                 _spawn(self._guest.run(self._administration, is_logged=self._siblings.is_first))
@@ -438,6 +440,9 @@ class Node:
     def _send(self, envelopes: Mapping[int, Envelope]) -> None:
         for peer, envelope in envelopes.items():
             self._network.send(peer, envelope)
+
+    async def _query_peer(self, node: int, request: bytes) -> list[bytes] | None:
+        return await self._network.query(node, request)
 
     def _execute_outputs(self, outputs: list[Output]) -> None:
         self._listener.execute(outputs)

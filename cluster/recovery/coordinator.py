@@ -1,15 +1,15 @@
 """The steps of a recovery, on the node that the operator has asked.
 
 1. Survey: all members that answer report their replicas, and the plan is made.
-2. Fence: every survivor stores the roster without the lost nodes, and holds the groups that lack a quorum. A shard
+2. Fence: every survivor stores the roster without the lost nodes, and pauses the groups that lack a quorum. A shard
    that nobody has gets an empty replica. The other groups apply their repairs.
 3. Survey again, now that no log of these groups can move. Only if that gives the same plan:
 4. Force: each source restarts its groups (cluster/raft/forced.py).
 
 The coordinator stores nothing. Whatever a run has left undone shows in the next survey, so it is resumed by a new run.
 
-Each procedure is a generator without IO. It yields a request for all members, itself included, and is sent the replies
-that came. It repeats a request until it can go on, so its caller sets a deadline.
+Each procedure is a generator without IO. It yields a step for all members, itself included, and is sent the replies
+that came. It repeats a step until it can go on, so its caller sets a deadline.
 """
 
 from collections.abc import Collection, Generator, Sequence
@@ -17,25 +17,25 @@ from typing import TypeAlias
 
 from cluster.host import Host
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.recovery.participant import Message, Repairs
+from cluster.recovery.participant import RecoveryStep, Repairs, Reply
 from cluster.recovery.plan import Plan, Report, Restart, make_plan
 from cluster.recovery.survey import Loss, Replica
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
-Procedure: TypeAlias = Generator[Message, list[Message], Plan]
+Procedure: TypeAlias = Generator[RecoveryStep, list[Reply], Plan]
 """Raises ChangeRefused."""
 
 CHANGED = "the cluster has changed since the plan was shown: run the command again"
 
 
-def survey(host: Host, names: Collection[str], held: Sequence[Restart] = ()) -> Procedure:
-    """Make the plan, once all nodes that answer have the same roster. Without `held`, no replica changes."""
-    hold = [restart.group for restart in held]
-    create = [(restart.group, restart.source) for restart in held if restart.loss is Loss.ALL]
+def survey(host: Host, names: Collection[str], paused: Sequence[Restart] = ()) -> Procedure:
+    """Make the plan, once all nodes that answer have the same roster. Without `paused`, no replica changes."""
+    pause = [restart.group for restart in paused]
+    create = [(restart.group, restart.source) for restart in paused if restart.loss is Loss.ALL]
     while True:
         roster = host.roster
-        replies = yield _request(host, hold=hold, create=create)
+        replies = yield RecoveryStep(roster.encode().decode(), pause, create)
         rosters = [
             Roster.decode(reply["roster"].encode()) for reply in replies if reply["node"] in roster.members
         ]
@@ -66,16 +66,18 @@ def recover(host: Host, names: Collection[str], plan_id: str, repairs: Repairs) 
     if not plan.restarts:
         return plan
     host.adopt_roster(plan.roster)
-    held = plan.restarts
+    paused = plan.restarts
     repairing = {gid: (0, 0) for gid in host.handles if gid not in plan.keepers and gid != METADATA_GROUP}
     while True:
         _repair(host, repairing, repairs)
-        plan = yield from survey(host, names, held)
+        plan = yield from survey(host, names, paused)
         if plan.id != plan_id:
             raise ChangeRefused(CHANGED)
         if not repairing:
             break
-    replies = yield _request(host, force=list(plan.restarts), keepers=list(plan.keepers.items()))
+    replies = yield RecoveryStep(
+        host.roster.encode().decode(), force=list(plan.restarts), keepers=list(plan.keepers.items())
+    )
     reports = _reports(plan.roster, replies)
     for group, source, _, term, _ in plan.restarts:
         replica = reports[source].replicas.get(group) if source in reports else None
@@ -97,11 +99,7 @@ def _repair(host: Host, positions: dict[int, tuple[int, int]], repairs: Repairs)
             del positions[gid]
 
 
-def _request(host: Host, **orders: object) -> Message:
-    return {"roster": host.roster.encode().decode(), **orders}
-
-
-def _reports(roster: Roster, replies: list[Message]) -> dict[int, Report]:
+def _reports(roster: Roster, replies: list[Reply]) -> dict[int, Report]:
     return {
         reply["node"]: Report(
             reply["contacts"],

@@ -1,10 +1,6 @@
-"""A survivor's part in a recovery: it carries out the coordinator's requests, and reports its replicas.
+"""A survivor's part in a recovery: it carries out the coordinator's steps, and reports its replicas."""
 
-A request has the coordinator's `roster`, and may name groups to `hold`, replicas to `create`, and restarts to `force`
-with their `keepers`. Each can be repeated.
-"""
-
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -16,10 +12,10 @@ from cluster.replication import version
 from cluster.replication.group import Group
 from cluster.replication.origin import GONE, HEADER
 from cluster.roster import NODE_ID_MAX, Roster
-from cluster.types import EntryKind
+from cluster.types import EntryKind, Query
 
-Message = dict[str, Any]
-"""A request or a reply, which can be sent as JSON."""
+Reply = dict[str, Any]
+"""It is sent as JSON."""
 Repairs = Callable[[int], bytes]
 """The commands that a group must apply before any group goes on with fewer entries than it had."""
 
@@ -31,20 +27,38 @@ _EMPTIED = 1 << 39
 _HAS_LOST = 1
 
 
-def answer(host: Host, request: Message, repairs: Repairs) -> Message:
-    """The reply has the roster as it was before this request. So a roster in a reply is stored already."""
-    known, roster = host.roster, Roster.decode(request["roster"].encode())
+class RecoveryStep(Query, about="recovery step"):
+    """What the coordinator wants of all survivors. Each step can be repeated.
+
+    Args:
+        roster: the coordinator's, encoded.
+        pause: the groups whose logs must not move.
+        create: (group, node) of each empty replica that is needed.
+        force: each a `Restart`.
+        keepers: (group, the members that it keeps).
+    """
+
+    roster: str
+    pause: Sequence[int] = ()
+    create: Sequence[tuple[int, int]] = ()
+    force: Sequence[Restart] = ()
+    keepers: Sequence[tuple[int, Collection[int]]] = ()
+
+
+def answer(host: Host, step: RecoveryStep, repairs: Repairs) -> Reply:
+    """The reply has the roster as it was before this step. So a roster in a reply is stored already."""
+    known, roster = host.roster, Roster.decode(step.roster.encode())
     host.adopt_roster(roster)
     if known.generation == roster.generation:
-        keepers = dict(request.get("keepers", ()))
-        for gid, source, end, term, loss in request.get("force", ()):
+        keepers = dict(step.keepers)
+        for gid, source, end, term, loss in step.force:
             if source == host.node and gid in host.groups:
-                restart = Restart(gid, source, tuple(end), term, Loss(loss))
+                restart = Restart(gid, source, (end[0], end[1]), term, Loss(loss))
                 _force(host, restart, keepers.get(gid, host.roster.members), repairs(gid))
-    for gid, node in request.get("create", ()):
+    for gid, node in step.create:
         if node == host.node:
             host.replicas.create(gid)
-    _hold(host, request.get("hold", ()))
+    _pause(host, step.pause)
     groups = [host.groups.get(gid) for gid in host.handles]
     return {
         "node": host.node,
@@ -61,7 +75,7 @@ def _describe(group: Group, roster: Roster) -> Replica:
     return replica
 
 
-def _hold(host: Host, gids: Collection[int]) -> None:
+def _pause(host: Host, gids: Collection[int]) -> None:
     """A gateway may have seen entries and terms that go now. No leader can show it others before the restart."""
     host.gateways.reset(gids)
     for gid in gids:

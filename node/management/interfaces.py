@@ -196,6 +196,9 @@ class StatusSource(Protocol):
     def status(self) -> NodeStatus:
         """Everything but the queues, as far as this node knows it."""
 
+    async def update_copied(self) -> None:
+        """Ask the nodes how much they have copied for the moves in flight, so that `status` shows it."""
+
     async def full_status(self) -> NodeStatus:
         """With what only others know: the logs of this node's other processes, and how much all have copied."""
 

@@ -1,22 +1,31 @@
 """Describes the members of the cluster and their moves for operators, as this node sees them."""
 
+import asyncio
 from collections import Counter
 from collections.abc import Callable
 
 from cluster.host import Host
 from cluster.membership.moves import Move, Moves
 from cluster.roster import Member
+from cluster.types import Query
 from node.management.interfaces import CopyProgress, MemberStatus, MoveStatus
 from node.management.processes import fold_members, fold_moves
+from node.management.queries import Queries
+
+
+class CopiedBytes(Query, about="copied"):
+    """What the node has received for the moves in flight; no row while there is none."""
 
 
 class Members:
     """Args: log_bytes: of a group."""
 
-    def __init__(self, host: Host, log_bytes: Callable[[int], int]) -> None:
+    def __init__(self, host: Host, log_bytes: Callable[[int], int], queries: Queries) -> None:
         self._host = host
         self._log_bytes = log_bytes
-        self.copied_by_all: Callable[[], int] = lambda: 0  # the sum of `copied_in_moves`; set from outside
+        self._queries = queries
+        self._copied_by_all = 0  # as of `update_copied`
+        queries.serve(CopiedBytes, lambda _: [self._copied_in_moves()])
         # Snapshot bytes received, and replicas, when there was last no move.
         self._at_rest = (0, set(host.groups))
 
@@ -63,10 +72,16 @@ class Members:
         if done is None and move.node == host.node:
             (done, copied_bytes), groups = self.copied(), len(host.groups)
         elif done is not None:
-            copied_bytes = self.copied_by_all() or None
+            copied_bytes = self._copied_by_all or None
         return MoveStatus(move.kind.value, name, done, groups, move.waits_for, copied_bytes)
 
-    def copied_in_moves(self) -> int | None:
+    async def update_copied(self) -> None:
+        """While the cluster is at rest, this asks nobody."""
+        nodes = [self._host.node, *self._host.failure_detector.contacts] if self.moves() else []
+        responses = await asyncio.gather(*[self._queries.ask(node, CopiedBytes()) for node in nodes])
+        self._copied_by_all = sum([rows[0] for rows in responses if rows])
+
+    def _copied_in_moves(self) -> int | None:
         """At least so many bytes has this node received for the moves in flight. None: there is no move."""
         if not self.moves():
             return None

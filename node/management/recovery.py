@@ -1,39 +1,61 @@
 """Runs the procedures of cluster/recovery/ over the queries between nodes, and describes them for operators."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from cluster.membership.availability import Readiness
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.recovery import participant
 from cluster.recovery.coordinator import Procedure
-from cluster.recovery.participant import Message
+from cluster.recovery.participant import RecoveryStep, Reply
 from cluster.recovery.plan import Plan, worst_losses
 from cluster.recovery.survey import Loss
 from cluster.roster import State, node_name_of
-from cluster.types import METADATA_GROUP
+from cluster.types import METADATA_GROUP, Query
 from node.broker.metadata.records import RECOVERED_VHOST
 from node.control.recovery import repairs
 from node.core import NodeCore
 from node.management.processes import by_node
+from node.management.queries import Queries
 
 PROCEDURE_S_MAX = 40.0
 """Below the time for which the command waits for a response."""
 ROUND_S = 0.05
-"""Between two requests of a procedure."""
+"""Between two steps of a procedure."""
 
 QueueName = tuple[str, str, int]
 """Vhost, name and shard."""
 
 
-async def run(procedure: Procedure, ask_all: Callable[[Message], Awaitable[list[Message]]]) -> Plan:
+class RecoveryProgress(Query, about="recovery progress"):
+    """One row: the groups that the node does not serve yet, and what each of its groups has lost."""
+
+
+class QueuesIn(Query, about="queues in"):
+    """One row: the queues that the node knows in these groups."""
+
+    groups: list[int]
+
+
+def serve(queries: Queries, core: NodeCore, wake: Callable[[], None]) -> None:
+    def take_step(step: RecoveryStep) -> list[Reply]:
+        reply = participant.answer(core.host, step, repairs)
+        wake()
+        return [reply]
+
+    queries.serve(RecoveryStep, take_step)
+    queries.serve(RecoveryProgress, lambda _: [_progress(core)])
+    queries.serve(QueuesIn, lambda query: [{"queues": _queues_in(core, set(query.groups))}])
+
+
+async def run(procedure: Procedure, queries: Queries) -> Plan:
     """Raises ChangeRefused."""
-    request = next(procedure)
+    step = next(procedure)
     try:
         async with asyncio.timeout(PROCEDURE_S_MAX):
             while True:
-                request = procedure.send(await ask_all(request))
+                step = procedure.send((await queries.ask_all(step)).rows)
                 await asyncio.sleep(ROUND_S)
     except StopIteration as end:
         plan: Plan = end.value
@@ -45,13 +67,8 @@ async def run(procedure: Procedure, ask_all: Callable[[Message], Awaitable[list[
         ) from None
 
 
-def answer(core: NodeCore, request: Message) -> Message:
-    """This node's reply to a query: for its `progress`, for its `queues_in` some groups, or of a procedure."""
-    if "progress" in request:
-        return {"node": core.node_id, "waiting": _waiting_groups(core), "losses": list(_losses(core).items())}
-    if "queues_in" in request:
-        return {"queues": _queues_in(core, set(request["queues_in"]))}
-    return participant.answer(core.host, request, repairs)
+def _progress(core: NodeCore) -> Reply:
+    return {"node": core.node_id, "waiting": _waiting_groups(core), "losses": list(_losses(core).items())}
 
 
 def _waiting_groups(core: NodeCore) -> list[int]:
@@ -69,8 +86,8 @@ def _waiting_groups(core: NodeCore) -> list[int]:
     return sorted(waiting)
 
 
-def describe_plan(core: NodeCore, plan: Plan, replies: list[Message]) -> dict[str, Any]:
-    """`replies`: the `queues_in` the groups with losses. Other nodes may know newer queues than this one."""
+def describe_plan(core: NodeCore, plan: Plan, replies: list[Reply]) -> dict[str, Any]:
+    """`replies`: to `QueuesIn` the groups with losses. Other nodes may know newer queues than this one."""
     names = {node: member.name for node, member in plan.roster.members.items()}
     return {
         "plan": plan.id,
@@ -93,8 +110,8 @@ def describe_plan(core: NodeCore, plan: Plan, replies: list[Message]) -> dict[st
     }
 
 
-def describe_progress(core: NodeCore, replies: list[Message]) -> dict[str, Any]:
-    """`replies`: the `progress` of the nodes. Those that are joining are not waited for."""
+def describe_progress(core: NodeCore, replies: list[Reply]) -> dict[str, Any]:
+    """`replies`: to `RecoveryProgress`. Nodes that are joining are not waited for."""
     roster, groups = core.host.roster, list(core.host.handles)
     reported = [(gid, Loss(loss)) for reply in replies for gid, loss in reply.get("losses", ())]
     at_risk = worst_losses(reported)

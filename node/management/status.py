@@ -13,7 +13,7 @@ from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group, Handle
 from cluster.replication.histogram import Histogram
 from cluster.roster import State, node_name_of
-from cluster.types import owner_of
+from cluster.types import Query, owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
@@ -43,6 +43,12 @@ from node.session.token_scopes import Identity
 from node.system.cooperative import map_cooperatively
 
 
+class LogSizes(Query, about="sizes"):
+    """The id and the bytes of each of these shards that the process has a replica of."""
+
+    shards: list[int]
+
+
 class CoreStatus:
     """Implements `node.management.interfaces.StatusSource`."""
 
@@ -51,6 +57,7 @@ class CoreStatus:
         config: Config,
         core: NodeCore,
         login: Callable[[str, str, str], Awaitable[Identity | str]],
+        stats: ClusterStats,
         *,
         local_alarms: Sequence[LocalAlarm],
         log_bytes: Callable[[int], int],
@@ -67,13 +74,14 @@ class CoreStatus:
         self._config = config
         self._core = core
         self._login = login
+        self._stats = stats
         self._log_bytes = log_bytes
         self._refusals = refusals
         self._warnings = warnings
         self._metrics = CoreMetrics(core, flushes_ms)
         self._started_s = time.monotonic()
         self._names = core.names
-        self._members = Members(core.host, log_bytes)
+        self._members = Members(core.host, log_bytes, stats.queries)
         self._health = ClusterHealth(core.host, self._names, refusals)
         self._alarms = Alarms(core, self._names, self._health, local_alarms)
         self._membership_alarms = MembershipAlarms(core.host, self._members, self._health)
@@ -81,18 +89,17 @@ class CoreStatus:
         self.pid = os.getpid()
         self.unready_siblings: Callable[[], str | None] = lambda: None
         self.clients_of_siblings: Callable[[], tuple[int, int]] = lambda: (0, 0)  # connections and channels
+        stats.queries.serve(
+            LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in core.shards]
+        )
 
-    def attach(self, stats: ClusterStats) -> None:
-        """Ask other nodes through `stats`, and answer them. Call this before the first request."""
-        self._stats = stats
-        stats.local.log_bytes, stats.local.copied_bytes = self._log_bytes, self._members.copied_in_moves
-        self._members.copied_by_all = lambda: stats.copied_bytes
+    async def update_copied(self) -> None:
+        await self._members.update_copied()
 
     async def full_status(self) -> NodeStatus:
         relayed = self._core.host.handles.keys() - self._core.host.groups.keys()
         sizes, _ = await asyncio.gather(
-            self._stats.query_siblings({"about": "sizes", "shards": list(relayed)}),
-            self._stats.update_copied(),
+            self._stats.queries.ask_siblings(LogSizes(list(relayed))), self.update_copied()
         )
         status, log_bytes = self.status(), dict(chain.from_iterable(sizes.values()))
         shards = [

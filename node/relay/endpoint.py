@@ -51,14 +51,6 @@ class RelayEndpoint:
         # By group and first span: the leader that was asked, and when to ask again.
         self._fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
 
-    @property
-    def sent_bytes(self) -> int:
-        return self.frames.sent_bytes
-
-    @property
-    def received_bytes(self) -> int:
-        return self.frames.received_bytes
-
     def tick(self) -> None:
         now_ms = self._clock.now_ms
         self.cache.expire(now_ms)

@@ -50,6 +50,9 @@ class BootstrapStatus:
             uptime_s=int(time.monotonic() - self._started_s),
         )
 
+    async def update_copied(self) -> None:
+        """A node without groups knows of no move."""
+
     async def full_status(self) -> NodeStatus:
         return self.status()
 

@@ -50,6 +50,9 @@ class FakeStatusSource:
     def status(self) -> NodeStatus:
         return STATUS
 
+    async def update_copied(self) -> None:
+        pass
+
     async def full_status(self) -> NodeStatus:
         return self.status()
 

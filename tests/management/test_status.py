@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Mapping
 from functools import cache
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -31,12 +33,13 @@ def _config_of(node: int) -> Config:
     return load(None, {"name": f"n{node}", "data": "nowhere"})
 
 
-def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str]) -> CoreStatus:
+def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str], stats: Any = None) -> CoreStatus:
     """The status of a node that serves."""
     status = CoreStatus(
         _config_of(node),
         cluster.cores[node],
         identify,
+        stats or Mock(),
         local_alarms=[],
         log_bytes=lambda _group: 0,
         refusals=lambda: refusals,

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Callable, Collection
 from functools import partial
 from typing import Any
+from unittest.mock import Mock
 
 from cluster.membership.roster_changes import ChangeRefused, set_replicas
 from cluster.recovery import coordinator
@@ -20,6 +21,7 @@ from cluster.recovery.coordinator import Procedure
 from cluster.recovery.plan import Plan
 from cluster.recovery.survey import Loss
 from cluster.replication.envelope import Envelope
+from cluster.types import Query
 from node.control import recovery as broker
 from node.management import recovery
 from tests.amqp_client import Confirmed, Received
@@ -40,14 +42,16 @@ class Interrupted(Exception):
     """The coordinator has died."""
 
 
-def ask_all(cluster: SimCluster, node: int, request: Any, skipped: Collection[int] = ()) -> list[Any]:
+def ask_all(cluster: SimCluster, node: int, request: Query, skipped: Collection[int] = ()) -> list[Any]:
     """As a query of the node, through JSON."""
     world, replies = cluster.world, []
     for other in (node, *cluster.cores[node].host.peers):
         if other not in cluster.running() or other in skipped:
             continue
         if other == node or not (world.rules[node, other].cut or world.rules[other, node].cut):
-            reply = recovery.answer(cluster.cores[other], json.loads(json.dumps(request)))
+            handlers: dict[type, Any] = {}
+            recovery.serve(Mock(serve=handlers.__setitem__), cluster.cores[other], lambda: None)
+            (reply,) = handlers[type(request)](type(request)(**json.loads(json.dumps(vars(request)))))
             replies.append(json.loads(json.dumps(reply)))
             world.wake(world.nodes[other])
             wait(cluster, 1)
@@ -76,7 +80,7 @@ def plan_at(cluster: SimCluster, node: int, *lost: str) -> Plan:
 def shown_at(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
     """The plan as the operator gets it."""
     core, plan = cluster.cores[node], plan_at(cluster, node, *lost)
-    replies = ask_all(cluster, node, {"queues_in": list(plan.losses)})
+    replies = ask_all(cluster, node, recovery.QueuesIn(list(plan.losses)))
     return recovery.describe_plan(core, plan, replies)
 
 
@@ -94,7 +98,9 @@ def carry_out(
 def await_service(cluster: SimCluster, node: int) -> dict[str, Any]:
     for _ in range(ROUNDS_MAX):
         wait(cluster, 100)
-        progress = recovery.describe_progress(cluster.cores[node], ask_all(cluster, node, {"progress": True}))
+        progress = recovery.describe_progress(
+            cluster.cores[node], ask_all(cluster, node, recovery.RecoveryProgress())
+        )
         if not any(progress["waiting"].values()):
             return progress
     raise Violation("no service after a recovery", str(progress["waiting"]))

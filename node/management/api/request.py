@@ -21,6 +21,7 @@ from node.management.api.internal_mqtt_client import InternalMqttClient
 from node.management.api.parsing.models import Model
 from node.management.backups import Backups
 from node.management.interfaces import AdminInterface, Caller, StatusSource, UnansweredError
+from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
@@ -65,7 +66,7 @@ class ManagedNode:
         changes: submits commands to the Raft groups.
         names: of all nodes, by id.
         accept: creates the node's side of a new client connection; see `Listener.accept`.
-        stats: queries all nodes for their statistics.
+        stats: the combined statistics of all nodes.
         expiries: this node's TLS certificate files, each with its expiry.
     """
 
@@ -75,6 +76,7 @@ class ManagedNode:
     names: Mapping[int, str]
     accept: Callable[..., asyncio.Protocol]
     ports: Sequence[OpenPort]
+    queries: Queries
     stats: ClusterStats
     backups: Backups
     expiries: Callable[[], Sequence[tuple[Path, dt.datetime]]] = tuple

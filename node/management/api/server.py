@@ -29,7 +29,6 @@ from node.management.api.resource import (
     Result,
     find,
 )
-from node.management.api.resources.messages.remote_search import answer_search
 from node.management.api.responses.byte_stream import ByteStream, write_stream
 from node.management.api.responses.csv_export import make_csv
 from node.management.api.responses.json_writer import encode_json, stream_json
@@ -48,7 +47,6 @@ class Api:
 
     def __init__(self, managed: ManagedNode, failed_logins: FailedLoginLog) -> None:
         self._node = managed
-        managed.stats.local.search = answer_search
         self._failed_logins = failed_logins
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
 

@@ -111,12 +111,14 @@ def _relay(core: NodeCore) -> list[Metric]:
     relay = core.relay
     return [
         _counter(
-            "relay_sent_bytes", "Deliveries and replies sent to nodes without a replica.", relay.sent_bytes
+            "relay_sent_bytes",
+            "Deliveries and replies sent to nodes without a replica.",
+            relay.frames.sent_bytes,
         ),
         _counter(
             "relay_received_bytes",
             "Deliveries and replies received from other nodes' shards.",
-            relay.received_bytes,
+            relay.frames.received_bytes,
         ),
         _counter(
             "relay_fetches", "Requests for messages that had not come with their deliveries.", relay.fetches

@@ -10,6 +10,7 @@ from typing import Final
 
 from aiohttp import web
 
+from cluster.types import Query
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
@@ -18,7 +19,6 @@ from node.management.metrics.exposition import node_families, render
 from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX, identity
 from node.management.metrics.rabbitmq import node_families as rabbitmq_families
-from node.session.client import Row
 from node.system.cooperative import yield_if_due, yield_to_loop
 
 METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -31,6 +31,14 @@ VISIBLE_VHOSTS: Final = ContextVar[frozenset[str] | None]("visible_vhosts", defa
 Parts = AsyncIterator[bytes]
 Vhosts = frozenset[str] | None
 """The vhosts whose queues are exported; None: all."""
+
+
+class Scrape(Query, about="scrape"):
+    """The metrics of one process, as pieces of text. The first process of a node asks the others."""
+
+    endpoint: str
+    vhosts: list[str] | None
+    families: list[str]
 
 
 class Scrapes:
@@ -67,27 +75,26 @@ class Scrapes:
         self, request: web.Request, endpoint: str, vhosts: Vhosts, families: Collection[str] = ()
     ) -> web.StreamResponse:
         managed = self._managed
-        wanted = {
-            "endpoint": endpoint,
-            "vhosts": None if vhosts is None else list(vhosts),
-            "families": list(families),
-        }
+        wanted = Scrape(endpoint, None if vhosts is None else list(vhosts), list(families))
         if managed is None or len(own_processes(managed.core.host)) < 2:
-            return await _stream(request, self.of_process(wanted))
-        own = b"".join([part async for part in self.of_process(wanted)]).decode()
-        others = await managed.stats.query_siblings({"scrape": wanted})
+            return await _stream(request, self._of_process(wanted))
+        own = b"".join([part async for part in self._of_process(wanted)]).decode()
+        others = await managed.queries.ask_siblings(wanted)
         scrapes = {managed.stats.local.name: own} | {name: "".join(parts) for name, parts in others.items()}
         return await _stream(request, merge(scrapes))
 
-    def of_process(self, wanted: Row) -> Parts:
-        """A scrape of this process alone. `wanted` is JSON, because the first process of a node asks the others."""
-        vhosts = None if wanted["vhosts"] is None else frozenset(wanted["vhosts"])
-        if wanted["endpoint"] == "detailed":
-            columns = [column for family in wanted["families"] for column in queues.DETAILED.get(family, ())]
+    async def answer(self, wanted: Scrape) -> AsyncIterator[list[str]]:
+        async for text in self._of_process(wanted):
+            yield [text.decode()]
+
+    def _of_process(self, wanted: Scrape) -> Parts:
+        vhosts = None if wanted.vhosts is None else frozenset(wanted.vhosts)
+        if wanted.endpoint == "detailed":
+            columns = [column for family in wanted.families for column in queues.DETAILED.get(family, ())]
             return self._of_queues(columns, vhosts)
-        if wanted["endpoint"] == "queues":
+        if wanted.endpoint == "queues":
             return self._lines("warren_", queues.WARREN, vhosts)
-        return self._of_node(vhosts, is_aggregated=wanted["endpoint"] == "aggregated")
+        return self._of_node(vhosts, is_aggregated=wanted.endpoint == "aggregated")
 
     async def _of_node(self, vhosts: Vhosts, *, is_aggregated: bool) -> Parts:
         yield await render(node_families(self._source))

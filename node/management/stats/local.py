@@ -1,30 +1,83 @@
-"""Serves statistics queries about this node's clients, counters and log, as batches of rows."""
+"""The queries about a node's own clients, counters and log, and their answers."""
 
 from bisect import insort
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
 from typing import Any, Final
 
 from cluster.roster import node_name_of
-from cluster.types import transient_group_of
+from cluster.types import Query, transient_group_of
 from node.core import NodeCore
-from node.management import recovery
-from node.management.stats import mqtt
+from node.management.queries import Queries
+from node.management.stats import replicas
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
-from node.management.stats.replicas import Replicas
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
-from node.protocols.mqtt.session.service import MqttService
 from node.session.client import ClientSession, Kind, Row
-from node.system.cooperative import yield_if_due
 from node.system.log_buffer import LogBuffer, LogQuery
 
-ROWS_MAX: Final = 100
-"""Rows per batch. Encoding one as JSON takes less than a millisecond."""
 CLOSED: Final = "Closed via management plugin"
 """RabbitMQ's text for a connection closed without a reason."""
+
+
+class Clients(Query, about="clients"):
+    """Optionally only those of one `connection`, or the consumers of one `queue`: a vhost and a name."""
+
+    kind: Kind
+    connection: str | None = None
+    queue: Sequence[str] | None = None
+
+
+class FirstConnections(Query, about="first connections"):
+    """See `ClusterStats.first_connections`."""
+
+    first: int
+    text: str
+    user: str | None
+
+
+class CloseConnection(Query, about="close"):
+    """The node that had the connection answers True."""
+
+    name: str
+    reason: str
+
+
+class CloseUser(CloseConnection, about="close user"):
+    """Closes the listed connections of the user `name`. The rows are their names."""
+
+
+class Traffic(Query, about="traffic"):
+    """All counters that have counted something, each with what it belongs to. `queues`: only of these uids."""
+
+    queues: list[int] | None = None
+
+
+class OwnSamples(Query, about="samples"):
+    """Rows with the index of a key, the index of a time (in seconds), and what has changed then."""
+
+    keys: list[Any]
+    times: list[int]
+
+
+class LogLines(Query, about="log"):
+    """`node`: a node or a process; empty: all. `wanted`: a `LogQuery`."""
+
+    node: str
+    wanted: Sequence[Any]
+
+
+class NodeInfo(Query, about="node"):
+    """One row, with the statistics of the process and its machine."""
+
+
+class OwnTotals(Query, about="totals"):
+    """One row, with the node's share of the next row of the history."""
+
+
+class HistoryRows(Query, about="history"):
+    """The cluster's history as the node has recorded it. Each row begins with the node's name."""
 
 
 @dataclass
@@ -39,9 +92,6 @@ class LocalStats:
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
         sampled_groups: those that it had at the last round of sampling.
-        copied_bytes: for the moves in flight; None while there is none.
-        scrape: the metrics of this process, for the first process of its node.
-        search: serves the search of a node that has no replica of the queue.
     """
 
     name: str
@@ -54,10 +104,6 @@ class LocalStats:
     history: History = field(default_factory=History)
     samples: Samples = field(default_factory=Samples)
     sampled_groups: list[int] = field(default_factory=list)
-    log_bytes: Callable[[int], int] = lambda _group: 0
-    copied_bytes: Callable[[], int | None] = lambda: None
-    scrape: Callable[[Row], AsyncIterator[bytes]] = field(init=False)
-    search: Callable[[NodeCore, Row], AsyncIterator[list[Any]]] = field(init=False)
 
     @property
     def _origin(self) -> Row:
@@ -65,78 +111,26 @@ class LocalStats:
         node = node_name_of(self.name)
         return {"node": node} if node == self.name else {"node": node, "process": self.name}
 
-    async def answer(self, query: dict[str, Any]) -> AsyncIterator[list[Any]]:
-        """The rows for a query, in batches. A query that this release does not know yields none."""
-        if query == {"about": "totals"}:
-            yield [await own_totals(self.core)]
-            return
-        if "scrape" in query:
-            async for text in self.scrape(query["scrape"]):
-                yield [text.decode()]
-            return
-        if "recovery" in query:
-            reply = recovery.answer(self.core, query["recovery"])
-            self.wake()
-            yield [reply]
-            return
-        if query.get("about") == "messages":
-            async for found in self.search(self.core, query):
-                yield found
-            return
-        part: list[Any] = []
-        for row in self._rows(query):
-            if row is not None:
-                part.append(row)
-            if len(part) == ROWS_MAX:
-                yield part
-                part = []
-            await yield_if_due()
-        yield part
+    def serve(self, queries: Queries) -> None:
+        queries.serve(Clients, self._clients)
+        queries.serve(FirstConnections, self._first_connections)
+        queries.serve(CloseConnection, self._close)
+        queries.serve(CloseUser, self._close_all)
+        queries.serve(Traffic, self._traffic)
+        queries.serve(OwnSamples, self._changes)
+        queries.serve(LogLines, self._log_lines)
+        queries.serve(NodeInfo, lambda _: [self._node()])
+        queries.serve(OwnTotals, self._totals)
+        queries.serve(HistoryRows, lambda _: [(self.name, *row) for row in self.history.rows()])
+        replicas.serve(queries, self.core, self.samples)
 
-    def _rows(self, query: dict[str, Any]) -> Iterator[Any]:
-        """None stands for a skipped item, so that the caller can yield."""
-        match query:
-            case {"about": "sizes", "shards": list(gids)}:
-                return iter([(gid, self.log_bytes(gid)) for gid in gids if gid in self.core.shards])
-            case {"about": "copied"}:
-                return iter([self.copied_bytes()])
-            case {"shards": list(gids)}:
-                replicas = Replicas(self.core, self.samples, gids)
-                return chain([list(replicas.machines)], replicas.rows(query))
-            case {"about": "traffic"}:
-                return self._traffic(query.get("queues"))
-            case {"about": "node"}:
-                return iter([self._node()])
-            case {"about": "samples", "keys": list(keys), "times": list(times_s)}:
-                return self._changes(keys, times_s)
-            case {"about": "history"}:
-                return iter([(self.name, *row) for row in self.history.rows()])
-            case {"about": "log", "node": node, "wanted": criteria}:
-                lines = (
-                    self.lines.find(LogQuery(*criteria))
-                    if node in ("", self.name, node_name_of(self.name))
-                    else []
-                )
-                return iter([{"node": self.name, **line} for line in lines])
-        return self._client_rows(query)
+    async def _totals(self, _: OwnTotals) -> AsyncIterator[list[Any]]:
+        yield [await own_totals(self.core)]
 
-    def _client_rows(self, query: dict[str, Any]) -> Iterator[Any]:
-        match query:
-            case {"about": "consumers", "queue": [str(vhost), str(name)]}:
-                return self._of_clients("consumers", queue={"vhost": vhost, "name": name})
-            case {"about": "connections", "first": int(count), "text": str(text), "user": user}:
-                return self._first_connections(count, text.lower(), user)
-            case {"about": "connections" | "channels" | "consumers" as kind}:
-                return self._of_clients(kind, query.get("connection"))
-            case {"about": "mqtt connections", "sessions": list(named)}:
-                return mqtt.connections(self.core.service(MqttService), named, self.name_of)
-            case {"about": "mqtt filters", "sessions": list(named)}:
-                return mqtt.filters(self.core.service(MqttService), named)
-            case {"close": str(name), "reason": str(reason)}:
-                return self._close(name, reason)
-            case {"close user": str(user), "reason": str(reason)}:
-                return self._close_all(user, reason)
-        return iter(())
+    def _log_lines(self, query: LogLines) -> list[Row]:
+        if query.node not in ("", self.name, node_name_of(self.name)):
+            return []
+        return [{"node": self.name, **line} for line in self.lines.find(LogQuery(*query.wanted))]
 
     def _node(self) -> Row:
         rates = self.samples.rates(("node", self.name))
@@ -144,17 +138,15 @@ class LocalStats:
         churn = self.core.frontend.counters.churn.counted(self.core.now_ms())
         return self.describe() | details | churn_rates(churn)
 
-    def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:
-        """Rows with the index of a key, the index of a time, and what has changed then."""
-        for number, (kind, name) in enumerate(keys):
+    def _changes(self, query: OwnSamples) -> Iterator[Any]:
+        for number, (kind, name) in enumerate(query.keys):
             yield None
-            for index, changes in self.samples.changes(key_of(kind, name), times_s):
+            for index, changes in self.samples.changes(key_of(kind, name), query.times):
                 yield [number, index, changes]
 
-    def _of_clients(
-        self, kind: Kind, connection: str | None = None, queue: dict[str, str] | None = None
-    ) -> Iterator[Row | None]:
-        """Optionally only the rows of one `connection`, or the consumers of one `queue`."""
+    def _clients(self, query: Clients) -> Iterator[Row | None]:
+        kind, connection = query.kind, query.connection
+        queue = None if query.queue is None else {"vhost": query.queue[0], "name": query.queue[1]}
         for session in self.core.frontend.sessions():
             yield None  # thousands of sessions may have no row
             if connection is not None and self.name_of(session.conn) != connection:
@@ -170,13 +162,13 @@ class LocalStats:
                 else:
                     yield None
 
-    def _first_connections(self, count: int, text: str, user: str | None) -> Iterator[Any]:
-        """See `ClusterStats.first_connections`. A row takes far longer than a name, and there may be 100,000."""
+    def _first_connections(self, query: FirstConnections) -> Iterator[Any]:
+        """A row takes far longer than a name, and there may be 100,000."""
         first: list[tuple[str, str, int, ClientSession]] = []
-        matching = others = 0
+        matching, others, text = 0, 0, query.text.lower()
         for session in self.core.frontend.sessions():
             yield None
-            if session.ended or not session.vhost or user not in (None, session.user):
+            if session.ended or not session.vhost or query.user not in (None, session.user):
                 continue
             if not (name := self.name_of(session.conn)):  # an internal client
                 continue
@@ -184,7 +176,7 @@ class LocalStats:
                 others += 1
                 continue
             insort(first, (session.vhost, name, session.conn, session))
-            if len(first) > count:
+            if len(first) > query.first:
                 first.pop()
                 matching += 1
         yield [matching, others]
@@ -209,16 +201,15 @@ class LocalStats:
         details = {"name": f"{name} ({number})", "number": number, "connection_name": name, **peer}
         return {**row, "channel_details": {**details, **self._origin, "user": row.pop("user")}}
 
-    def _traffic(self, uids: list[int] | None) -> Iterator[Any]:
-        """All counters that have counted something, each with what it belongs to. Args: uids: only of these queues."""
+    def _traffic(self, query: Traffic) -> Iterator[Any]:
         counters, now_ms = self.core.frontend.counters, self.core.now_ms()
         yield ["churn", "", counters.churn.counted(now_ms)]
         frontend = self.core.frontend
         yield ["open", "connections", frontend.connection_count]
         yield ["open", "channels", frontend.channel_count]
         queues = counters.queues
-        if uids is not None:
-            queues = {uid: queues[uid] for uid in uids if uid in queues}
+        if query.queues is not None:
+            queues = {uid: queues[uid] for uid in query.queues if uid in queues}
         for kind, by_key in (("vhost", counters.vhosts), ("exchange", counters.exchanges), ("queue", queues)):
             for key, traffic in list(by_key.items()):
                 counted = traffic.counted(now_ms)
@@ -236,21 +227,19 @@ class LocalStats:
         rates = self.samples.rates(key)
         yield [*key, {name: (0, rate) for name, rate in rates.items()}] if rates else None
 
-    def _close(self, name: str, reason: str) -> Iterator[bool | None]:
-        """Close a connection by name. Yields True if it was on this node."""
+    def _close(self, query: CloseConnection) -> Iterator[bool | None]:
         for session in self.core.frontend.sessions():
-            if self.name_of(session.conn) == name:
-                self.core.frontend.close(session.conn, reason or CLOSED)
+            if self.name_of(session.conn) == query.name:
+                self.core.frontend.close(session.conn, query.reason or CLOSED)
                 self.wake()
                 yield True
             else:
                 yield None
 
-    def _close_all(self, user: str, reason: str) -> Iterator[str | None]:
-        """Close the listed connections of a user. Yields their names."""
+    def _close_all(self, query: CloseUser) -> Iterator[str | None]:
         for session in self.core.frontend.sessions():
-            name = self.name_of(session.conn) if session.user == user and session.vhost else ""
+            name = self.name_of(session.conn) if session.user == query.name and session.vhost else ""
             if name:
-                self.core.frontend.close(session.conn, reason or CLOSED)
+                self.core.frontend.close(session.conn, query.reason or CLOSED)
                 self.wake()
             yield name or None

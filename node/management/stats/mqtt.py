@@ -1,12 +1,11 @@
-"""What only the node of an MQTT connection knows of its session.
-
-A query names each session by its client id, its connection and its uid, so its cost does not grow with the node's
-clients.
-"""
+"""What only the node of an MQTT connection knows of its session."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
+from cluster.types import Query
+from node.core import NodeCore
+from node.management.queries import Queries
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from node.protocols.mqtt.session.stats import protocol_of
@@ -15,16 +14,34 @@ FILTERS_MAX: Final = 2000
 """After so many filters, a response has no further session."""
 
 
-def connections(service: MqttService, named: list[Any], name_of: Callable[[int], str]) -> Iterator[Any]:
+class SessionQuery(Query):
+    """Names each session by its client id, connection and uid, so its cost does not grow with the node's clients."""
+
+    sessions: list[Any]
+
+
+class SessionConnections(SessionQuery, about="mqtt connections"):
     """A client id and its connection, for each session that is still here."""
+
+
+class SessionFilters(SessionQuery, about="mqtt filters"):
+    """For each session, its client id with None, and then with each filter and its packed options."""
+
+
+def serve(queries: Queries, core: NodeCore, name_of: Callable[[int], str]) -> None:
+    service = core.service(MqttService)
+    queries.serve(SessionConnections, lambda query: _connections(service, query.sessions, name_of))
+    queries.serve(SessionFilters, lambda query: _filters(service, query.sessions))
+
+
+def _connections(service: MqttService, named: list[Any], name_of: Callable[[int], str]) -> Iterator[Any]:
     for client_id, session in _find(service, named):
         if session is not None:
             row = {"name": name_of(session.conn), "protocol": protocol_of(session)}
             yield client_id, row | {"subscription_count": len(session.filters)}
 
 
-def filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
-    """For each session, its client id with None, and then with each filter and its packed options."""
+def _filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
     count = 0
     for client_id, session in _find(service, named):
         if count >= FILTERS_MAX:

@@ -6,7 +6,14 @@ from typing import Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
 from node.management.stats.cluster import ClusterStats
-from node.management.stats.replicas import IDLE, QueueStats, read_oldest_s, read_queue_stats
+from node.management.stats.replicas import (
+    IDLE,
+    QueueStats,
+    ShardQueues,
+    ShardVhosts,
+    read_oldest_s,
+    read_queue_stats,
+)
 from node.management.stats.shard_queries import ShardRows
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
@@ -44,7 +51,7 @@ class QueueReader:
             uids.setdefault(record.group, []).append(record.uid)
         rows, unreachable = await self._stats.query_shards(
             uids.keys() - self.unreachable,
-            lambda gids: {"about": "queues", "uids": {str(gid): uids[gid] for gid in gids}},
+            lambda gids: ShardQueues(gids, {str(gid): uids[gid] for gid in gids}),
         )
         self.unreachable.update(unreachable)
         for uid, *values in rows:
@@ -125,7 +132,7 @@ async def _query_totals(stats: ClusterStats, gids: Iterable[int]) -> ShardRows:
         bounds[gid] = [0, *sorted(islice(uids, COUNTED_MAX, None, COUNTED_MAX)), UID_END]
     while bounds:
         rows, unreachable = await stats.query_shards(
-            bounds, lambda shards: {"about": "vhosts", "uids": {str(gid): bounds[gid][:2] for gid in shards}}
+            bounds, lambda shards: ShardVhosts(shards, {str(gid): bounds[gid][:2] for gid in shards})
         )
         all_rows.rows.extend(rows)
         all_rows.unreachable.extend(unreachable)

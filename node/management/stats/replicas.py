@@ -1,12 +1,15 @@
 """Reads this node's replicas of shards, for its own API and for the queries of nodes without them."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
+from node.management.queries import Queries
+from node.management.stats.shard_queries import ShardQuery
 from node.management.stats.time_series import LENGTHS, Samples, key_of
-from node.session.client import Row
 
 SCAN_BATCH: Final = 50
 """Queues counted between two checks of the time slice."""
@@ -61,7 +64,36 @@ def length_rates(rates: Mapping[str, float]) -> tuple[float, float]:
     return rates.get(LENGTHS[0], 0.0), rates.get(LENGTHS[1], 0.0)
 
 
-class Replicas:
+class ShardQueues(ShardQuery, about="queues"):
+    """The uid and `QueueStats` of those queues that are not idle. `uids`: by shard, whose id JSON wants as text."""
+
+    uids: Mapping[str, Sequence[int]]
+
+
+class ShardVhosts(ShardQuery, about="vhosts"):
+    """The totals of each vhost. `uids`: as above, the first uid that counts and the first that does not."""
+
+    uids: Mapping[str, Sequence[int]]
+
+
+class ShardSamples(ShardQuery, about="lengths"):
+    """Like `OwnSamples`. Each key comes with its number and its shard; 0 for a vhost, which is in all."""
+
+    keys: list[Any]
+    times: list[int]
+
+
+def serve(queries: Queries, core: NodeCore, samples: Samples) -> None:
+    def answer(read: Callable[[_Replicas, Any], Iterator[Any]], query: ShardQuery) -> Iterator[Any]:
+        replicas = _Replicas(core, samples, query.shards)
+        return chain([list(replicas.machines)], read(replicas, query))
+
+    queries.serve(ShardQueues, partial(answer, _Replicas.queues))
+    queries.serve(ShardVhosts, partial(answer, _Replicas.vhosts))
+    queries.serve(ShardSamples, partial(answer, _Replicas.changes))
+
+
+class _Replicas:
     """The replicas that one query is about. They stay readable if the node gives them up meanwhile."""
 
     def __init__(self, core: NodeCore, samples: Samples, gids: Sequence[int]) -> None:
@@ -69,22 +101,14 @@ class Replicas:
         self._samples = samples
         self.machines = {gid: core.shards[gid] for gid in gids if gid in core.shards}
 
-    def rows(self, query: Row) -> Iterator[Any]:
-        """None stands for a skipped item, so that the caller can yield."""
-        match query:
-            case {"about": "queues", "uids": dict(uids)}:
-                return self._queue_stats(uids)
-            case {"about": "vhosts", "uids": dict(ranges)}:
-                return (row for gid in self.machines for row in self._totals(gid, range(*ranges[str(gid)])))
-            case {"about": "lengths", "keys": list(keys), "times": list(times_s)}:
-                return self._changes(keys, times_s)
-        return iter(())
-
-    def _queue_stats(self, uids: Mapping[str, Sequence[int]]) -> Iterator[Any]:
+    def queues(self, query: ShardQueues) -> Iterator[Any]:
         for gid, machine in self.machines.items():
-            for uid in uids[str(gid)]:
+            for uid in query.uids[str(gid)]:
                 queue_stats = read_queue_stats(self._core, self._samples, machine, gid, uid)
                 yield None if queue_stats == IDLE else (uid, *queue_stats)
+
+    def vhosts(self, query: ShardVhosts) -> Iterator[Any]:
+        return (row for gid in self.machines for row in self._totals(gid, range(*query.uids[str(gid)])))
 
     def _totals(self, gid: int, wanted: range) -> Iterator[Any]:
         """Rows of the shard, a vhost, its ready and unacked messages and consumers, and the two rates.
@@ -108,14 +132,13 @@ class Replicas:
             values = (*totals.get(vhost, (0, 0, 0)), *length_rates(rates))
             yield (gid, vhost, *values) if any(values) else None
 
-    def _changes(self, keys: list[Any], times_s: list[int]) -> Iterator[Any]:
-        """Like those of `LocalStats`. Each key comes with its shard; 0 for a vhost, which is in all."""
-        for number, kind, name, group in keys:
+    def changes(self, query: ShardSamples) -> Iterator[Any]:
+        for number, kind, name, group in query.keys:
             if not group:
                 series = [key_of("shard vhost", [gid, name]) for gid in self.machines]
             else:
                 series = [key_of(kind, name)] if group in self.machines else []
             for key in series:
                 yield None
-                for index, changes in self._samples.changes(key, times_s):
+                for index, changes in self._samples.changes(key, query.times):
                     yield [number, index, changes]

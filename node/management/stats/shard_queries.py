@@ -1,18 +1,21 @@
-"""Sends a query about some shards to nodes that have replicas of them: to this one, else the leader, else a follower.
-
-The query gets the key `shards`. The first row of a response lists those that the node has, and the other rows are about
-these only. A query must change nothing, because it is repeated on the next replica.
-"""
+"""Sends a query about some shards to nodes that have replicas of them: this one, else the leader, else a follower."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
+from cluster.types import Query
 from node.core import NodeCore
-from node.session.client import Row
+from node.management.queries import Queries
 
-QueryNode = Callable[[int, Row], Awaitable[list[Any] | None]]
-"""The rows of one node, which may be this one. None: it does not respond."""
+
+class ShardQuery(Query):
+    """The first row of a response lists those of `shards` that the node has, and the other rows are about these only.
+
+    It must change nothing, because it is repeated on the next replica.
+    """
+
+    shards: list[int]
 
 
 class ShardRows(NamedTuple):
@@ -23,7 +26,7 @@ class ShardRows(NamedTuple):
 
 
 async def query_shards(
-    core: NodeCore, query_node: QueryNode, gids: Iterable[int], query_for: Callable[[list[int]], Row]
+    core: NodeCore, queries: Queries, gids: Iterable[int], query_for: Callable[[list[int]], ShardQuery]
 ) -> ShardRows:
     """Each shard is answered for once. `query_for` makes the query for the shards that one node is asked about."""
     rows: list[Any] = []
@@ -32,7 +35,7 @@ async def query_shards(
     silent: set[int] = set()
 
     async def ask(node: int, shards: list[int]) -> None:
-        response = await query_node(node, {**query_for(shards), "shards": shards})
+        response = await queries.ask(node, query_for(shards))
         if not response:
             silent.add(node)
             return

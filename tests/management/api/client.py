@@ -21,6 +21,8 @@ from node.management.administration import Administration
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.http.server import build
+from node.management.queries import Queries
+from node.management.served_queries import serve_queries
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
@@ -94,8 +96,8 @@ async def _no_answer(_node: int, _query: bytes) -> None:
 class ApiDriver:
     """A node, and an HTTP client for it."""
 
-    def __init__(self, *unreachable: str) -> None:
-        """`unreachable`: names of peers that never respond."""
+    def __init__(self, *unreachable: str, send: Any = None) -> None:
+        """`unreachable`: names of peers. They never respond, unless `send` takes the queries to them."""
         self.alone = InProcessNode()
         self.core = self.alone.core
         administration = Administration(self.core, self.alone.turn)
@@ -117,7 +119,7 @@ class ApiDriver:
             describe=process.row,
             lines=self.lines,
         )
-        stats = ClusterStats(self.here, dict(enumerate(unreachable, start=2)), _no_answer)
+        queries = Queries(1, dict(enumerate(["n1", *unreachable], start=1)), send or _no_answer)
         self.node = ManagedNode(
             self.core,
             FakeStatusSource(),
@@ -125,10 +127,12 @@ class ApiDriver:
             {1: "n1"},
             self.alone.listener.accept,
             [OpenPort("amqp", "h", 5672)],
-            stats,
+            queries,
+            ClusterStats(self.here, queries),
             Backups(self.core.host.backups, self.alone.turn, cluster_id="c1", cluster_name="warren"),
             lambda: [(Path("n1.pem"), dt.datetime.now(dt.UTC) + dt.timedelta(days=40))],
         )
+        serve_queries(self.node, self.alone.turn)
 
     def connect(self, user: str = "guest", vhost: str = "/") -> Client:
         """A client over AMQP with channel 1. The name of its connection is `client NUMBER`, from 0."""
@@ -193,10 +197,10 @@ class ApiDriver:
             load(None, {"name": "n1", "data": "nowhere"}),
             self.core,
             identify,
+            self.node.stats,
             local_alarms=[],
             log_bytes=lambda _group: 0,
             refusals=dict,
             flushes_ms=Histogram(LATENCIES_MS),
         )
-        status.attach(self.node.stats)
         self.node = replace(self.node, status=status)

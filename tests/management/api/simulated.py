@@ -8,9 +8,10 @@ from typing import Any, cast
 
 from node.management.administration import Administration
 from node.management.api.request import ManagedNode
-from node.management.api.resources.messages.remote_search import answer_search
 from node.management.backups import Backups
-from node.management.stats.cluster import ClusterStats, answer_peer
+from node.management.queries import Queries
+from node.management.served_queries import serve_queries
+from node.management.stats.cluster import ClusterStats
 from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
 from node.system.log_buffer import LogBuffer
@@ -64,19 +65,21 @@ class SimulatedApi(ApiDriver):
             disk_free_bytes=lambda: 8,
         )
         self.here = LocalStats(f"n{node}", core, lambda _: None, str, wake, process.row, LogBuffer())
-        self.here.search = answer_search
-        status = status_of(cluster, node, {})
-        stats = ClusterStats(self.here, core.names, self._query)
-        status.attach(stats)
+        queries = Queries(node, core.names, self._query)
+        stats = ClusterStats(self.here, queries)
+        status = status_of(cluster, node, {}, stats)
         backups = Backups(core.host.backups, wake, cluster_id="c1", cluster_name="warren")
         changes = Administration(core, wake)
-        self.node = ManagedNode(core, status, changes, core.names, cast("Any", None), [], stats, backups)
+        self.node = ManagedNode(
+            core, status, changes, core.names, cast("Any", None), [], queries, stats, backups
+        )
+        serve_queries(self.node, wake)
 
     async def _query(self, node: int, query: bytes) -> list[bytes] | None:
         self.queries.append(node)
         if node not in self.cluster.running():
             return None
-        return [part async for part in answer_peer(self._others[node].here, query)]
+        return [part async for part in self._others[node].node.queries.answer_peer(query)]
 
     def __call__(
         self, method: str, path: str, body: Any = None, *, user: str | None = "guest", **headers: str

@@ -10,7 +10,8 @@ import pytest
 
 from node.management.api import rate_details
 from node.management.api.responses.pagination import column_value
-from node.management.stats.cluster import ClusterStats, answer_peer
+from node.management.queries import Queries
+from node.management.stats.cluster import ClusterStats
 from node.management.stats.sampler import sample
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
@@ -99,9 +100,11 @@ def test_counters_of_all_nodes_are_added_and_replicas_count_once(api: ApiDriver)
     other, api_client = api, _filled()
 
     async def ask_other(_node: int, question: bytes) -> list[bytes]:
-        return [part async for part in answer_peer(other.here, question)]
+        return [part async for part in other.node.queries.answer_peer(question)]
 
-    api_client.node = replace(api_client.node, stats=ClusterStats(api_client.here, {2: "n2"}, ask_other))
+    api_client.node = replace(
+        api_client.node, stats=ClusterStats(api_client.here, Queries(1, {2: "n2"}, ask_other))
+    )
     queue = api_client("GET", f"queues/%2F/jobs?{RANGES}").json
     assert (values(queue, "message_stats.publish"), values(queue, "messages")) == ([60, 20, 0], [31, 30, 10])
 

@@ -280,7 +280,7 @@ def test_every_node_sees_what_has_been_copied_for_a_move(cluster: Cluster) -> No
     cluster.sim.world.crash(stopped)  # so that the move stays in flight
     cluster.sim.request(1, partial(roster_changes.set_replicas, replicas=5))
     cluster.run(2_000)
-    cluster.far.here.copied_bytes = lambda: 1 << 30
+    cluster.far.node.status._members._copied_in_moves = lambda: 1 << 30
     (move,) = cluster.near("GET", "cluster").json["moves"]
     assert move["kind"] == "rebalance"
     assert move["copied_bytes"] >= 1 << 30

@@ -5,8 +5,9 @@ from collections.abc import Callable
 
 import pytest
 
-from node.management.stats import cluster as cluster_stats
+from node.management import queries
 from node.management.stats.cluster import ClusterStats
+from node.management.stats.local import Clients, NodeInfo
 from tests.management.api.client import ApiDriver
 
 
@@ -26,25 +27,24 @@ class Peer:
 def _with_peer(use: Callable[[ClusterStats, Peer], object]) -> None:
     async def run() -> None:
         peer = Peer()
-        api_client = ApiDriver()
-        await use(ClusterStats(api_client.here, {2: "n2"}, peer.query), peer)  # type: ignore[misc]
+        await use(ApiDriver("n2", send=peer.query).node.stats, peer)  # type: ignore[misc]
 
     asyncio.run(run())
 
 
 def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """The first query waits for it, later ones hardly do, until it responds again."""
-    monkeypatch.setattr(cluster_stats, "TIMEOUT_S", 0.05)
-    monkeypatch.setattr(cluster_stats, "RETRY_TIMEOUT_S", 0)
+    monkeypatch.setattr(queries, "TIMEOUT_S", 0.05)
+    monkeypatch.setattr(queries, "RETRY_TIMEOUT_S", 0)
 
     async def use(cluster: ClusterStats, peer: Peer) -> None:
-        assert (await cluster.nodes()).unreachable == ["n2"]
-        monkeypatch.setattr(cluster_stats, "TIMEOUT_S", 60)
-        assert (await cluster.nodes()).unreachable == ["n2"]
+        assert (await cluster.queries.ask_all(NodeInfo())).unreachable == ["n2"]
+        monkeypatch.setattr(queries, "TIMEOUT_S", 60)
+        assert (await cluster.queries.ask_all(NodeInfo())).unreachable == ["n2"]
         peer.thaw.set()
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        reported = await cluster.nodes()
+        reported = await cluster.queries.ask_all(NodeInfo())
         assert (reported.unreachable, [row["name"] for row in reported.rows]) == ([], ["n1", "n2"])
 
     _with_peer(use)
@@ -66,7 +66,7 @@ def test_query_for_one_connection_returns_only_it() -> None:
         api_client = ApiDriver()
         api_client.connect()
         api_client.connect()
-        reported = await api_client.node.stats.clients("channels", "client 1")
+        reported = await api_client.node.queries.ask_all(Clients("channels", "client 1"))
         return [row["name"] for row in reported.rows]
 
     assert asyncio.run(api()) == ["client 1 (1)"]

@@ -4,9 +4,11 @@ import asyncio
 import json
 import time
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from node.management.queries import Queries
 from node.management.stats import recorder
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.history import STEP_S, History, Row
@@ -53,8 +55,8 @@ def test_starting_node_adopts_the_longest_history(monkeypatch: pytest.MonkeyPatc
     async def run() -> ApiDriver:
         api = ApiDriver()
         api.alone.declare("jobs")
-        stats = ClusterStats(api.here, {2: "n2", 3: "n3"}, answer)
-        task = asyncio.create_task(recorder.record(api.core, stats))
+        stats = ClusterStats(api.here, Queries(1, {2: "n2", 3: "n3"}, answer))
+        task = asyncio.create_task(recorder.record(api.core, stats, AsyncMock()))
         while [row.at_s for row in api.here.history.rows()][:1] != [now_s - DAY_S]:
             await asyncio.sleep(0)
         task.cancel()

@@ -108,9 +108,9 @@ def test_second_run_names_the_queues_of_the_groups_that_the_first_has_restarted(
     lose(cluster, 2, 3)
 
     def force_one(request):
-        if "force" in request:
+        if request.force:
             ask_all(
-                cluster, 1, request | {"force": [each for each in request["force"] if each.group == group]}
+                cluster, 1, replace(request, force=[each for each in request.force if each.group == group])
             )
             raise Interrupted
 

@@ -8,6 +8,7 @@ from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing, rows_needed
+from node.management.stats.local import Clients
 from node.management.stats.message_stats import message_stats
 from node.session.client import Kind, Row
 from node.system.cooperative import filter_cooperatively
@@ -146,7 +147,7 @@ class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
 async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
     """The consumers of a queue that the caller may see. It costs the nodes less than a list of all consumers."""
     name = {"vhost": queue.vhost, "name": queue.name}
-    rows = (await request.node.stats.consumers(queue.vhost, queue.name)).rows
+    rows = (await request.node.queries.ask_all(Clients("consumers", queue=(queue.vhost, queue.name)))).rows
     return await _consumers(
         request, rows, lambda row: row["queue"] == name and _may_access(request, row, is_change=False)
     )
@@ -196,7 +197,7 @@ async def _rows(
     request: ApiRequest, kind: Kind, *, connection: str | None = None, is_change: bool = False
 ) -> list[Row]:
     """The rows that the caller may see, or change. Unreachable nodes are left out."""
-    reported = await request.node.stats.clients(kind, connection)
+    reported = await request.node.queries.ask_all(Clients(kind, connection))
     return await filter_cooperatively(
         lambda row: _may_access(request, row, is_change=is_change), reported.rows
     )
@@ -212,7 +213,7 @@ async def _find(
     request: ApiRequest, kind: Kind, name: str, *, connection: str | None = None, is_change: bool = False
 ) -> Row:
     """The row with this name. Raises 404, or 401 if the caller may not access it."""
-    for row in (await request.node.stats.clients(kind, connection)).rows:
+    for row in (await request.node.queries.ask_all(Clients(kind, connection))).rows:
         if row["name"] == name:
             if not _may_access(request, row, is_change=is_change):
                 raise errors.not_allowed(NO_ACCESS)

@@ -1,7 +1,6 @@
 """Recovery from the loss of a majority. These resources need no quorum."""
 
 import logging
-from functools import partial
 from typing import Any
 
 from cluster.membership.roster_changes import ChangeRefused
@@ -34,8 +33,8 @@ class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINIS
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
         core = request.node.core
         plan = await _run(request, coordinator.survey(core.host, _names(request.body(LostBody))))
-        replies = await _ask_all(request, {"queues_in": list(plan.losses)})
-        return recovery.describe_plan(core, plan, replies)
+        reported = await request.node.queries.ask_all(recovery.QueuesIn(list(plan.losses)))
+        return recovery.describe_plan(core, plan, reported.rows)
 
 
 class Recovery(
@@ -45,7 +44,8 @@ class Recovery(
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """The groups that each node does not serve yet, and what the last recovery may have lost."""
-        return recovery.describe_progress(request.node.core, await _ask_all(request, {"progress": True}))
+        reported = await request.node.queries.ask_all(recovery.RecoveryProgress())
+        return recovery.describe_progress(request.node.core, reported.rows)
 
     @takes(RecoveryBody)
     async def post(self, request: ApiRequest) -> None:
@@ -67,10 +67,6 @@ def _names(body: LostBody) -> list[str]:
 
 async def _run(request: ApiRequest, procedure: Procedure) -> Plan:
     try:
-        return await recovery.run(procedure, partial(_ask_all, request))
+        return await recovery.run(procedure, request.node.queries)
     except ChangeRefused as refusal:
         raise errors.bad_request(str(refusal)) from None
-
-
-async def _ask_all(request: ApiRequest, query: dict[str, Any]) -> list[Any]:
-    return (await request.node.stats.query({"recovery": query})).rows

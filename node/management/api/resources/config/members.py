@@ -20,6 +20,7 @@ from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
 from node.management.interfaces import MoveStatus
 from node.management.processes import by_node
+from node.management.stats.local import NodeInfo
 
 NAMES_MAX = 2 * roster_changes.MEMBERS_MAX
 
@@ -176,7 +177,7 @@ async def _change(request: ApiRequest, text: str, change: Change) -> Roster:
 
 
 async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[str, Any]:
-    await request.node.stats.update_copied()
+    await request.node.status.update_copied()
     is_current = await request.node.changes.read_barrier()
     request.node.changes.watch_drain(draining)
     host = request.node.core.host
@@ -209,7 +210,7 @@ async def _with_copy_progress(request: ApiRequest, moves: list[MoveStatus]) -> l
     """Ask the nodes that join how far they are."""
     if not any(move.kind == MoveKind.JOIN for move in moves):
         return moves
-    copied = {row["name"]: row.get("copied") for row in (await request.node.stats.nodes()).rows}
+    copied = {row["name"]: row.get("copied") for row in (await request.node.queries.ask_all(NodeInfo())).rows}
     return [
         replace(
             move,

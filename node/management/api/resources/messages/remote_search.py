@@ -13,6 +13,7 @@ from node.core import NodeCore
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
 from node.management.interfaces import UnansweredError
 from node.management.stats.cluster import ClusterStats
+from node.management.stats.shard_queries import ShardQuery
 from node.message.records import Record
 from node.session.client import Row
 from node.system.cooperative import yield_if_due
@@ -25,6 +26,22 @@ BODY_PART_BYTES_MAX: Final = 32 << 20
 """Of a single body that is downloaded. Each part reads the whole log entry."""
 ROW_BYTES_MAX: Final = 128 << 10
 """Of a body in one row, which is encoded without a pause."""
+
+
+class MessageSearch(ShardQuery, about="messages"):
+    """A part of a search. Each match is a row, followed by rows of its body. The last row says how to go on.
+
+    Args:
+        budget: the messages and the bytes that it may still read.
+        body: where the wanted part of each body begins and ends.
+    """
+
+    uid: int
+    filters: Row
+    cursor: str
+    budget: tuple[int, int]
+    matches: int
+    body: tuple[int, int]
 
 
 class RemoteSearch(Search):
@@ -74,15 +91,10 @@ class RemoteSearch(Search):
     async def _query(
         self, filters: Filters, cursor: Cursor, *, matches: int, offset: int = 0
     ) -> tuple[list[FoundMessage], Any]:
-        query = {
-            "about": "messages",
-            "uid": self._uid,
-            "filters": _pack_filters(filters),
-            "cursor": str(cursor),
-            "budget": (1, 1) if offset else (self.left, self.left_bytes),
-            "matches": matches,
-            "body": (offset, self._body_bytes_max),
-        }
+        budget, part = (1, 1) if offset else (self.left, self.left_bytes), (offset, self._body_bytes_max)
+        query = MessageSearch(
+            [self._group], self._uid, _pack_filters(filters), str(cursor), budget, matches, part
+        )
         rows, unreachable = await self._stats.query_shards([self._group], lambda _: query)
         if unreachable:
             raise UnansweredError(f"no replica of shard {self._group} responds: see `warren status`")
@@ -100,23 +112,20 @@ class RemoteSearch(Search):
         return messages, rows[-1]
 
 
-async def answer_search(core: NodeCore, query: Row) -> AsyncIterator[list[Any]]:
-    """The replica's side. Each match is a row, followed by rows of its body. The last row says how to go on."""
-    (group,), (offset, body_bytes_max) = query["shards"], query["body"]
+async def answer_search(core: NodeCore, query: MessageSearch) -> AsyncIterator[list[Any]]:
+    (group,), (offset, body_bytes_max) = query.shards, query.body
     if group not in core.shards:
         yield [[]]
         return
-    search = Search(
-        core, group, query["uid"], _unpack_filters(query["filters"]), Cursor.parse(query["cursor"])
-    )
-    search.left, search.left_bytes = query["budget"]
+    search = Search(core, group, query.uid, _unpack_filters(query.filters), Cursor.parse(query.cursor))
+    search.left, search.left_bytes = query.budget
     search.ends_s = time.monotonic() + PART_S
-    matches_left, left_bytes = query["matches"], BODY_PART_BYTES_MAX if offset else PART_BYTES_MAX
+    matches_left, left_bytes = query.matches, BODY_PART_BYTES_MAX if offset else PART_BYTES_MAX
     part: list[Any] = [[group]]
     part_bytes = 0
     async with aclosing(search.results()) as matches:
         async for each in matches:
-            if matches_left == query["matches"]:  # reading a large entry may have taken all the time
+            if matches_left == query.matches:  # reading a large entry may have taken all the time
                 search.ends_s = max(search.ends_s, time.monotonic() + PART_S / 2)
             part.append(_pack_found(each))
             size_bytes = len(each.record.header) + 200

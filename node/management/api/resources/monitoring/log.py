@@ -8,6 +8,7 @@ from cluster.roster import node_name_of
 from node.management.api.parsing.models import Count, Model, falsy_as, one_of, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
+from node.management.stats.local import LogLines
 from node.system.log_buffer import LogQuery
 from node.system.logs import AREAS, LEVELS
 
@@ -37,7 +38,7 @@ class Log(Resource, path="log", read_tag=Tag.MONITORING):
         params = request.params(LogParams)
         node, count = params.node, min(params.count, LINES_MAX)
         query = LogQuery(count, params.level, params.area, params.text)
-        reported = await request.node.stats.query({"about": "log", "node": node, "wanted": [*query]})
+        reported = await request.node.queries.ask_all(LogLines(node, query))
         newest = sorted(reported.rows, key=lambda line: line["at_ms"], reverse=True)
         unreachable = [name for name in reported.unreachable if node in ("", name, node_name_of(name))]
         return {"lines": newest[:count], "unreachable": unreachable, "silent": unreachable}

@@ -9,6 +9,7 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
 from node.management.processes import SHARED, by_node, fold_node_row
+from node.management.stats.local import NodeInfo
 from node.management.stats.process import absent
 from node.session.client import Row
 
@@ -79,7 +80,7 @@ def _check(row: Row) -> dict[str, Any]:
 
 
 async def _nodes(request: ApiRequest) -> list[Row]:
-    reported = await request.node.stats.nodes()
+    reported = await request.node.queries.ask_all(NodeInfo())
     samples = SampleRange(request, "node_stats")
     await samples.load([("node", row["name"]) for row in reported.rows], rows=len(reported.rows))
     rows = []

@@ -25,7 +25,7 @@ from node.management.api.resources.connections import NO_ACCESS
 from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of, read_page
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.interfaces import UnansweredError
-from node.management.stats.mqtt import FILTERS_MAX
+from node.management.stats.mqtt import FILTERS_MAX, SessionConnections, SessionFilters, SessionQuery
 from node.protocols.mqtt.session.service import MqttService
 from node.session.access_control import access_error
 from node.session.client import Row
@@ -178,7 +178,7 @@ async def _subscription_rows(request: ApiRequest, vhost: str, cursor: str) -> Ro
 
 
 async def _show(request: ApiRequest, sessions: Sequence[SessionInfo]) -> list[Row]:
-    connections = dict(await _query_owners(request, "mqtt connections", sessions))
+    connections = dict(await _query_owners(request, SessionConnections, sessions))
     return await map_cooperatively(
         lambda session: _show_session(request, session, connections.get(session.client_id, {})), sessions
     )
@@ -221,7 +221,7 @@ async def _filters(request: ApiRequest, sessions: Sequence[SessionInfo]) -> dict
             items = list(queue.filters.items()) if queue is not None else []
             found[session.client_id] = await map_cooperatively(lambda each: (each[0], each[1].pack()), items)
             budget -= len(items)
-    for client_id, subscription in await _query_owners(request, "mqtt filters", clean):
+    for client_id, subscription in await _query_owners(request, SessionFilters, clean):
         if subscription is None:
             found[client_id] = []
         else:
@@ -243,8 +243,10 @@ def _show_subscription(packed: tuple[str, int]) -> Row:
     }
 
 
-async def _query_owners(request: ApiRequest, about: str, sessions: Sequence[SessionInfo]) -> list[Any]:
-    """The rows of the nodes at which these sessions are connected; see node/management/stats/mqtt.py."""
+async def _query_owners(
+    request: ApiRequest, kind: type[SessionQuery], sessions: Sequence[SessionInfo]
+) -> list[Any]:
+    """The rows of the nodes at which these sessions are connected."""
     by_node: dict[int, list[tuple[str, int, int]]] = {}
     for session in sessions:
         if session.node:
@@ -252,9 +254,6 @@ async def _query_owners(request: ApiRequest, about: str, sessions: Sequence[Sess
                 (session.client_id, session.connection, session.session)
             )
     responses = await asyncio.gather(
-        *[
-            request.node.stats.query_node(node, {"about": about, "sessions": named})
-            for node, named in by_node.items()
-        ]
+        *[request.node.queries.ask(node, kind(named)) for node, named in by_node.items()]
     )
     return [row for rows in responses for row in rows or ()]

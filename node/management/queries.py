@@ -1,0 +1,143 @@
+"""How the shell asks other nodes: a typed query goes out, and rows of JSON come back.
+
+A node that is down, too slow or fails to answer is left out of the result. A node that does not know a query answers
+with no rows, and it ignores a field that it does not know.
+"""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from typing import Any, Final, NamedTuple, TypeVar
+
+from cluster.roster import node_name_of
+from cluster.types import Query
+from node.management.released_queries import from_released, to_released
+from node.system.cooperative import yield_if_due
+
+TIMEOUT_S: Final = 2.0
+"""For a peer's response. Only this detects a peer that is frozen rather than dead."""
+RETRY_TIMEOUT_S: Final = 0.2
+"""The timeout for a peer that missed the previous query, until it responds again."""
+ROWS_MAX: Final = 100
+"""Rows per batch. Encoding one as JSON takes less than a millisecond."""
+
+Q = TypeVar("Q", bound=Query)
+Rows = Iterable[Any] | AsyncIterator[list[Any]]
+"""What a handler returns: its rows, with None wherever it has worked without a result; or batches of its own size."""
+Parts = list[bytes] | None
+"""A peer's response; see `cluster.transport.network.Network.query`."""
+
+
+class Reported(NamedTuple):
+    """The rows of all nodes that responded, and the names of the others."""
+
+    rows: list[Any]
+    unreachable: list[str]
+
+
+class Queries:
+    """Asks and answers for `node`. `names`: of the members, by id; live. `send` takes a query to a peer."""
+
+    def __init__(
+        self, node: int, names: Mapping[int, str], send: Callable[[int, bytes], Awaitable[Parts]]
+    ) -> None:
+        self._node = node
+        self._names = names
+        self._send = send
+        self._handlers: dict[str, tuple[Any, Callable[[Any], Rows]]] = {}  # by `about`, with the type
+        self._is_late: dict[int, bool] = {}  # by peer
+
+    def serve(self, kind: type[Q], handler: Callable[[Q], Rows]) -> None:
+        assert kind.about not in self._handlers
+        self._handlers[kind.about] = (kind, handler)
+
+    async def ask(self, node: int, query: Query) -> list[Any] | None:
+        """The rows of one node, which may be this one; None if it does not respond."""
+        if node == self._node:
+            return await self._ask_self(query)
+        parts = await self._ask_peer(node, _encode(query))
+        return None if parts is None else await _decode(parts)
+
+    async def ask_all(self, query: Query) -> Reported:
+        """Ask all nodes at once. The rows of this one come first."""
+        responses = asyncio.create_task(self._ask_peers(self._names, query))
+        reported = Reported(await self._ask_self(query), [])
+        for name, rows in (await responses).items():
+            if rows is None:
+                reported.unreachable.append(name)
+            else:
+                reported.rows.extend(rows)
+        return reported
+
+    async def ask_siblings(self, query: Query) -> dict[str, list[Any]]:
+        """The rows of this node's other processes, by name."""
+        own = node_name_of(self._names[self._node])
+        siblings = {node: name for node, name in self._names.items() if node_name_of(name) == own}
+        responses = await self._ask_peers(siblings, query)
+        return {name: rows for name, rows in responses.items() if rows is not None}
+
+    async def answer_peer(self, request: bytes) -> AsyncIterator[bytes]:
+        fields = from_released(json.loads(request))
+        if fields.get("about") in self._handlers:
+            kind, _ = self._handlers[fields["about"]]
+            query = kind(**{name: fields[name] for name in kind.__match_args__ if name in fields})
+            async for batch in self._answer(query):
+                yield json.dumps(batch).encode()
+
+    async def _ask_self(self, query: Query) -> list[Any]:
+        return [row async for batch in self._answer(query) for row in batch]
+
+    async def _answer(self, query: Query) -> AsyncIterator[list[Any]]:
+        rows = self._handlers[query.about][1](query)
+        batch: list[Any] = []
+        if isinstance(rows, AsyncIterator):
+            async for batch in rows:
+                yield batch
+            return
+        for row in rows:
+            if row is not None:
+                batch.append(row)
+            if len(batch) == ROWS_MAX:
+                yield batch
+                batch = []
+            await yield_if_due()
+        yield batch
+
+    async def _ask_peers(self, names: Mapping[int, str], query: Query) -> dict[str, list[Any] | None]:
+        """The responses are decoded one after the other, so that together they take one time slice."""
+        request, peers = _encode(query), {node: name for node, name in names.items() if node != self._node}
+        responses = await asyncio.gather(*[self._ask_peer(node, request) for node in peers])
+        return {
+            name: None if parts is None else await _decode(parts)
+            for name, parts in zip(peers.values(), responses, strict=True)
+        }
+
+    async def _ask_peer(self, node: int, request: bytes) -> Parts:
+        """A response that comes after its timeout still shows that the peer is back."""
+
+        def note(sent: asyncio.Future[Parts]) -> None:
+            self._is_late[node] = sent.cancelled() or sent.result() is None
+
+        pending = asyncio.ensure_future(self._send(node, request))
+        pending.add_done_callback(note)
+        done, _ = await asyncio.wait(
+            [pending], timeout=RETRY_TIMEOUT_S if self._is_late.get(node) else TIMEOUT_S
+        )
+        if done:
+            return pending.result()
+        self._is_late[node] = True
+        return None
+
+
+def _encode(query: Query) -> bytes:
+    """A field that has its default is left out."""
+    fields = {name: value for name, value in vars(query).items() if value != getattr(type(query), name, ...)}
+    return json.dumps(to_released({"about": query.about, **fields})).encode()
+
+
+async def _decode(parts: list[bytes]) -> list[Any]:
+    rows: list[Any] = []
+    for encoded in parts:
+        rows += json.loads(encoded)
+        await yield_if_due()
+    return rows

@@ -1,0 +1,19 @@
+"""Connects the queries that need the whole node to their handlers. The status and the statistics serve their own."""
+
+from collections.abc import Callable
+from functools import partial
+
+from node.management import recovery
+from node.management.api.request import ManagedNode
+from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
+from node.management.metrics.endpoints import Scrape, Scrapes
+from node.management.stats import mqtt
+
+
+def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
+    """`wake` makes the driver take a turn."""
+    queries, core = managed.queries, managed.core
+    queries.serve(MessageSearch, partial(answer_search, core))
+    queries.serve(Scrape, Scrapes(managed.status, managed).answer)
+    recovery.serve(queries, core, wake)
+    mqtt.serve(queries, core, managed.stats.local.name_of)

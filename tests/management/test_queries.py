@@ -1,0 +1,79 @@
+"""Each query, with the JSON that 0.4.0 sends for it. Never change that JSON."""
+
+import asyncio
+import json
+from typing import Any
+
+import pytest
+
+from cluster.recovery.participant import RecoveryStep
+from cluster.types import Query
+from node.management.api.resources.messages.remote_search import MessageSearch
+from node.management.members import CopiedBytes
+from node.management.metrics.endpoints import Scrape
+from node.management.queries import Queries
+from node.management.recovery import QueuesIn, RecoveryProgress
+from node.management.stats import local, mqtt, replicas
+from node.management.status import LogSizes
+
+SEARCH: dict[str, Any] = {
+    "uid": 7,
+    "filters": {},
+    "cursor": "c",
+    "budget": [1, 2],
+    "matches": 3,
+    "body": [4, 5],
+}
+RELEASED: list[tuple[Query, dict[str, Any]]] = [
+    (local.Clients("connections"), {"about": "connections"}),
+    (local.Clients("channels", "c"), {"about": "channels", "connection": "c"}),
+    (local.Clients("consumers", queue=["/", "q"]), {"about": "consumers", "queue": ["/", "q"]}),
+    (local.FirstConnections(9, "", None), {"about": "connections", "first": 9, "text": "", "user": None}),
+    (local.CloseConnection("c", ""), {"close": "c", "reason": ""}),
+    (local.CloseUser("u", "r"), {"close user": "u", "reason": "r"}),
+    (local.Traffic(), {"about": "traffic"}),
+    (local.Traffic([]), {"about": "traffic", "queues": []}),
+    (local.OwnSamples([["queue", 7]], [5]), {"about": "samples", "keys": [["queue", 7]], "times": [5]}),
+    (local.LogLines("n1", [9, "", "", ""]), {"about": "log", "node": "n1", "wanted": [9, "", "", ""]}),
+    (local.NodeInfo(), {"about": "node"}),
+    (local.OwnTotals(), {"about": "totals"}),
+    (local.HistoryRows(), {"about": "history"}),
+    (replicas.ShardQueues([1], {"1": [7]}), {"about": "queues", "uids": {"1": [7]}, "shards": [1]}),
+    (replicas.ShardVhosts([1], {"1": [0, 9]}), {"about": "vhosts", "uids": {"1": [0, 9]}, "shards": [1]}),
+    (replicas.ShardSamples([1], [], [5]), {"about": "lengths", "keys": [], "times": [5], "shards": [1]}),
+    (MessageSearch([1], **SEARCH), {"about": "messages", **SEARCH, "shards": [1]}),
+    (mqtt.SessionConnections([["c", 1, 2]]), {"about": "mqtt connections", "sessions": [["c", 1, 2]]}),
+    (mqtt.SessionFilters([["c", 1, 2]]), {"about": "mqtt filters", "sessions": [["c", 1, 2]]}),
+    (CopiedBytes(), {"about": "copied"}),
+    (LogSizes([1]), {"about": "sizes", "shards": [1]}),
+    (Scrape("queues", None, []), {"scrape": {"endpoint": "queues", "vhosts": None, "families": []}}),
+    (RecoveryProgress(), {"recovery": {"progress": True}}),
+    (QueuesIn([1]), {"recovery": {"queues_in": [1]}}),
+    (RecoveryStep("r", [1], [[1, 2]]), {"recovery": {"roster": "r", "hold": [1], "create": [[1, 2]]}}),
+    (
+        RecoveryStep("r", force=[[1]], keepers=[[2]]),
+        {"recovery": {"roster": "r", "force": [[1]], "keepers": [[2]]}},
+    ),
+]
+
+
+async def answer(queries: Queries, request: dict[str, Any]) -> list[bytes]:
+    return [part async for part in queries.answer_peer(json.dumps(request).encode())]
+
+
+@pytest.mark.parametrize(("query", "released"), RELEASED, ids=[query.about for query, _ in RELEASED])
+def test_query_is_sent_and_understood_as_in_the_release(query: Query, released: dict[str, Any]) -> None:
+    async def send(_node: int, request: bytes) -> list[bytes]:
+        assert json.loads(request) == released
+        return await answer(queries, released)
+
+    queries = Queries(1, {1: "n1", 2: "n2"}, send)
+    queries.serve(type(query), lambda received: [received == query])
+    assert asyncio.run(queries.ask(2, query)) == [True]
+
+
+def test_what_a_newer_release_adds_is_ignored() -> None:
+    queries = Queries(1, {1: "n1"}, pytest.fail)
+    queries.serve(LogSizes, lambda query: query.shards)
+    assert asyncio.run(answer(queries, {"about": "sizes", "shards": [1], "unit": "KiB"})) == [b"[1]"]
+    assert asyncio.run(answer(queries, {"about": "streams"})) == []
