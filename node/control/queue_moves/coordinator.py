@@ -5,7 +5,8 @@ Either may be stale here, and a command may be applied long after it was submitt
 later.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Generator, Mapping
+from typing import Any
 
 from cluster.host import Host
 from cluster.timeouts import SESSION_GRACE_MS
@@ -20,6 +21,7 @@ from node.broker.queues.moves.marks import MoveMark, MoveMarks, Stage
 from node.limits import REQUEST_TIMEOUT_MS
 from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
+from node.session.pending_requests import Runner, Script
 
 DRAIN_MS_MAX = 1000
 """A move is aborted if its queue is not empty, or a node still publishes to it, after so long."""
@@ -31,28 +33,6 @@ STANDBY_MS = 3 * DRAIN_MS_MAX
 """After so long in one phase, every replica of the shard takes the steps: a leader with a stalled disk takes none."""
 SWEPT_MAX = 200
 """Commands of one sweep."""
-
-
-class _Step:
-    """Waits for the reply to a queue's one command in flight."""
-
-    session = None
-
-    def __init__(self, pending: set[int], uid: int, then: Callable[[object], None] | None) -> None:
-        self._pending = pending
-        self._uid = uid
-        self._then = then
-        pending.add(uid)
-
-    def answered(self, value: object) -> None:
-        self._pending.discard(self._uid)
-        if self._then is not None:
-            self._then(value)
-
-    def expired(self) -> None:
-        self._pending.discard(self._uid)
-
-    abandoned = expired
 
 
 class MoveCoordinator:
@@ -69,6 +49,7 @@ class MoveCoordinator:
         self._metadata = metadata
         self._shards = shards
         self._frontend = frontend
+        self._run = frontend.context.requests.run
         self._pending: set[int] = set()
         self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen
         self.moved = self.aborted = 0
@@ -108,15 +89,15 @@ class MoveCoordinator:
             if mark.exported and move.id >= mark.move:
                 self._submit(uid, group, lambda number: moving.trim_mark(number, uid, mark.move))
         elif mark.stage is Stage.SEALED and mark.move >= move.id:
-            self._hand_over(record, mark)
+            self._run(self._hand_over, record, mark)
         elif move.phase is Phase.DRAINING and (mark.move < move.id or mark[:2] == (move.id, Stage.STOPPING)):
             self._drain(record, move, mark)
         elif mark.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
         elif move.phase is Phase.DRAINING and self._metadata.uid_gaps.is_before_loss(move.id):
-            self._settle_with_target(record, move, mark)
+            self._run(self._settle_with_target, record, move, mark)
         elif move.phase is not Phase.ENDED:
-            self._end(record, move, mark)
+            self._run(self._end, record, move, mark)
 
     def _drain(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
         """Only the source's log decides between seal and abort, since two leaders may submit one each."""
@@ -127,51 +108,49 @@ class MoveCoordinator:
         elif have_all_stopped and self._shards[group].is_drained(uid):
             self._submit(uid, group, lambda number: moving.seal_queue(number, uid, move.id, move.target))
 
-    def _hand_over(self, record: QueueRecord, mark: MoveMark) -> None:
+    def _hand_over(self, runner: Runner, record: QueueRecord, mark: MoveMark) -> Script:
+        uid = record.uid
         if mark.target in self._host.handles:
-            self._submit(
-                record.uid,
+            yield from self._ask(
+                runner,
+                uid,
                 mark.target,
-                lambda number: moving.import_queue(number, record.uid, mark.move, mark.exported),
-                lambda _: self._switch(record, mark.move, mark.target),
+                lambda number: moving.import_queue(number, uid, mark.move, mark.exported),
             )
+            yield from self._switch(runner, record, mark.move, mark.target)
 
-    def _settle_with_target(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
+    def _settle_with_target(self, runner: Runner, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
         """A recovery may have lost the seal and the switch of an aborted move. Then the target has the newer queue."""
-
-        def decide(last_move: object) -> None:
-            if isinstance(last_move, int) and last_move >= move.id:
-                self._switch(record, move.id, move.target)
-            else:
-                self._end(record, move, mark)
-
+        uid, last_move = record.uid, None
         if move.target in self._host.handles:
-            self._submit(
-                record.uid, move.target, lambda number: moving.query_mark(number, record.uid), decide
+            last_move = yield from self._ask(
+                runner, uid, move.target, lambda number: moving.query_mark(number, uid)
             )
+        if isinstance(last_move, int) and last_move >= move.id:
+            yield from self._switch(runner, record, move.id, move.target)
         else:
-            self._end(record, move, mark)
+            yield from self._end(runner, record, move, mark)
 
-    def _switch(self, record: QueueRecord, move: int, target: int) -> None:
-        self._submit(
+    def _switch(self, runner: Runner, record: QueueRecord, move: int, target: int) -> Script:
+        is_done = yield from self._ask(
+            runner,
             record.uid,
             METADATA_GROUP,
             lambda number: changes.switch_move(number, record.uid, move, source=record.group, target=target),
-            lambda is_done: self._report(record, target, is_done, is_moved=True),
         )
+        if is_done:
+            self._report(record, target, is_moved=True)
 
-    def _end(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
+    def _end(self, runner: Runner, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
         """End an aborted move, or a switched one whose consumers are all claimed."""
         uid, group = record.uid, record.group
         awaited = mark.nodes if mark.move == move.id else ()
         if not awaited:
-            is_aborted = move.phase is Phase.DRAINING
-            self._submit(
-                uid,
-                METADATA_GROUP,
-                lambda number: changes.end_move(number, uid, move.id),
-                lambda is_done: self._report(record, move.target, is_aborted and is_done, is_moved=False),
+            is_done = yield from self._ask(
+                runner, uid, METADATA_GROUP, lambda number: changes.end_move(number, uid, move.id)
             )
+            if is_done and move.phase is Phase.DRAINING:
+                self._report(record, move.target, is_moved=False)
             return
         alive = {} if self._is_overdue(move, CLAIM_MS_MAX) else dict(self._host.groups[group].origins.alive())
         if dead := [node for node in awaited if node not in alive]:
@@ -180,17 +159,21 @@ class MoveCoordinator:
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
         return self._host.now_ms >= self._seen_ms.setdefault(move, self._host.now_ms) + limit_ms
 
-    def _report(self, record: QueueRecord, target: int, is_done: object, *, is_moved: bool) -> None:
-        if is_done:
-            self.moved += is_moved
-            self.aborted += not is_moved
-            self._frontend.report(QueueMoved(record.vhost, record.name, record.group, target, is_moved))
+    def _report(self, record: QueueRecord, target: int, *, is_moved: bool) -> None:
+        self.moved += is_moved
+        self.aborted += not is_moved
+        self._frontend.report(QueueMoved(record.vhost, record.name, record.group, target, is_moved))
 
-    def _submit(
-        self,
-        uid: int,
-        group: int,
-        command: Callable[[int], Parts],
-        then: Callable[[object], None] | None = None,
-    ) -> None:
-        self._frontend.submit_request(_Step(self._pending, uid, then), group, command)
+    def _submit(self, uid: int, group: int, command: Callable[[int], Parts]) -> None:
+        self._run(self._ask, uid, group, command)
+
+    def _ask(
+        self, runner: Runner, uid: int, group: int, command: Callable[[int], Parts]
+    ) -> Generator[None, Any, Any]:
+        """A queue has one command in flight. If no reply comes, the script ends, and a later step begins anew."""
+        self._pending.add(uid)
+        self._frontend.context.node.submit(group, command(runner.request(group, has_deadline=True)))
+        try:
+            return (yield)
+        finally:
+            self._pending.discard(uid)
