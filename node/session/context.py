@@ -91,7 +91,7 @@ class SessionContext:
         )
         self.memory = MemoryGuard(self.pressure, self.requests)
         self.throttles = Throttles(node, sessions, self.pressure, self.timers)
-        self.metadata_sync = MetadataSync(node, self.timers, sessions)
+        self.metadata_sync = MetadataSync(node, self.requests, self.timers, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(
             options.budget_bytes_max, sessions, self.pressure, self.timers, self.memory

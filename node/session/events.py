@@ -45,25 +45,6 @@ REPORT_MS = 10_000
 """Between two lines of the log about dropped events."""
 
 
-class OnBehalf:
-    """Wraps a waiter that is no client with the user for whom it acts. Events name that user as their actor."""
-
-    session = None
-
-    def __init__(self, waiter: "Waiter", user: str) -> None:
-        self.user = user
-        self._waiter = waiter
-
-    def answered(self, value: object) -> None:
-        self._waiter.answered(value)
-
-    def expired(self) -> None:
-        self._waiter.expired()
-
-    def abandoned(self) -> None:
-        self._waiter.abandoned()
-
-
 class _Change(NamedTuple):
     """One command's changes of the metadata, with the events that are not published yet."""
 
@@ -212,6 +193,6 @@ class EventPublisher:
 
 
 def _actor(waiter: "Waiter | None") -> str:
-    if isinstance(waiter, OnBehalf) or (isinstance(waiter, Runner) and waiter.session is None):
+    if isinstance(waiter, Runner) and waiter.session is None:
         return waiter.user
     return INTERNAL_USER if waiter is None or waiter.session is None else waiter.session.user

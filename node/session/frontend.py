@@ -21,7 +21,6 @@ from node.broker.effects import (
     Rewound,
     Vouched,
 )
-from node.broker.events import INTERNAL_USER
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.mqtt.subscriptions import SubscriptionsChanged
 from node.broker.metadata.records import Scope
@@ -31,7 +30,6 @@ from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.session.connection_limits import count_open
 from node.session.context import SessionContext, SessionOptions
 from node.session.dead_lettering import DeadLetterForwarders
-from node.session.events import OnBehalf
 from node.session.flow_control import charges
 from node.session.flow_control.unlimited_prefetch import UnlimitedWindows
 from node.session.interfaces import (
@@ -54,7 +52,6 @@ if TYPE_CHECKING:
     from node.session.counters import NodeCounters
     from node.session.flow_control.memory_guard import Room
     from node.session.metadata_sync import MetadataSync
-    from node.session.pending_requests import Waiter
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET = "the node lost its place in the cluster; connect again"
@@ -176,32 +173,6 @@ class Frontend:
     @property
     def metadata_sync(self) -> "MetadataSync":
         return self._context.metadata_sync
-
-    def submit_request(
-        self,
-        waiter: "Waiter",
-        group: int,
-        command: "Callable[[int], commands.Parts]",
-        user: str = INTERNAL_USER,
-    ) -> None:
-        """Submit a command on behalf of the node or the API. `command` builds it from its request id.
-
-        Events name `user` as their actor.
-        """
-        request_id = self._context.requests.issue(OnBehalf(waiter, user), group, has_deadline=True)
-        self._node.submit(group, command(request_id))
-
-    def query_queue(self, waiter: "Waiter", group: int, uid: int) -> None:
-        """`NodeInterface.query_queue` for a waiter that is no client."""
-        self._node.query_queue(group, uid, self._context.requests.issue(waiter, group, has_deadline=True))
-
-    def barrier(self, waiter: "Waiter") -> None:
-        """`NodeInterface.barrier` for a waiter that is no client."""
-        self._node.barrier(self._context.requests.issue(waiter, METADATA_GROUP, has_deadline=True))
-
-    def await_move(self, waiter: "Waiter") -> None:
-        """`MovingQueues.wait` for a waiter that is no client."""
-        self.moves.wait(self._context.requests.issue(waiter, METADATA_GROUP, has_deadline=True))
 
     def report(self, moved: QueueMoved) -> None:
         self._context.outputs.append(moved)
@@ -400,16 +371,16 @@ class Frontend:
 
     def on_barrier(self, request_id: int) -> None:
         """Resume what waited for `NodeInterface.barrier`: the metadata is current."""
-        if not self._context.metadata_sync.passed(request_id):
-            self._context.requests.answer(request_id, None)
+        self._context.requests.answer(request_id, None)
 
     def on_group_reset(self, group: int) -> None:
         """Close the connections that have something in `group`: this node's epoch there has ended, and its sessions."""
+        waiters = self._context.requests.take_group(group)
         if group == METADATA_GROUP:
             self._context.metadata_sync.restart()
         self._context.evict_creations()
         affected: dict[int, ClientConnection] = {}
-        for waiter in self._context.requests.take_group(group):
+        for waiter in waiters:
             waiter.abandoned()
             if waiter.session is not None:
                 affected[waiter.session.id] = waiter.session

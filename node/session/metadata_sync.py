@@ -11,6 +11,7 @@ no majority, the barrier passes late, and until then clients try again and again
 
 from typing import TYPE_CHECKING
 
+from cluster.types import METADATA_GROUP
 from node.limits import NEVER_MS
 
 if TYPE_CHECKING:
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
     from node.session.connection import ClientConnection
     from node.session.interfaces import NodeInterface
+    from node.session.pending_requests import PendingRequests, Runner, Script
     from node.session.timers import Timers
 
 
@@ -29,19 +31,25 @@ class MetadataSync:
     """Knows whether the metadata of this node is current and stays so. Clients wait here until it is."""
 
     __slots__ = (
-        "_is_current", "_needed_ms", "_node", "_request_id", "_sessions", "_timers", "_waiting", "timer_due_ms",
+        "_awaits_barrier", "_is_current", "_needed_ms", "_node", "_requests", "_sessions", "_timers", "_waiting",
+        "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
-        self, node: "NodeInterface", timers: "Timers", sessions: "Mapping[int, ClientConnection]"
+        self,
+        node: "NodeInterface",
+        requests: "PendingRequests",
+        timers: "Timers",
+        sessions: "Mapping[int, ClientConnection]",
     ) -> None:
         self._is_current = False
         self._node = node
+        self._requests = requests
         self._timers = timers
         self._sessions = sessions  # of all connected clients
         self.timer_due_ms = NEVER_MS
         self._needed_ms = 0
-        self._request_id = 0  # of the barrier in flight
+        self._awaits_barrier = False
         self._waiting: dict[Hashable, Callable[[], None]] = {}
 
     def wait(self, key: "Hashable", action: "Callable[[], None]") -> None:
@@ -72,25 +80,23 @@ class MetadataSync:
         self._waiting.pop(key, None)
         self._needed_ms = self._node.now_ms()
 
-    def passed(self, request_id: int) -> bool:
-        """Run the waiting actions if `request_id` is that of this barrier. Returns whether it was."""
-        if request_id != self._request_id:
-            return False
-        self._request_id, self._is_current = 0, True
-        self._timers.after(LINGER_MS, self)
-        waiting, self._waiting = self._waiting, {}
-        for action in waiting.values():
-            action()
-        return True
-
     def restart(self) -> None:
         """Request a new barrier: the node was cut off for long, so an old one will never pass."""
-        self._request_id, self._is_current = 0, False
+        self._awaits_barrier = self._is_current = False
         if self._waiting:
             self._request_barrier()
 
     def _request_barrier(self) -> None:
-        if not self._request_id:
-            self._node.subscribe_metadata(is_needed=True)
-            self._request_id = self._node.next_id()
-            self._node.barrier(self._request_id)
+        if not self._awaits_barrier:
+            self._requests.run(self._become_current)
+
+    def _become_current(self, runner: "Runner") -> "Script":
+        self._awaits_barrier = True
+        self._node.subscribe_metadata(is_needed=True)
+        self._node.barrier(runner.request(METADATA_GROUP))
+        yield
+        self._awaits_barrier, self._is_current = False, True
+        self._timers.after(LINGER_MS, self)
+        waiting, self._waiting = self._waiting, {}
+        for action in waiting.values():
+            action()
