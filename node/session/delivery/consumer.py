@@ -8,7 +8,8 @@ When others could have these messages, or when they have waited for too long, th
 
 If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so it is batched.
 
-A consumer sees its client only as a `DeliveryWriter`, so it can outlive its connection. Its states: `TRANSITIONS`.
+A consumer sees its client only as a `DeliveryWriter`, and outlives its connection until the client's last requests are
+done. Its states: `TRANSITIONS`.
 """
 
 from enum import Enum, auto
@@ -38,31 +39,26 @@ The group might need several entries to assign a larger one again. Meanwhile, a 
 
 
 class State(Enum):
-    """The state of a `ClientConsumer`. It has a writer exactly while it is ACTIVE or PARKED.
+    """The state of a `ClientConsumer`.
 
     A rewind may be in flight in any state. Until the group has applied it, new assignments are ignored.
     """
 
     ACTIVE = auto()
     PARKED = auto()  # its shared prefetch has long been used up, so its window in the group is closed
-    SUSPENDED = auto()  # its client is gone; assigned messages wait for a new writer
-    SUSPENDED_PARKED = auto()
     ENDED = auto()  # it gets nothing more, but the group still knows which messages its client holds
 
 
-Event = Literal["park", "resize", "suspend", "resume", "end"]
+Event = Literal["park", "resize", "end"]
 """The methods of `ClientConsumer` that change its state."""
 
-ACTIVE, PARKED, SUSPENDED, SUSPENDED_PARKED, ENDED = State
+ACTIVE, PARKED, ENDED = State
 TRANSITIONS: Final[dict[State, dict[Event, State]]] = {
-    ACTIVE: {"park": PARKED, "suspend": SUSPENDED, "end": ENDED},
-    PARKED: {"resize": ACTIVE, "suspend": SUSPENDED_PARKED, "end": ENDED},
-    SUSPENDED: {"park": SUSPENDED_PARKED, "resume": ACTIVE, "end": ENDED},
-    SUSPENDED_PARKED: {"resize": SUSPENDED, "resume": PARKED, "end": ENDED},
+    ACTIVE: {"park": PARKED, "end": ENDED},
+    PARKED: {"resize": ACTIVE, "end": ENDED},
     ENDED: {},
 }
 """An event that a state does not list leaves it as it is."""
-_PARKED_STATES: Final = (PARKED, SUSPENDED_PARKED)
 
 
 def window_of(prefetch: int, limit: int) -> int:
@@ -341,7 +337,7 @@ class ClientConsumer:
             return
         held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
         # A client that has run dry has a right to the read-ahead of others, so its window alone counts.
-        if held * 2 >= self.window + (self._depth if left >= 0 else 0) or self.state in _PARKED_STATES:
+        if held * 2 >= self.window + (self._depth if left >= 0 else 0) or self.state is PARKED:
             self._batched_acks, self._low_water = 0, max(left, 0) // 2
             self._consumers.submit_settlements(self.group, is_deferred=False)
 
@@ -369,7 +365,7 @@ class ClientConsumer:
         """
         self._consumers.waiting.pop(self, None)
         credit = max((self.window or UNLIMITED) - self.unacked, 0)
-        kept = 0 if is_all or self.state in _PARKED_STATES else credit
+        kept = 0 if is_all or self.state is PARKED else credit
         if self.read_ahead.count > kept or needs_reply:
             self._submit(self._rewind(kept))
 
@@ -395,7 +391,7 @@ class ClientConsumer:
 
     def resize(self, window: int) -> None:
         """Submit a new window. Unsent messages beyond this window go back."""
-        if self.state in _PARKED_STATES or (window != self.window and self.state is not ENDED):
+        if self.state is PARKED or (window != self.window and self.state is not ENDED):
             self._transition("resize")
             self.window = window
             self._submit_window(window or commands.UNLIMITED_WINDOW)
@@ -416,7 +412,7 @@ class ClientConsumer:
         node = self._consumers.node
         if (
             count == self._depth
-            or self.state in _PARKED_STATES
+            or self.state is PARKED
             or not node.has_version(self.group, Behaviour.RELEASE_0_3)
         ):
             return
@@ -448,18 +444,10 @@ class ClientConsumer:
         self._transition("end")
 
     def suspend(self) -> None:
-        """Take the writer away. Assigned messages wait for a new writer, or for the end."""
+        """Take the writer away. The client is gone, so assigned messages wait for the end."""
         if self.writer is not None:
             self.writer.session.stalled.pop(self.id, None)
             self.writer = None
-        self._transition("suspend")
-
-    def resume(self, writer: DeliveryWriter) -> None:
-        """Give a suspended consumer a new writer, which gets the messages that have waited."""
-        assert "resume" in TRANSITIONS[self.state], self.state
-        self._transition("resume")
-        self.writer = writer
-        self.flush()
 
     def _transition(self, event: Event) -> None:
         self.state = TRANSITIONS[self.state].get(event, self.state)

@@ -1,4 +1,4 @@
-"""A consumer knows its client by a writer only: it outlives its connection, and speaks no protocol of its own."""
+"""A consumer knows its client by a writer only: it speaks no protocol of its own."""
 
 from typing import Any
 
@@ -58,37 +58,18 @@ def _subscribed(broker: Loopback, writer: Notes) -> ClientConsumer:
     return consumer
 
 
-def test_consumer_goes_on_with_the_next_writer_where_the_last_one_ended() -> None:
-    """What came while no client was there waits, and nothing comes twice."""
+def test_parked_consumer_gets_nothing_until_it_is_resized() -> None:
     broker = Loopback()
     client = ready(broker)
-    first, second = Notes(_session(broker)), Notes(_session(broker))
-    client.publish("q", b"1")
-    consumer = _subscribed(broker, first)
-    client.publish("q", b"2")
-    consumer.suspend()
-    client.publish("q", b"3", b"4")
-    consumer.resume(second)
-    client.publish("q", b"5")
-    assert (len(first.got), len(second.got)) == (2, 3)
-    assert first.got + second.got == sorted({*first.got, *second.got})
-    assert ready_count(watched(broker)) == 0
-
-
-def test_parked_consumer_stays_parked_across_writers_until_it_is_resized() -> None:
-    broker = Loopback()
-    client = ready(broker)
-    first, second = Notes(_session(broker)), Notes(_session(broker))
+    writer = Notes(_session(broker))
     client.publish("q", b"0")
-    consumer = _subscribed(broker, first)
+    consumer = _subscribed(broker, writer)
     consumer.park()
-    consumer.suspend()
-    consumer.resume(second)
     client.publish("q", b"1")
-    assert (consumer.state, second.got) == (State.PARKED, [])
+    assert (consumer.state, len(writer.got)) == (State.PARKED, 1)
     consumer.resize(PREFETCH)
     broker.run()
-    assert (consumer.state, len(second.got)) == (State.ACTIVE, 1)
+    assert (consumer.state, len(writer.got)) == (State.ACTIVE, 2)
 
 
 def test_ended_consumer_stays_ended() -> None:
