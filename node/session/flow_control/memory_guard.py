@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from cluster.cluster_time import TICK_MS
 from cluster.membership.failure_detector import REPORT_MS_MAX
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from node.session.connection import ClientConnection
     from node.session.flow_control.backpressure import BackPressure
     from node.session.pending_requests import PendingRequests
-    from node.session.sequencer import Sequencer
 
 UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
 """From a charge until a peer has applied it, measured its memory, and reported that."""
@@ -132,6 +131,15 @@ class _Account:
             self.waiting.popleft()()
 
 
+class Requester(Protocol):
+    """A `Sequencer`, which depends on this module."""
+
+    @property
+    def session(self) -> "ClientConnection": ...
+
+    def request(self, group: int, *, has_deadline: bool) -> int: ...
+
+
 class MemoryGuard:
     """Each method that may refuse a charge returns the reason for the client; "": it is admitted.
 
@@ -179,7 +187,7 @@ class MemoryGuard:
             return ""
         return f"low on memory: no new {charge.what} until the memory alarm ends; {REMEDY}"
 
-    def admit(self, script: "Sequencer[Any]", charge: Charge) -> Generator[None, Any, str]:
+    def admit(self, script: Requester, charge: Charge) -> Generator[None, Any, str]:
         """Charge the running request of a script, after those that wait for a measurement already."""
         if self._must_wait(charge):
             request_id = script.request(METADATA_GROUP, has_deadline=False)
