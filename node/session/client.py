@@ -1,28 +1,43 @@
 """One client connection, whatever protocol the client speaks.
 
-The frontend and the publish path know clients only as `ClientSession`. `AmqpSession` is the
-subclass for AMQP 0-9-1. Another protocol needs a protocol core and such a subclass.
+The frontend knows clients only as `ClientSession`. A protocol needs a protocol core and a subclass: of
+`SessionWithChannels` if its clients work with queues by name.
 """
 
 from abc import abstractmethod
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
 from node.limits import NEVER_MS
 from node.session.connection import ClientConnection, ProtocolCore
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
-from node.session.interfaces import NO_SOCKET
+from node.session.interfaces import NO_SOCKET, Fault
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from node.errors import AmqpError
+    from node.errors import AmqpError, InternalError
+    from node.message.field_types import Table
     from node.session.context import SessionContext
+    from node.session.pending_requests import Waiter
     from node.session.token_scopes import Grant, Identity
 
 
 Row = dict[str, Any]
 """The stats of one entity as JSON values, under the field names of RabbitMQ's management API."""
 Kind = Literal["connections", "channels", "consumers"]
+
+
+class Handshake(NamedTuple):
+    """What the client has said or agreed to. `protocol` is an Erlang term, such as `{0,9,1}`."""
+
+    protocol: str
+    mechanism: str
+    client_properties: "Table"
+    timeout_s: int
+    frame_max: int = 0
+    channel_max: int = 0
 
 
 class ClientSession(ClientConnection):
@@ -38,11 +53,12 @@ class ClientSession(ClientConnection):
         traffic: the message counters of its vhost.
         connected_ms: when its socket was accepted.
         may_own: the client has declared an exclusive queue, or counts for a connection limit.
+        waiting_login: runs a script of login.py, which waits.
     """
 
     __slots__ = (
         "_reply_bytes", "client_id", "connected_ms", "context", "grant", "is_loopback", "local", "may_own", "plans",
-        "requests", "timer_due_ms", "traffic",
+        "requests", "timer_due_ms", "traffic", "waiting_login",
     )  # fmt: skip
 
     def __init__(
@@ -60,6 +76,7 @@ class ClientSession(ClientConnection):
         self.connected_ms = context.node.now_ms()
         self.timer_due_ms = NEVER_MS
         self.may_own = False
+        self.waiting_login: Waiter | None = None
         self._reply_bytes = 0  # bytes of replies that were sent while the client was not `writable`
 
     # What the subclass of a protocol does
@@ -68,17 +85,12 @@ class ClientSession(ClientConnection):
     def on_timer(self, now_ms: int) -> None:
         """Send a heartbeat that is due, and check the timeouts."""
 
-    @abstractmethod
-    def login_result(self, answer: "Identity | str") -> None:
-        """Continue the login after the shell has checked the password; see `Frontend.login_result`."""
+    @property
+    def handshake(self) -> Handshake:
+        raise NotImplementedError
 
-    @abstractmethod
-    def enter(self, vhost: str) -> None:
-        """Let the client into a vhost, or close the connection. The metadata of this node is current now."""
-
-    @abstractmethod
     def counted(self, vhost: str, refusal: object) -> None:
-        """Continue `enter` after the check of the connection limits. `refusal` is None or an AmqpError."""
+        raise NotImplementedError
 
     @abstractmethod
     def close(self, error: "AmqpError", timeout_ms: int) -> None:
@@ -102,6 +114,22 @@ class ClientSession(ClientConnection):
     def answer_ping(self, _data: bytes) -> bytes:
         """See `Frontend.answer_ping`. Not every protocol has pings that want an answer."""
         return b""
+
+    # What all protocols share
+
+    def login_result(self, answer: "Identity | str") -> None:
+        """Resume the login, if the client is still there; see `Frontend.login_result`."""
+        if self.waiting_login is not None:
+            self.waiting_login.answered(answer)
+
+    def report_fault(self, error: "InternalError") -> None:
+        error.add_note(f"client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
+        self.context.outputs.append(Fault(self.conn, error))
+
+    def close_in_metadata(self, request_id: int = 0) -> None:
+        """Delete the exclusive queues of a client that `may_own` some, and count it no longer."""
+        self.may_own = False
+        self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
 
     def reset_plans(self) -> None:
         """Call this when the vhost, the user or the token has changed."""
@@ -159,3 +187,6 @@ class ClientSession(ClientConnection):
         self.context.input_budget.remove(self)
         self.context.output_budget.remove(self)
         self.context.metadata_sync.cancel(self)
+        login, self.waiting_login = self.waiting_login, None
+        if login is not None:
+            login.abandoned()

@@ -4,27 +4,16 @@ The internal clients of the HTTP API cause none.
 """
 
 from ipaddress import IPv4Address, ip_address
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from node.broker.events import ACTOR, Event, pid, table_terms
 from node.config.addresses import Address
 from node.limits import NAME_BYTES_MAX
+from node.session.client import Handshake as Handshake  # noqa: PLC0414
 from node.session.interfaces import BAD_CREDENTIALS
 
 if TYPE_CHECKING:
-    from node.message.field_types import Table
     from node.session.client import ClientSession
-
-
-class Handshake(NamedTuple):
-    """What the client has said or agreed to. `protocol` is an Erlang term, such as `{0,9,1}`."""
-
-    protocol: str
-    mechanism: str
-    client_properties: "Table"
-    timeout_s: int
-    frame_max: int = 0
-    channel_max: int = 0
 
 
 def login_checked(session: "ClientSession", handshake: Handshake, rejection: str | None = None) -> None:

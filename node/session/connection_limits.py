@@ -38,22 +38,29 @@ class PendingAdmission:
 
 
 def count(session: "ClientSession", vhost: str) -> None:
-    """Have a connection counted that wants to enter a vhost; `session.counted` gets the result."""
-    request_id = session.requests.issue(PendingAdmission(session, vhost), METADATA_GROUP, has_deadline=False)
-    _submit(session, request_id, vhost, is_open=False)
+    submit(
+        session,
+        session.requests.issue(PendingAdmission(session, vhost), METADATA_GROUP, has_deadline=False),
+        vhost,
+    )
+
+
+def is_counted(session: "ClientSession", vhost: str) -> bool:
+    return not session.is_internal and session.node.metadata.limits.counts_connections(session.user, vhost)
+
+
+def submit(session: "ClientSession", request_id: int, vhost: str) -> None:
+    """The reply is an error if a limit is reached. A connection that is in its vhost already counts anyway."""
+    session.may_own = True  # its session must be closed in the metadata group
+    is_open = bool(session.vhost)
+    session.node.submit(
+        METADATA_GROUP, changes.count_connection(request_id, session.id, session.user, vhost, is_open=is_open)
+    )
 
 
 def count_open(sessions: "Iterable[ClientSession]") -> None:
     """A limit has changed: count also those connections that were open before there was one."""
     for session in sessions:
-        metadata, owner = session.node.metadata, Owner(session.node.node_id, session.id)
-        is_exempt = session.ended or session.is_internal or metadata.limits.is_connection_counted(owner)
-        if not is_exempt and metadata.limits.counts_connections(session.user, session.vhost):
-            _submit(session, 0, session.vhost, is_open=True)
-
-
-def _submit(session: "ClientSession", request_id: int, vhost: str, *, is_open: bool) -> None:
-    session.may_own = True  # its session must be closed in the metadata group
-    session.node.submit(
-        METADATA_GROUP, changes.count_connection(request_id, session.id, session.user, vhost, is_open=is_open)
-    )
+        limits, owner = session.node.metadata.limits, Owner(session.node.node_id, session.id)
+        if not (session.ended or limits.is_connection_counted(owner)) and is_counted(session, session.vhost):
+            submit(session, 0, session.vhost)

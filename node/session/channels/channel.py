@@ -26,9 +26,9 @@ from node.session.channels.settle import ack, resume_deliveries, submit
 from node.session.counters import Traffic
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
-from node.session.pending_requests import Callback
+from node.session.pending_requests import Runner, Script
 from node.session.publishing.publish import publish
-from node.session.sequencer import Script, Sequencer
+from node.session.sequencer import Sequencer
 
 if TYPE_CHECKING:
     from node.broker.effects import Slice
@@ -102,6 +102,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def has_unacked(self) -> bool:
         """Whether the client has deliveries for which no `Settle` has come."""
 
+    def held_since_ms(self) -> dict[int, int]:
+        """When the oldest unsettled delivery of each holder was sent, if the protocol keeps track of that."""
+        return {}
+
     def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
         """See `DeliveryWriter`. Only a protocol with consumers that use no acks needs it."""
         raise NotImplementedError
@@ -172,15 +176,20 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 leaving.setdefault(receiver.group, []).extend(receiver.leaving())
         for group in self.groups:
             session.context.consumers.submit_settlements(group)
-            request_id = 0
             if is_awaited:
-                self.in_flight += 1
-                release = Callback(lambda _: self.answer_received(), session)
-                request_id = session.requests.issue(release, group, has_deadline=False)
-            session.node.submit(
-                group, (*leaving.get(group, ()), *commands.close_session(request_id, self.id))
-            )
+                session.requests.run(self._await_close, group, leaving.get(group, []), session=session)
+            else:
+                self._close_in(group, leaving.get(group, []), 0)
         self.groups.clear()
+
+    def _await_close(self, runner: Runner, group: int, leaving: list[bytes]) -> Script:
+        self.in_flight += 1
+        self._close_in(group, leaving, runner.request(group))
+        yield
+        self.answer_received()
+
+    def _close_in(self, group: int, leaving: list[bytes], request_id: int) -> None:
+        self.session.node.submit(group, (*leaving, *commands.close_session(request_id, self.id)))
 
     def evict_holders(self) -> None:
         """Drop the holders of ended consumers, unless an ack for one of them may still be waiting or to come."""

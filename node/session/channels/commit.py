@@ -5,6 +5,7 @@ all that concerns it, the messages first, as part of one log entry. A transactio
 several groups: see docs/concepts/transactions.md.
 """
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from node.broker.effects import Overflowed
@@ -12,50 +13,11 @@ from node.broker.queues import commands
 from node.errors import PreconditionFailed
 from node.session.channels.settle import by_consumer, command, release, resume_deliveries
 from node.session.channels.transaction import Transaction
-from node.session.sequencer import Script
+from node.session.pending_requests import NoReply, Runner, Script
 
 if TYPE_CHECKING:
     from node.message.channel_events import Settle
     from node.session.channels.channel import ClientChannel
-
-
-class Commit:
-    """Waits for the replies of all groups that take part in a commit."""
-
-    __slots__ = ("_awaited", "_channel", "_is_partial", "_size_bytes", "session")
-
-    def __init__(self, channel: "ClientChannel", size_bytes: int) -> None:
-        self.session = channel.session
-        self._channel = channel
-        self._size_bytes = size_bytes
-        self._awaited = 0
-        self._is_partial = False
-
-    def request_id(self, group: int) -> int:
-        """Issue a request id for one more reply. It has no deadline, because a late commit is still a commit."""
-        self._awaited += 1
-        return self.session.requests.issue(self, group, has_deadline=False)
-
-    def answered(self, value: object) -> None:
-        """Count a group's answer. After the last one, resume the channel with whether queues have refused messages."""
-        if not self._awaited:
-            return
-        self._is_partial = self._is_partial or isinstance(value, Overflowed)
-        self._awaited -= 1
-        if not self._awaited:
-            self.session.release(self._size_bytes)
-            if self._channel.is_busy:
-                self._channel.answered(self._is_partial)
-
-    def expired(self) -> None:
-        """Never called, because there is no deadline."""
-        raise AssertionError
-
-    def abandoned(self) -> None:
-        """Give up: no answer will come, and for this reason the connection is about to be closed."""
-        if self._awaited:
-            self._awaited = 0
-            self.session.release(self._size_bytes)
 
 
 def commit(channel: "ClientChannel", transaction: Transaction) -> Script:
@@ -64,36 +26,60 @@ def commit(channel: "ClientChannel", transaction: Transaction) -> Script:
     Raises 406 if full queues have refused messages. Everything else is committed then.
     """
     transaction.check()
-    if submit(channel, transaction) is not None and (yield):
+    request_ids: list[int] = []
+    channel.session.requests.run(_await_groups, channel, transaction, request_ids, session=channel.session)
+    if request_ids and (yield):
         raise PreconditionFailed("partial tx completion")
 
 
-def submit(channel: "ClientChannel", transaction: Transaction) -> Commit | None:
-    """Submit the transaction to its groups. Returns None if no group has to answer."""
+def _await_groups(
+    runner: Runner, channel: "ClientChannel", transaction: Transaction, request_ids: list[int]
+) -> Script:
+    """Submit, and fill `request_ids`. After their replies, resume the channel with whether queues refused messages.
+
+    It is a script of its own, because the bytes stay charged until then, even if the channel ends.
+    """
+
+    def request(group: int) -> int:
+        request_ids.append(runner.request(group))  # no deadline: a late commit is still a commit
+        return request_ids[-1]
+
+    size_bytes, is_partial = transaction.size_bytes, False
+    submit(channel, transaction, request)
+    if not request_ids:
+        return
+    channel.session.charge(size_bytes)
+    try:
+        for _ in request_ids:
+            is_partial |= isinstance((yield), Overflowed)
+    except NoReply:
+        channel.session.release(size_bytes)
+        return
+    channel.session.release(size_bytes)
+    if channel.is_busy:
+        channel.answered(is_partial)
+
+
+def submit(channel: "ClientChannel", transaction: Transaction, request: Callable[[int], int]) -> None:
+    """Submit the transaction to its groups. `request` opens a request to a group."""
     session = channel.session
     bundles, returned, settled = transaction.bundles, transaction.returned, transaction.settled
-    size_bytes = transaction.size_bytes
     transaction.clear()
     for count, packed in returned:
         channel.send_returned(count, packed)
-    committed = Commit(channel, size_bytes)
     by_group: dict[int, list[bytes]] = {}
     for bundle in bundles:
         for position, group in enumerate(bundle.plan.groups):
-            by_group.setdefault(group, []).extend(bundle.command(committed.request_id(group), position))
+            by_group.setdefault(group, []).extend(bundle.command(request(group), position))
     settled_in = _add_settled(channel, settled, by_group)
     for group, parts in by_group.items():
         if group in settled_in:
-            parts.extend(commands.sync_point(committed.request_id(group)))
+            parts.extend(commands.sync_point(request(group)))
         session.node.submit(group, tuple(parts))
     for event in settled:
         release(channel, event.deliveries, event.outcome)
     for event in settled:
         resume_deliveries(channel, event.deliveries)
-    if not by_group:
-        return None
-    session.charge(size_bytes)
-    return committed
 
 
 def _add_settled(

@@ -30,7 +30,7 @@ from node.session.delivery.getter import Getter
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.flow_control import charges
 from node.session.lookup import find_queue, rejection_error
-from node.session.sequencer import Script
+from node.session.pending_requests import Script
 
 Got = tuple[int, GetResult, bytes, int]
 """The id of the getter that holds a message, the message, bytes with its record, and the offset of that."""

@@ -13,7 +13,7 @@ from node.protocols.amqp091.wire.methods import BasicCancel, BasicPublish, Chann
 from node.session.channels.channel import ClientChannel
 from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.sequencer import Script
+from node.session.pending_requests import Script
 
 if TYPE_CHECKING:
     from node.broker.effects import Slice
@@ -22,6 +22,9 @@ if TYPE_CHECKING:
     from node.protocols.amqp091.wire.methods import Method
     from node.session.client import ClientSession
     from node.session.delivery.consumer import ClientConsumer
+
+UNACKED_RUNS_SCANNED_MAX = 1000
+"""Bounds the search for the oldest delivery of each consumer. If a client acks out of order, some may be missed."""
 
 _RETURN = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
 _NEW = b"\x00"
@@ -131,6 +134,10 @@ class AmqpChannel(ClientChannel):
     @property
     def has_unacked(self) -> bool:
         return self.wire.unacked.count > 0
+
+    def held_since_ms(self) -> dict[int, int]:
+        oldest = self.wire.unacked.oldest_tags(UNACKED_RUNS_SCANNED_MAX)
+        return {holder: self.sent_at.of(tag) for holder, tag in oldest.items()}
 
     def write_records(
         self, data: bytes, offset: int, piece: "Slice", head: bytes, holder: int, *, tail: bytes = b""

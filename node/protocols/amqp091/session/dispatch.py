@@ -16,7 +16,7 @@ from node.session.channels.commit import commit
 from node.session.channels.holder import ConsumerOptions
 from node.session.channels.transaction import Transaction
 from node.session.lookup import generate_name
-from node.session.sequencer import Script
+from node.session.pending_requests import Script
 
 CONSUMER_TAG_PREFIX = "amq.ctag-"
 _DELIVER = struct.pack(">HH", 60, 60)

@@ -20,8 +20,8 @@ from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
 from node.message.properties import BasicProperties
-from node.protocols.amqp091.session.stats import shown
 from node.session.access_control import access_error
+from node.session.stats import shown
 from node.session.token_scopes import Identity
 
 COUNT_DEFAULT = 50

@@ -1,0 +1,277 @@
+"""A connection whose client works through channels, from its login to its end.
+
+It gives the events of a channel to its `ClientChannel`, and bounds the channels. At the end it waits for them, and for
+the groups to release what the client held.
+"""
+
+from abc import abstractmethod
+from collections.abc import Iterable, Iterator
+from typing import Any, Generic, Protocol, TypeVar
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
+from node.broker.metadata.records import Scope
+from node.broker.queues import commands
+from node.errors import AmqpError, InternalError, ResourceError
+from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
+from node.session import client_events, login
+from node.session.channels import events
+from node.session.channels.channel import ClientChannel
+from node.session.client import ClientSession, Row
+from node.session.connection import ProtocolCore
+from node.session.context import SessionContext
+from node.session.flow_control import charges
+from node.session.flow_control.accounting import charged_bytes
+from node.session.pending_requests import Runner, Script
+from node.session.stats import consumer_row
+
+Channel = TypeVar("Channel", bound=ClientChannel)
+
+
+class CoreWithChannels(ProtocolCore, Protocol):
+    """Its events are those of node/message/channel_events.py, and any others of its own."""
+
+    @property
+    def due_ms(self) -> int:
+        """When to call `tick` next. It ends a handshake that takes longer than `HANDSHAKE_TIMEOUT_MS`."""
+
+    @property
+    def has_output(self) -> bool: ...
+
+    @property
+    def is_leaving(self) -> bool:
+        """Whether the connection waits for `finish`."""
+
+    def receive_data(self, data: bytes, now_ms: int) -> Iterable[Any]: ...
+
+    def tick(self, now_ms: int) -> Iterable[Any]: ...
+
+    def fail(self, error: AmqpError) -> None:
+        """Close the connection with an error."""
+
+    def close_later(self, error: AmqpError, deadline_ms: int) -> None:
+        """Emit no more events. Close with an error at `finish`, or at the deadline."""
+
+    def finish(self) -> None: ...
+
+    def lose(self) -> None:
+        """The socket is gone."""
+
+
+class SessionWithChannels(ClientSession, Generic[Channel]):
+    """`channels` are by their ids."""
+
+    __slots__ = ("_is_clean", "channels")
+
+    core: CoreWithChannels
+
+    def __init__(
+        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: CoreWithChannels
+    ) -> None:
+        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+        self.channels: dict[int, Channel] = {}
+        self._is_clean: bool | None = None  # as `_leave` was told; None: the client stays
+
+    @abstractmethod
+    def _control(self, event: object) -> None:
+        """Handle an event of the core that is no `Publish`, `Settle` or `Request`."""
+
+    # Events
+
+    def receive(self, data: bytes) -> None:
+        self.received_bytes += len(data)
+        received = self.core.receive_data(data, self.node.now_ms())
+        partial_bytes = self.core.partial_bytes
+        if partial_bytes != self.partial_bytes and not self.ended:
+            self.context.input_budget.reserve(self, partial_bytes)
+        self.handle(received)
+
+    def handle(self, received: Iterable[Any]) -> None:
+        for event in received:
+            if self.ended:
+                break
+            kind = type(event)
+            if kind is Publish or kind is Settle or kind is Request:
+                channel: ClientChannel | None = event.channel.session
+                if channel is None:
+                    continue
+                if kind is Publish:
+                    runs, published = event.runs, 0
+                    for _, count, _ in runs:
+                        published += count
+                    if not self.context.pressure.charge(self, charged_bytes(runs), published=published):
+                        break
+                else:
+                    self.bulk_detector = None
+                channel.handle(event)
+            else:
+                self.bulk_detector = None
+                self._control(event)
+                self._set_timer()
+        if self.conn not in self.context.dirty and self.core.has_output:
+            self.touch()
+
+    def on_timer(self, now_ms: int) -> None:
+        self.handle(self.core.tick(now_ms))
+        self._set_timer()
+
+    def _set_timer(self) -> None:
+        """Call this after each event that can make the next deadline earlier."""
+        self.context.timers.at(self.core.due_ms, self)
+
+    def enter(self, runner: Runner, vhost: str) -> Script:
+        """Let an authenticated client into a vhost. Raises NotAllowed."""
+        yield from login.admit(runner, self, vhost)
+        login.enter(self, vhost)
+        self.reset_plans()
+
+    # Channels
+
+    def admit_channel(self) -> AmqpError | None:
+        """Charge a new channel. Returns why there may be none."""
+        limits = self.node.metadata.limits.of(Scope.USER, self.user)
+        if is_reached(limits, CHANNELS, self.context.channel_counts.get(self.user, 0)):
+            return too_many_channels(self.user, limits[CHANNELS])
+        refusal = self.context.memory.take(self, charges.CHANNEL)
+        return ResourceError(refusal) if refusal else None
+
+    def add_channel(self, channel: Channel) -> None:
+        """It is admitted, and its `on_end` is `channel_closed`."""
+        channel.wire.session = self.channels[channel.id] = channel
+        self.context.count_channel(self.user, 1)
+        self.context.counters.churn.channel_created += 1
+        events.channel_created(self, channel.id, channel.wire.number)
+
+    def channel_closed(self, channel: ClientChannel) -> None:
+        """Remove a channel that has ended, and free what the groups hold for it."""
+        if self.channels.pop(channel.id, None) is None:
+            return
+        self.context.count_channel(self.user, -1)
+        self.context.memory.release(self, charges.CHANNEL)
+        self.context.counters.churn.channel_closed += 1
+        self.context.counters.publishers -= channel.traffic.publish > 0
+        channel.free(is_awaited=False)
+        events.channel_closed(self, channel.id, channel.wire.number)
+        self._finish_when_done()
+
+    @property
+    def consumes(self) -> bool:
+        return any(channel.consumers or channel.getters for channel in self.channels.values())
+
+    def is_known_to(self, group: int) -> bool:
+        return any(group in channel.groups for channel in self.channels.values())
+
+    def consumer_rows(self) -> Iterator[Row]:
+        """Channels and consumers may come and go between two rows."""
+        for channel in list(self.channels.values()):
+            since_ms = channel.held_since_ms()
+            for tag, consumer in list(channel.consumers.items()):
+                if channel.consumers.get(tag) is consumer:
+                    holder = channel.holders[consumer.id]
+                    yield consumer_row(
+                        self,
+                        consumer,
+                        holder.queue,
+                        holder.options,
+                        channel_number=channel.wire.number,
+                        held_since_ms=since_ms.get(consumer.id),
+                    )
+
+    # The end
+
+    def fail(self, error: AmqpError) -> None:
+        if self.ended:
+            self._send_close()  # `close` may still wait
+        else:
+            if isinstance(error, InternalError):
+                self.report_fault(error)
+            self.core.fail(error)
+            self.touch()
+            self._set_timer()
+        self._abandon()
+
+    def close(self, error: AmqpError, timeout_ms: int) -> None:
+        was_leaving = self.core.is_leaving
+        self.core.close_later(error, self.node.now_ms() + timeout_ms)
+        self.touch()
+        self._set_timer()
+        if not was_leaving:  # otherwise it waits for the groups already
+            self.requests.run(self._close_when_released, session=self)
+
+    def _close_when_released(self, runner: Runner) -> Script:
+        groups = {group: None for channel in self.channels.values() for group in channel.groups}
+        may_own = self.may_own
+        self._abandon()
+        # A group applies the commands of a node in order, so these replies follow all that was just released.
+        for group in groups:
+            self.node.submit(group, commands.sync_point(runner.request(group)))
+        if may_own:
+            self.close_in_metadata(runner.request(METADATA_GROUP))
+        for _ in range(len(groups) + may_own):
+            yield
+        self._send_close()
+
+    def _send_close(self) -> None:
+        if self.core.is_leaving:
+            self.core.finish()
+            self.touch()
+            self._set_timer()
+
+    def _abandon(self) -> None:
+        """End the session and its channels, without finishing their requests."""
+        self.end()
+        channels = list(self.channels.values())
+        for channel in channels:
+            channel.silence()
+        for channel in channels:
+            channel.end()
+        self._finish_when_done()
+
+    def lose(self) -> None:
+        self.context.timers.drop(self)
+        if self.ended:
+            self.core.lose()  # `close` may still wait
+            return
+        self.end()
+        self.core.lose()
+        for channel in list(self.channels.values()):
+            channel.lose()
+        self._finish_when_done()
+
+    def end(self) -> None:
+        if not self.ended and self.vhost:
+            client_events.connection_closed(self, self.handshake)
+        super().end()
+
+    def _leave(self, *, is_clean: bool) -> None:
+        """Close the connection when all channels have executed their earlier requests.
+
+        `is_clean`: the client has asked for that, and its answer waits until the groups have released what it held.
+        """
+        self._is_clean = is_clean
+        channels = list(self.channels.values())
+        for channel in channels:
+            channel.handle(ChannelClosing(channel.wire, None) if is_clean else ChannelClosed(channel.wire))
+        if not channels:
+            self._finish_when_done()
+
+    def _finish_when_done(self) -> None:
+        """If the connection is to end and no channel is left: delete its exclusive queues, then finish."""
+        if self.channels or (not self.ended and self._is_clean is None):
+            return
+        if self.may_own and self._is_clean and not self.ended:
+            self.requests.run(self._finish_when_deleted, session=self)
+        else:
+            self._finish()
+
+    def _finish_when_deleted(self, runner: Runner) -> Script:
+        self.close_in_metadata(runner.request(METADATA_GROUP))
+        yield
+        self._finish()
+
+    def _finish(self) -> None:
+        if self.may_own:  # perhaps again: it was counted for a new limit while it was closing
+            self.close_in_metadata()
+        if not self.ended:
+            self.end()
+            self._send_close()

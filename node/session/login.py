@@ -1,0 +1,139 @@
+"""The login of a client of any protocol: who it is, and whether it may enter its vhost.
+
+A protocol runs `authenticate`, `admit` and `enter` in this order, in one script or in several, and words what they
+raise. A script that waits here ends with its session.
+"""
+
+from collections.abc import Generator
+from typing import Any, NamedTuple
+
+from cluster.types import METADATA_GROUP
+from node.errors import AccessRefused, AmqpError, ResourceError
+from node.session import client_events, connection_limits
+from node.session.access_control import vhost_error
+from node.session.client import ClientSession
+from node.session.flow_control.charges import Charge
+from node.session.interfaces import NOT_LOOPBACK, CheckLogin, LoginRefused
+from node.session.pending_requests import Runner, Script
+from node.session.sequencer import Sequencer
+from node.session.token_scopes import Identity, is_token
+
+AnyRunner = Runner | Sequencer[Any]
+
+
+class Credentials(NamedTuple):
+    """`password` may be a token."""
+
+    mechanism: str
+    user: str
+    password: str
+
+
+class LoginFailed(AccessRefused):
+    """It is in the log already. The client must not learn its text, which may be a `TryLater`."""
+
+
+def authenticate(
+    script: AnyRunner, session: ClientSession, credentials: Credentials, charge: Charge
+) -> Script:
+    """Give the session its user. `charge` is for what the client has sent, which cannot wait: the node has it already.
+
+    Raises LoginFailed, or ResourceError if memory is short.
+    """
+    if refusal := session.context.memory.take(session, charge):
+        raise ResourceError(refusal)
+    session.user = credentials.user
+    if not (session.context.options.takes_tokens and is_token(credentials.password)):
+        _check_loopback(session)
+    answer = yield from _check(script, session, credentials)
+    if isinstance(answer, str):
+        raise refuse(session, answer)
+    session.user, session.grant = answer
+    _check_loopback(session)  # a token names its user only now
+    client_events.login_checked(session, session.handshake)
+
+
+def refuse(session: ClientSession, reason: str) -> LoginFailed:
+    """Report a failed login to the log and as an event. Returns the error to raise."""
+    session.context.outputs.append(LoginRefused(session.conn, session.user, reason))
+    client_events.login_checked(session, session.handshake, reason)
+    return LoginFailed(reason)
+
+
+def admit(script: AnyRunner, session: ClientSession, vhost: str) -> Script:
+    """Raise NotAllowed if the user may not enter the vhost, or a connection limit is reached."""
+    yield from await_current(script, session)
+    check_vhost(session, vhost)
+    if connection_limits.is_counted(session, vhost):
+        # No deadline: a client waits for its vhost as long as there is no majority.
+        connection_limits.submit(session, script.request(METADATA_GROUP, has_deadline=False), vhost)
+        if isinstance(error := (yield from _wait(script, session)), AmqpError):
+            raise error
+        check_vhost(session, vhost)  # access may have been revoked meanwhile
+
+
+def check_vhost(session: ClientSession, vhost: str) -> None:
+    if error := vhost_error(session, vhost):
+        raise error
+
+
+def enter(session: ClientSession, vhost: str) -> None:
+    """From now on the client is in its vhost, and counts as connected."""
+    context = session.context
+    session.vhost = vhost
+    session.traffic = context.counters.vhost(vhost)
+    context.counters.churn.connection_created += 1
+    client_events.connection_created(session, session.handshake)
+    context.throttles.apply_limits(session)
+
+
+def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script:
+    """Adopt the scopes of a new token of the same user. Raises LoginFailed."""
+    answer: Identity | str = "the new secret is no token"
+    if is_token(token):
+        answer = yield from _check(
+            script, session, Credentials(session.handshake.mechanism, session.user, token)
+        )
+    if isinstance(answer, Identity) and _principal(answer) != _principal(
+        Identity(session.user, session.grant)
+    ):
+        answer = "the new token is another user's"
+    if isinstance(answer, str):
+        session.context.outputs.append(LoginRefused(session.conn, session.user, answer))
+        raise LoginFailed(answer)
+    session.grant = answer.grant
+    session.reset_plans()
+
+
+def await_current(script: AnyRunner, session: ClientSession) -> Script:
+    """Wait until the metadata of this node is current; see metadata_sync.py."""
+    if not session.context.metadata_sync.need():
+        session.context.metadata_sync.wait(session, lambda: script.answered(None))
+        yield from _wait(script, session)
+
+
+def _check(
+    script: AnyRunner, session: ClientSession, credentials: Credentials
+) -> Generator[None, Any, Identity | str]:
+    """Ask the shell. Returns who the client is, or why it is refused."""
+    yield from await_current(script, session)
+    session.context.outputs.append(CheckLogin(session.conn, *credentials, session.peer.rpartition(":")[0]))
+    answer: Identity | str = yield from _wait(script, session)
+    return answer
+
+
+def _wait(script: AnyRunner, session: ClientSession) -> Generator[None, Any, Any]:
+    session.waiting_login = script
+    value = yield
+    session.waiting_login = None
+    return value
+
+
+def _check_loopback(session: ClientSession) -> None:
+    if session.user in session.context.options.loopback_users and not session.is_loopback:
+        raise refuse(session, NOT_LOOPBACK)
+
+
+def _principal(identity: Identity) -> tuple[str, str]:
+    """The name alone is not enough: it may be an application's, or the one that the client gave."""
+    return identity.user, identity.grant.subject if identity.grant else ""
