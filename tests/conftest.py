@@ -6,10 +6,13 @@ import os
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.sweeps import examples
+
 # How long an example takes is the machine's affair: on a busy one hypothesis would fail tests that are right.
 # In CI the examples are always the same, so that a change fails only for what it broke.
 settings.register_profile(
     "warren",
+    max_examples=examples(100),
     deadline=None,
     derandomize=bool(os.environ.get("CI")),
     suppress_health_check=[HealthCheck.too_slow],

@@ -25,12 +25,17 @@ def fill(path: str) -> str:
     return re.sub(r"{(\w+)}", lambda found: NAMES.get(found[1], "x"), path).removeprefix("/")
 
 
-@pytest.fixture
-def api() -> ApiDriver:
+def new_api() -> ApiDriver:
     api_client = ApiDriver()
     api_client.alone.declare("jobs")
     api_client.add_user("anna", vhost="/")
     return api_client
+
+
+@pytest.fixture(scope="module")
+def api() -> ApiDriver:
+    """For requests that only read, or are rejected."""
+    return new_api()
 
 
 def test_each_resource_is_described_with_all_its_methods(api: ApiDriver) -> None:
@@ -88,7 +93,8 @@ LARGE = [
     for method in item
     if method.upper() in METHODS
     for name in ("", LONG, "%FF")
-    if name or method != "delete"  # deleting a built-in exchange gets 401
+    if not name or "{" in path
+    if name or method != "delete" or "{" not in path  # deleting a built-in exchange gets 401
 ]
 
 
@@ -98,7 +104,7 @@ def test_oversized_request_gets_no_500(api: ApiDriver, method: str, path: str, n
     operation = PATHS[path][method]
     body = large(schema_of(operation["requestBody"])) if "requestBody" in operation else None
     filled = re.sub(r"{\w+}", name, path).removeprefix("/") if name else fill(path)
-    answer = api(method.upper(), filled, body)
+    answer = (api if method == "get" else new_api())(method.upper(), filled, body)
     assert str(answer.status) in operation["responses"].keys() - {"401"}
 
 
@@ -127,11 +133,8 @@ TYPED_FIELDS = [
 
 
 @pytest.mark.parametrize(("method", "path", "name"), TYPED_FIELDS)
-def test_each_described_field_is_validated(method: str, path: str, name: str) -> None:
+def test_each_described_field_is_validated(api: ApiDriver, method: str, path: str, name: str) -> None:
     """A handler parses the same model that it registers with `takes`."""
-    api = ApiDriver()
-    api.alone.declare("jobs")
-    api.add_user("anna", vhost="/")
     schema = schema_of(PATHS[path][method]["requestBody"])
     body = {key: large(schema["properties"][key]) for key in schema["required"]} | {name: 2.5}
     if "tags" in body and name != "tags":

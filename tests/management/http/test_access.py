@@ -16,7 +16,7 @@ PROXIED = "Host: localhost\r\nX-Forwarded-For: 192.0.2.7"
 PLAIN_NGINX = "Host: 127.0.0.1:15672\r\nConnection: close"
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def api() -> ApiDriver:
     made = ApiDriver()
     made.use_real_status()

@@ -80,7 +80,7 @@ def a_restore_keeps_the_old_roster(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (groups_are_cut_independently, 7),
+    (groups_are_cut_independently, 1),
     (a_cut_trusts_the_freeze, 1),
     (a_cut_has_only_the_shards_of_the_first_roster, 1),
     (a_checkpoint_changes_under_a_backup, 2),

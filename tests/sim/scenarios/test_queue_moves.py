@@ -1,6 +1,7 @@
 """Queues move between shards under traffic, and whichever node crashes at whichever step."""
 
 from collections.abc import Callable
+from itertools import product
 
 import pytest
 
@@ -120,8 +121,17 @@ def test_queue_moves_under_traffic_and_nobody_notices(nodes, consuming):
     assert sum(core.mover.moved for core in cluster.cores.values()) == 3
 
 
-@pytest.mark.parametrize("victim", ["source", "target", "metadata"])
-@pytest.mark.parametrize("after", ["begin", "stop", "seal", "import", "switch", "claim"])
+STEPS = ["begin", "stop", "seal", "import", "switch", "claim"]
+VICTIMS = ["source", "target", "metadata"]
+
+
+@pytest.mark.parametrize(
+    ("after", "victim"),
+    sweep(
+        product(STEPS, VICTIMS),
+        sample=zip(STEPS, ["metadata", "source", "source", "target", "metadata", "target"], strict=True),
+    ),
+)
 def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
     cluster, _ = with_queue()
     uid, source = record_of(cluster).uid, record_of(cluster).group

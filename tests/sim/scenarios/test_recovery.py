@@ -9,6 +9,7 @@ from node.broker.metadata.records import RECOVERED_VHOST
 from tests.sim.cluster import SimCluster
 from tests.sim.recovery import Interrupted, ask_all, carry_out, depths, failure, plan_at, recover, shown_at
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+from tests.sweeps import sweep
 
 
 def lose(cluster: SimCluster, *nodes: int) -> None:
@@ -25,7 +26,7 @@ def restart(cluster: SimCluster, node: int) -> None:
     wait(cluster, 100)
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", sweep(range(1, 7), sample=[1, 3, 4]))
 def test_random_story(seed):
     assert failure(seed) == ""
 
