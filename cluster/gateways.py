@@ -9,6 +9,7 @@ from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
 from cluster.replication.relay import RelayInterface
+from cluster.replication.take_over import SERVING
 from cluster.replication.turn import GroupOutput
 
 
@@ -62,7 +63,7 @@ class Gateways:
     def _receive_status(self, node: int, status: RelayStatus) -> None:
         """A surplus replica first gets a turn to apply what is committed: the relay may not reach back so far."""
         group = self._replicas.groups.get(status.group)
-        if group is not None and group.gateway is None and group.applied < group.raft.log.commit:
+        if group is not None and group.state is SERVING and group.applied < group.raft.log.commit:
             self.postponed[group.id] = (node, status)
             group.touch()
         else:

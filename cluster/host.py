@@ -37,6 +37,7 @@ from cluster.replication.envelope import (
     Health,
     HealthReport,
 )
+from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group, Handle
 from cluster.replication.messenger import Messenger
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, OriginStream
@@ -221,7 +222,7 @@ class Host:
         self.replicas.on_change = self._handle_changed
         self.replicas.follow(self.options.roster, is_intact=self._is_intact)
 
-    def _new_group(self, machine: StateMachine, stream: OriginStream) -> Group:
+    def _new_group(self, machine: StateMachine, stream: OriginStream, gateway: Gateway | None) -> Group:
         view, own = self._store.view(stream.group), self.options
         options = RaftOptions(self.node, stream.group, own.heartbeat_ticks, own.election_ticks)
         raft = Raft(options, view, self._draw, view.snapshot_meta().index, self.clock)
@@ -229,7 +230,14 @@ class Host:
         # A gateway that is silent for longer is taken for dead.
         outbox_ticks = (own.silent_ms_max + RESEND_MS) // TICK_MS
         return Group(
-            raft, machine, self._store, stream, self._touched, newest=own.version, outbox_ticks=outbox_ticks
+            raft,
+            machine,
+            self._store,
+            stream,
+            self._touched,
+            gateway=gateway,
+            newest=own.version,
+            outbox_ticks=outbox_ticks,
         )
 
     def _open_link(self, node: int) -> TransientLink:
@@ -483,7 +491,7 @@ class Host:
         self._check_links()
         for group in self.groups.values():
             if group.leads:
-                self._envelope(node).expects.append(group.expect_of(node))
+                self._envelope(node).expects.append(group.intake.expect_of(node))
         # The leader's link to this node may have been up first, and its request has found no way back.
         for handle in self.handles.values():
             stream = handle.stream

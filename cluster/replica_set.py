@@ -1,7 +1,7 @@
 """The replicas of one node: which groups it stores, and through what its sessions use each shard.
 
-A shard's handle is the local replica, or a gateway while there is none or while it is still being copied. Both use the
-same origin stream, and one takes over at the very index where the other stops, so clients notice no move.
+A shard's handle is the local replica, or a gateway while there is none or while it is still being copied. One takes
+over at the very index where the other stops, so clients notice no move (replication/take_over.py).
 
 A replica is created when the roster wants it here, or when a leader replicates to this node. It starts as recovering,
 because an earlier one may have acknowledged entries. It is deleted only when a leader has shown a committed
@@ -19,6 +19,7 @@ from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group, Handle
 from cluster.replication.origin import OriginStream
 from cluster.replication.state_machine import StateMachine
+from cluster.replication.take_over import MUTE, SERVING
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, Configuration, HardState, SnapshotMeta
 
@@ -43,7 +44,7 @@ class ReplicaSet:
         epoch: int,
         store: LogStore,
         machines: Mapping[int, StateMachine],
-        new_group: Callable[[StateMachine, OriginStream], Group],
+        new_group: Callable[[StateMachine, OriginStream, Gateway | None], Group],
     ) -> None:
         self.groups: dict[int, Group] = {}
         self.gateways: dict[int, Gateway] = {}
@@ -79,10 +80,11 @@ class ReplicaSet:
         return len(recovering | {gid for gid, gateway in self.gateways.items() if not gateway.term})
 
     def _is_missed(self, group: Group) -> bool:
-        if group.gateway is not None:
+        if group.state is MUTE:
             # Voters get no status, so a gateway that has a leader is none.
-            known = (group.gateway.configuration, group.configuration)
-            return not group.gateway.leader and any(is_voter(each, self._node) for each in known)
+            gateway = self.gateways[group.id]
+            known = (gateway.configuration, group.configuration)
+            return not gateway.leader and any(is_voter(each, self._node) for each in known)
         return not group.is_relayed or is_voter(group.configuration, self._node)
 
     def follow(self, roster: Roster, *, is_intact: bool) -> None:
@@ -102,11 +104,11 @@ class ReplicaSet:
         if self._node in first.voters and gid not in self._store.groups():
             self._store.add(gid, first, recovering=not is_intact)
         stream = OriginStream(self._node, gid, self._epoch)
-        group = self._open(stream) if gid == METADATA_GROUP or self._is_stored(gid) else None
-        if group is None or (group.raft.recovering and gid != METADATA_GROUP):
+        is_stored = gid == METADATA_GROUP or self._is_stored(gid)
+        if gid != METADATA_GROUP and (not is_stored or self._store.view(gid).initial_state()[0].recovering):
             self._use_gateway(stream, Configuration(self._roster.placements[gid].voters), cursor=0)
-        else:
-            self._use(group)
+        if is_stored:
+            self._open(stream)
         self.handles[gid].submit(())  # begins the epoch of this process, and so ends the earlier one
 
     def _is_stored(self, gid: int) -> bool:
@@ -116,10 +118,12 @@ class ReplicaSet:
         is_empty = view.initial_state()[0].recovering and not view.last_index()
         return not is_empty or any(self._store.stored_below(gid, MARK_MAX))
 
-    def _open(self, stream: OriginStream) -> Group:
+    def _open(self, stream: OriginStream) -> None:
+        """Load a replica from the store. It is mute if the shard has a gateway."""
         machine = self._machines.pop(stream.group, None) or self._template()
-        group = self.groups[stream.group] = self._new_group(machine, stream)
-        return group
+        group = self.groups[stream.group] = self._new_group(machine, stream, self.gateways.get(stream.group))
+        if group.state is SERVING:
+            self._use(group)
 
     def _use(self, handle: Handle) -> None:
         self.handles[handle.id] = handle
@@ -129,8 +133,6 @@ class ReplicaSet:
         gateway = self.gateways[stream.group] = Gateway(stream, configuration, self.touched_gateways, cursor)
         if stream.leader == self._node:
             stream.leader = 0
-        if stream.group in self.groups:
-            self.groups[stream.group].gateway = gateway
         self._use(gateway)
 
     def create(self, gid: int) -> Group | None:
@@ -139,7 +141,7 @@ class ReplicaSet:
             if self._store.is_full and gid not in self._store.groups():
                 return None  # the leader's next heartbeat tries again
             self._store.add(gid, first_configuration_of(self._roster, gid), recovering=True)
-            self._open(self.gateways[gid].stream).gateway = self.gateways[gid]
+            self._open(self.gateways[gid].stream)
         return self.groups.get(gid)
 
     def on_take_over(self, group: Group) -> None:
@@ -159,12 +161,13 @@ class ReplicaSet:
         del self.groups[gid]
         self._deleted_installs += group.installs
         self._deleting[gid] = turn
-        if group.gateway is None:
+        was_serving, barriers = group.state is SERVING, group.delete()
+        if was_serving:
             self._use_gateway(group.stream, group.configuration, cursor=group.applied)
             gateway = self.gateways[gid]
             gateway.version = group.version
             gateway.touch()
-            for request_id in group.barrier_ids():
+            for request_id in barriers:
                 gateway.barrier(request_id)
         empty = SnapshotMeta(0, 0, 0, first_configuration_of(self._roster, gid), 0)
         return GroupWrite(

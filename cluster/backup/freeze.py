@@ -28,7 +28,7 @@ class Freezer:
             if not self._requesters:
                 self._until_ms = self._clock.now_ms + freeze.duration_ms
                 for group in self._groups.values():
-                    group.freeze()
+                    group.intake.freeze()
             self._requesters[node] = None
         elif node in self._requesters:
             del self._requesters[node]
@@ -43,5 +43,6 @@ class Freezer:
     def _thaw(self) -> None:
         for group in self._groups.values():
             output = GroupOutput()
-            group.thaw(output)
+            if group.intake.thaw(output):
+                group.touch()
             self._dispatch(group, output)

@@ -4,7 +4,7 @@
 Raft's Ready, and applies what was committed. Nothing here waits or does IO: the log is read through the synchronous
 view of the store.
 
-A new replica is mute: a gateway goes on serving the node's sessions until the replica has caught up with it.
+A leader takes batches through its intake (intake.py). The states of a replica are in take_over.py.
 """
 
 from typing import Any
@@ -21,27 +21,19 @@ from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.gateway import Gateway
+from cluster.replication.intake import Intake
 from cluster.replication.latencies import AnswerTimes, Latencies
-from cluster.replication.origin import (
-    EPOCH_SHIFT,
-    GONE,
-    HEADER,
-    REQUEST_AGAIN_MS,
-    RESTORED_EPOCH,
-    Intake,
-    OriginStream,
-)
+from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, OriginStream
 from cluster.replication.outbox import Outbox, Outboxes
 from cluster.replication.read_barriers import Barrier, ReadBarriers
 from cluster.replication.state_machine import Meta, Relayed, StateMachine
+from cluster.replication.take_over import MUTE, SERVING, TRANSITIONS, due_event
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
 
 IDLE_TICKS = 10
 """Ticks between two checks whether a group is idle."""
-OUTBOX_TICKS = 120
-"""By default, effects for gateways are kept for so many ticks in which the group has a leader."""
 
 
 class Group:
@@ -53,12 +45,14 @@ class Group:
         stream: OriginStream,
         touched: dict[int, "Group"],
         *,
+        gateway: Gateway | None,
         newest: int,
-        outbox_ticks: int = OUTBOX_TICKS,
+        outbox_ticks: int,
     ) -> None:
         """Restore the machine from the checkpoint in the store. Raises UnsupportedVersion (version.py).
 
         `raft` starts at the checkpoint. `touched` is the host's set of groups that have work in the next turn.
+        With a `gateway`, the replica begins as mute. Effects for gateways are kept for `outbox_ticks` with a leader.
         """
         self.id = stream.group
         self.node = stream.node
@@ -67,7 +61,7 @@ class Group:
         self.stream = stream
         state = GroupState(machine)
         self.origins, self.register, self.rolling_hash = state.origins, state.register, state.rolling_hash
-        self.intake = Intake()
+        self.intake = Intake(raft)
         self.throttle = CatchUpThrottle(raft)
         self.applied = 0
         self.applied_term = 0
@@ -81,27 +75,21 @@ class Group:
         self.installing = False  # the rows in `staged` are on their way to the disk
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, stream)
-        self.gateway: Gateway | None = None  # it has the stream while this replica is mute
+        self.state, self.gateway = SERVING if gateway is None else MUTE, gateway
         machine.relayed = self.outboxes = Outboxes(outbox_ticks // IDLE_TICKS)
         self.is_relayed = False  # the shard has reached `version.RELEASE_0_4`
         self.has_new_status = False  # the relay has to tell the gateways, and clears this
         self._status_index = 0  # once this is applied, the relay sends another status
         self._first_batch = (stream.epoch, stream.next_seq)  # that is formed during the life of this replica
-        self._ready_term = 0  # the term in which this node leads and has applied an entry of its own
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
-        self._postponed: list[Entry] = []  # committed entries that the next turn applies
-        self._refused: dict[int, int] = {}  # node -> bytes of its batch that the log did not take
-        self._frozen: list[tuple[int, int, int, bytes]] | None = None  # batches that wait for `thaw`
-        self._held: list[tuple[int, int, int, bytes]] = []  # background batches that wait for another batch
-        self._held_at = 0  # the tick in which the first of them came
-        self._requested_ms = 0
+        self._unapplied: list[Entry] = []  # committed entries that the next turn applies
         self._turn = 0  # the last one in which this group took part
         self._load()
 
     @property
     def leads(self) -> bool:
         """Whether this node leads the group and has applied an entry of its own term."""
-        return self.raft.is_leader and self._ready_term == self.raft.term
+        return self.raft.is_leader and self.intake.term == self.raft.term
 
     # With `applied` and `installing`, what a `Gateway` knows of its shard too.
 
@@ -170,9 +158,6 @@ class Group:
         self._barriers.add(request_id, self.applied)
         self.touch()
 
-    def barrier_ids(self) -> list[int]:
-        return [barrier.request_id for barrier in self._barriers.waiting if barrier.request_id]
-
     def read_index(self) -> Barrier:
         """Request a ReadIndex, and catch up to it. Unlike `barrier`, this does not wait for this node's commands."""
         barrier = Barrier(request_id=0, submitted=0, index=0)
@@ -187,71 +172,16 @@ class Group:
         if self.awaits(barrier):
             self._barriers.waiting.remove(barrier)
 
-    def freeze(self) -> None:
-        """As the leader, keep batches back until `thaw`. To their origins that is like a slow link."""
-        self._frozen = []
-
-    def thaw(self, output: GroupOutput) -> None:
-        batches, self._frozen = self._frozen, None
-        if batches and self.leads:
-            for batch in batches:
-                self._take_batch(*batch, output)
-            self.touch()
-
     def receive_batch(self, node: int, batch: Batch, output: GroupOutput) -> None:
-        """Propose a batch of another node's stream if it is the next one. If one is missing, tell the node which."""
+        """Give a batch of another node's stream to the intake."""
         sender, epoch, seq = HEADER.unpack_from(batch.data)
         if sender != node or not self.leads:
             return
         if batch.is_background:
-            self._hold(node, epoch, seq, batch.data)
+            self.intake.defer(node, epoch, seq, batch.data)
         else:
-            self._take_batch(node, epoch, seq, batch.data, output)
+            self.intake.take(node, epoch, seq, batch.data, output)
             self.touch()
-
-    def _hold(self, node: int, epoch: int, seq: int, data: bytes) -> None:
-        if not self._held:
-            self._held_at = self.raft.ticks
-        self._held.append((node, epoch, seq, data))
-
-    def _release_held(self, output: GroupOutput) -> None:
-        """Propose the background batches. If this node no longer leads, the next leader requests them."""
-        batches, self._held = self._held, []
-        if self.leads:
-            for batch in batches:
-                self._take_batch(*batch, output)
-
-    def _take_batch(self, node: int, epoch: int, seq: int, data: bytes, output: GroupOutput) -> None:
-        if self._held:
-            self._release_held(output)
-        if self._frozen is not None:
-            self._frozen.append((node, epoch, seq, data))
-            return
-        if self.intake.accepts(node, epoch, seq):
-            index = self.raft.propose(EntryKind.BATCH, [data])
-            if index is None:
-                self.intake.refused(node, epoch, seq)
-                self._refused[node] = len(data)
-                return
-            if self._refused:
-                self._refused.pop(node, None)
-            if node != self.node:
-                self.raft.peer_waits(node, index)
-            return
-        current_epoch, expected = self.intake.get(node)
-        is_outranked = epoch >> EPOCH_SHIFT < current_epoch >> EPOCH_SHIFT  # see `Turn.later_boot`
-        if epoch > current_epoch or seq > expected or is_outranked:
-            output.expects.append((node, Expect(self.id, self.raft.term, current_epoch, expected)))
-
-    def _request_refused(self, now_ms: int, output: GroupOutput) -> None:
-        """Request refused batches once the log has capacity for them, so that they need not become overdue first."""
-        if not self.leads:
-            self._refused.clear()
-        elif now_ms - self._requested_ms >= REQUEST_AGAIN_MS:
-            nodes = [node for node, size in self._refused.items() if self.raft.has_capacity(size)]
-            if nodes:
-                self._requested_ms = now_ms
-                output.expects.extend((node, self.expect_of(node)) for node in nodes)
 
     def receive_expect(self, leader: int, expect: Expect, now_ms: int, output: GroupOutput) -> None:
         """The leader is ready for this node's stream from a seq on: send all batches that are not applied."""
@@ -269,16 +199,16 @@ class Group:
         if self.stream.leader != self.node:
             output.batches.append((self.stream.leader, Batch(self.id, data, is_background=is_background)))
         elif is_background:
-            self._hold(self.node, self.stream.epoch, seq, data)
+            self.intake.defer(self.node, self.stream.epoch, seq, data)
         elif self.leads:
-            self._take_batch(self.node, self.stream.epoch, seq, data, output)
+            self.intake.take(self.node, self.stream.epoch, seq, data, output)
 
     def propose_gone(self, node: int, epoch: int) -> bool:
         """As the leader, propose that the process behind a stream has ended. False: not taken now, propose it again."""
         self.touch()
-        if self._held:
-            # Its last acks still count. What the release would request of others is resent when overdue.
-            self._release_held(GroupOutput())
+        if self.intake.deferred:
+            # Its last acks still count. If others lack a batch, they resend it once it is overdue.
+            self.intake.take_deferred(GroupOutput())
         return self.raft.propose(EntryKind.ORIGIN_GONE, [GONE.pack(node, epoch)]) is not None
 
     def propose_version(self, number: int) -> bool:
@@ -328,9 +258,11 @@ class Group:
             if self.outboxes and raft.leader:
                 self.outboxes.age(self.applied)
         stream = self.stream
-        if has_gathered := stream.has_gathered and self.gateway is None:
+        if has_gathered := stream.has_gathered and self.state is SERVING:
             stream.hurry()
-        is_waiting = self.gateway is not None or self._barriers.waiting or self._refused or self._held
+        is_waiting = (
+            self.state is MUTE or self._barriers.waiting or self.intake.refused or self.intake.deferred
+        )
         if is_waiting or (has_gathered and stream.can_form) or raft.has_ready():
             self.touch()
         return messages
@@ -340,14 +272,14 @@ class Group:
     def collect(self, turn: int, now_ms: int, output: GroupOutput) -> None:
         """Do this group's share of a turn, with at most one Ready."""
         self._turn = turn
-        if self._postponed:
-            self._apply(self._postponed, output)
-            self._postponed = []
-        if self._held and self._held_at < self.raft.ticks:
-            self._release_held(output)
+        if self._unapplied:
+            self._apply(self._unapplied, output)
+            self._unapplied = []
+        if self.intake.deferred and self.intake.deferred_at < self.raft.ticks:
+            self.intake.take_deferred(output)
         stream = self.stream
-        if self.gateway is not None:
-            self._take_over_if_due(self.gateway, None, output)
+        if self.state is MUTE:
+            self._take_over_if_due(None, output)
         else:
             self._send_gathered(turn, output)
         barriers = self._barriers
@@ -355,14 +287,14 @@ class Group:
             barriers.request_index(now_ms)
         if self.raft.has_ready():
             self._handle_ready(self.raft.ready(), output)
-            if self.gateway is not None:  # by the next turn, a busy gateway is ahead again
-                self._take_over_if_due(self.gateway, None, output)
+            if self.state is MUTE:  # by the next turn, a busy gateway is ahead again
+                self._take_over_if_due(None, output)
         if stream.expected[1] < self.applied_term:
             self._assume_expect(now_ms, output)
         if barriers.waiting:
             output.passed += barriers.take_passed(self.applied)
-        if self._refused:
-            self._request_refused(now_ms, output)
+        if self.intake.refused:
+            self.intake.request_refused(now_ms, output)
         self.latencies.observe(now_ms)
         if not self.installing:
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
@@ -384,32 +316,32 @@ class Group:
     def _assume_expect(self, now_ms: int, output: GroupOutput) -> None:
         """A leader that has committed an entry of its term sends an Expect. Do not wait for it: it may be lost."""
         raft = self.raft
-        if self.gateway is None and raft.leader not in (0, self.node) and self.applied_term == raft.term:
+        if self.state is SERVING and raft.leader not in (0, self.node) and self.applied_term == raft.term:
             self.stream.assume_expect(raft.leader, raft.term)
             self.resend(1, now_ms, output)
 
-    def _take_over_if_due(self, gateway: Gateway, following: Entry | None, output: GroupOutput) -> None:
-        """Take the stream from the gateway, if no effect is skipped or repeated. `following` is applied next."""
-        stream = self.stream
-        if gateway.cursor > self.applied:
+    def _take_over_if_due(self, following: Entry | None, output: GroupOutput) -> None:
+        """As a mute replica, take the stream from the gateway. `following` is applied next."""
+        gateway = self.gateway
+        assert gateway is not None
+        event = due_event(gateway, self.applied, self.origins, following)
+        if event is None:
             return
-        has_begun = self.origins.get(self.node)[0] == stream.epoch
-        is_batch = following is not None and following.kind == EntryKind.BATCH
-        begins = is_batch and HEADER.unpack_from(following.data)[:2] == (self.node, stream.epoch)  # type: ignore[union-attr]
-        is_seamless = 0 < gateway.cursor == self.applied or (begins and not has_begun)
-        # After a snapshot, the replica may be ahead. Then it waits for the relay, if there is one.
-        if not (is_seamless or (has_begun and not gateway.leader)):
-            return
-        self.gateway, output.has_taken_over = None, True
-        if not is_seamless:
+        self.state, self.gateway, output.has_taken_over = TRANSITIONS[self.state][event], None, True
+        if event == "lose_relay":
             self._reset(output)
             return
         if gateway.leader:
-            stream.expected = (gateway.leader, gateway.term, 0, 0)
+            self.stream.expected = (gateway.leader, gateway.term, 0, 0)
         if self.raft.recovering:
             self.submit(())
         for request_id, _ in gateway.barriers:
             self.barrier(request_id)
+
+    def delete(self) -> list[int]:
+        """This replica takes part in no turn any more. Returns the request ids of the barriers that still wait."""
+        self.state, self.gateway = TRANSITIONS[self.state]["delete"], None
+        return [barrier.request_id for barrier in self._barriers.waiting if barrier.request_id]
 
     def _handle_ready(self, ready: Ready, output: GroupOutput) -> None:
         output.messages = ready.messages
@@ -431,7 +363,7 @@ class Group:
         if ready.entries and self._can_wait(ready.committed):
             # The leader waits for these entries to be durable. What is to be applied is less urgent, and waits for the
             # next turn.
-            self._postponed = ready.committed
+            self._unapplied = ready.committed
             output.goes_on = True
         elif ready.committed:
             self._apply(ready.committed, output)
@@ -443,15 +375,15 @@ class Group:
         """
         return bool(committed) and not (
             self.raft.is_leader
-            or self.gateway is not None
+            or self.state is MUTE
             or any(entry.kind == EntryKind.MEMBERSHIP for entry in committed)
         )
 
     def _apply(self, entries: list[Entry], output: GroupOutput) -> None:
         for entry in entries:
             assert entry.index == self.applied + 1
-            if self.gateway is not None:
-                self._take_over_if_due(self.gateway, entry, output)
+            if self.state is MUTE:
+                self._take_over_if_due(entry, output)
             self.applied, self.applied_term = entry.index, entry.term
             self.last_ts = max(self.last_ts, entry.ts)  # time never falls, whatever a leader wrote
             self.compactor.applied_bytes += len(entry.data)
@@ -470,7 +402,7 @@ class Group:
             elif entry.kind == EntryKind.VERSION:
                 self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
                 self._update_outboxes()
-            if self._ready_term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
+            if self.intake.term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
                 self._begin_leading(output)
         if 0 < self._status_index <= self.applied:
             self._status_index, self.has_new_status = 0, self.is_relayed
@@ -492,7 +424,7 @@ class Group:
         effects = self.machine.apply(meta, entry.data, HEADER.size)
         if node in self.outboxes:
             self.outboxes.fresh[node] = None
-        elif node == self.node and epoch == self.stream.epoch and self.gateway is None:
+        elif node == self.node and epoch == self.stream.epoch and self.state is SERVING:
             self.stream.accept_applied(seq)
             if self.raft.recovering and (epoch, seq) >= self._first_batch:
                 recovering.finish(self.raft)
@@ -509,13 +441,13 @@ class Group:
         if self.leads:
             # A removed member gets no more entries. Its gateway takes over at a status that covers all that it has.
             self._status_index = self.raft.last_index
-            output.expects += [(node, self.expect_of(node)) for node in after if node not in before]
+            output.expects += [(node, self.intake.expect_of(node)) for node in after if node not in before]
 
     def _apply_gone(self, entry: Entry, output: GroupOutput) -> None:
         node, epoch = GONE.unpack(entry.data)
         if not self.origins.end(node, epoch):
             return
-        self._refused.pop(node, None)
+        self.intake.refused.pop(node, None)
         if self.outboxes.pop(node, None) is not None:
             self.outboxes.fresh[node] = None
         effects = self.machine.origin_gone(Meta(entry.index, self.last_ts, node))
@@ -523,14 +455,14 @@ class Group:
             self.publish_effects(effects, output)
             return
         self._keep_relayed(effects)
-        if epoch == self.stream.epoch and self.gateway is None:
+        if epoch == self.stream.epoch and self.state is SERVING:
             self._reset(output)
 
     def publish_effects(self, effects: list[Any], output: GroupOutput) -> None:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
         if self.outboxes:
             self._keep_relayed(effects)
-        if effects and self.gateway is None and self.origins.get(self.node)[0] == self.stream.epoch:
+        if effects and self.state is SERVING and self.origins.get(self.node)[0] == self.stream.epoch:
             output.effects.extend(effects)
 
     def _keep_relayed(self, effects: list[Any]) -> None:
@@ -548,17 +480,13 @@ class Group:
         output.reset = True
 
     def _begin_leading(self, output: GroupOutput) -> None:
-        self._ready_term, self.has_new_status = self.raft.term, self.is_relayed
+        self.has_new_status = self.is_relayed
         self.intake.begin(self.origins)
         for node, epoch in self.origins.alive():
             if epoch == RESTORED_EPOCH:  # before any batch, so unacked messages return ahead of all consumers
                 self.propose_gone(node, epoch)
         for node in membership.members(self.raft.configuration):
-            output.expects.append((node, self.expect_of(node)))
-
-    def expect_of(self, node: int) -> Expect:
-        """What this leader wants next from a node's stream."""
-        return Expect(self.id, self.raft.term, *self.intake.get(node))
+            output.expects.append((node, self.intake.expect_of(node)))
 
     def compact_soon(self) -> None:
         """Take one of the two steps towards a log without applied entries, because a disk is nearly full."""
@@ -571,7 +499,7 @@ class Group:
         self.installs += 1
         self._load()
         self.raft.on_applied(self.applied)
-        if self.gateway is None:
+        if self.state is SERVING:
             self._reset(output)
         self.touch()
 

@@ -7,8 +7,8 @@ The leader of the group accepts only the next number, so the log holds the batch
 write a batch twice. `apply` accepts only the next number too, so the batch counts once (Raft dissertation 6.3, with a
 node in the place of a client).
 
-Nobody waits for a background batch. The leader holds it until another batch comes, or until its next tick, so that both
-share a round of consensus. It holds up no later batch of its stream.
+Nobody waits for a background batch. The leader defers it until another batch comes, or until its next tick, so that
+both share a round of consensus. It delays no later batch of its stream.
 
 An epoch ends when the node's process ends, when the group declares the node gone, or when the node had to install a
 snapshot. A batch that was not applied by then will never be applied.
@@ -35,7 +35,7 @@ BATCH_BESIDE_BYTES_MIN = 16 * 1024
 """While batches are in flight, new commands wait for their end, unless there are this many bytes of them. A round of
 consensus costs as much for one message as for a hundred, and two small rounds at once slow each other down."""
 UNAPPLIED_BYTES_MAX = 8 * 1024 * 1024
-"""Formed batches of one stream that are not applied yet. A leader may have to hold them for each node and group."""
+"""Formed batches of one stream that are not applied yet. A leader may have to keep them for each node and group."""
 REQUEST_AGAIN_MS = 100
 """Least time between two requests for the same part of a stream: each makes the other end send all that follows."""
 
@@ -98,8 +98,8 @@ class OriginStream:
         return bool(self._turns_in_flight) or self._is_urgent
 
     @property
-    def may_be_held(self) -> bool:
-        """Whether the leader may be holding the last batch."""
+    def may_be_deferred(self) -> bool:
+        """Whether the leader may be deferring the last batch."""
         return bool(self.pending) and self.pending[-1].is_background
 
     @property
@@ -273,32 +273,3 @@ class Origins:
 def restored_row(value: bytes) -> bytes | None:
     """What a row of `Origins` becomes in a restored group. None: its epoch has ended, and the row goes."""
     return None if _ROW.unpack(value)[1] == ENDED else _ROW.pack(RESTORED_EPOCH, 1)
-
-
-class Intake:
-    """The next batch that a leader expects of each stream. It counts batches that are proposed but not applied yet."""
-
-    __slots__ = ("_expected",)
-
-    def __init__(self) -> None:
-        self._expected: dict[int, tuple[int, int]] = {}
-
-    def begin(self, origins: Origins) -> None:
-        """Begin with what is applied. The leader has applied an entry of its own term, and so all earlier entries."""
-        self._expected = origins.positions()
-
-    def get(self, node: int) -> tuple[int, int]:
-        """(epoch, seq) of the batch that the leader wants next from a node."""
-        return self._expected.get(node, (0, ENDED))
-
-    def accepts(self, node: int, epoch: int, seq: int) -> bool:
-        """Whether this batch may go into the log now. If so, the next one is expected from here on."""
-        current_epoch, expected = self.get(node)
-        if not (seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1):
-            return False
-        self._expected[node] = (epoch, seq + 1)
-        return True
-
-    def refused(self, node: int, epoch: int, seq: int) -> None:
-        """The log did not take the batch after all: it is expected again."""
-        self._expected[node] = (epoch, seq)

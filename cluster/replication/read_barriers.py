@@ -35,7 +35,7 @@ class ReadBarriers:
         self._next_token = 1
 
     def add(self, request_id: int, applied: int) -> None:
-        if self._stream.may_be_held:
+        if self._stream.may_be_deferred:
             self._stream.submit(())  # the next batch releases it
         # Gathered commands become an entry behind all that is committed now. Once that entry is applied, so is the
         # rest, and no ReadIndex is needed.

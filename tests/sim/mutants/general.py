@@ -23,7 +23,8 @@ from cluster.repair.snapshot import SnapshotSender
 from cluster.replication import checkpoint
 from cluster.replication.checkpoint import MACHINE_ROWS
 from cluster.replication.group import Group
-from cluster.replication.origin import Intake, Origins, OriginStream
+from cluster.replication.intake import Intake
+from cluster.replication.origin import Origins, OriginStream
 from cluster.replication.transient_group import TransientLink
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from node.broker.errors import UnknownCommand
@@ -240,7 +241,7 @@ def any_later_batch_is_accepted(patch: Patch) -> None:
     def takes(intake: Any, node: int, epoch: int, seq: int) -> bool:
         is_taken = accepts(intake, node, epoch, seq)
         if is_taken:
-            intake.refused(node, epoch, seq + 1)  # so that one is expected next
+            intake.expect_next(node, epoch, seq + 1)
         return is_taken
 
     patch.setattr(Origins, "accepts", accepts)

@@ -112,9 +112,9 @@ def test_freeze_ends_by_itself_when_its_requester_is_cut_off() -> None:
     record = cluster.cores[1].metadata.topology.queue("/", "load1")
     group = cluster.cores[1].host.groups[record.group]
     assert group.leads
-    while group._frozen is None:  # a cut may succeed without a freeze
+    while group.intake.frozen is None:  # a cut may succeed without a freeze
         backup = begin(cluster, 2)
-        run_until(cluster, lambda backup=backup: backup.records or group._frozen is not None)
+        run_until(cluster, lambda backup=backup: backup.records or group.intake.frozen is not None)
         if backup.records:
             cluster.cores[2].host.backups.end(backup)
     cut(cluster, (2, 1), (2, 3))
@@ -138,7 +138,7 @@ def test_node_without_a_majority_freezes_nobody_and_says_why() -> None:
     cluster.crash(3)
     backup = begin(cluster, 1)
     wait(cluster, SEARCH_MS_MAX - 100)
-    assert all(group._frozen is None for group in cluster.cores[1].host.groups.values())
+    assert all(group.intake.frozen is None for group in cluster.cores[1].host.groups.values())
     with pytest.raises(BackupFailed, match="reaches no leader of, or lags behind in, groups 0, 1, 2, 3"):
         finish(cluster, 1, backup)
     assert cluster.cores[1].host.backups.running is None

@@ -221,7 +221,7 @@ def test_close_comes_although_the_shard_does_not_answer(
 ) -> None:
     scene = Scene()
     scene.fill()
-    scene.cluster.replicas(scene.gid)[scene.leader].freeze()
+    scene.cluster.replicas(scene.gid)[scene.leader].intake.freeze()
     close(scene.cluster, scene.consumer)
     wait(scene.cluster, timeout_ms - 100)
     assert close_reason(scene.consumer) == []

@@ -1,0 +1,119 @@
+"""A leader's intake of batches: it proposes those of each origin stream (origin.py) in their order, and each once.
+
+A batch that is not proposed at once is one of three:
+
+    deferred  a background batch waits for another batch, or for the next tick
+    frozen    all batches wait for the end of a freeze (cluster/backup/freeze.py)
+    refused   the log has no capacity: the batch is dropped, and requested again once there is
+
+Whatever waits here may be dropped when the node no longer leads: the next leader requests it.
+"""
+
+from cluster.raft.core import Raft
+from cluster.replication.envelope import Expect
+from cluster.replication.origin import ENDED, EPOCH_SHIFT, REQUEST_AGAIN_MS, Origins
+from cluster.replication.turn import GroupOutput
+from cluster.types import EntryKind
+
+_Batch = tuple[int, int, int, bytes]
+"""Node, epoch, seq, data."""
+
+
+class Intake:
+    """Attributes:
+    term: the last one in which this node has led the group, and has applied an entry of its own.
+    deferred_at: the tick in which the first of the `deferred` came.
+    frozen: None while there is no freeze.
+    refused: by node, the bytes of its batch.
+    """
+
+    def __init__(self, raft: Raft) -> None:
+        self.term = self.deferred_at = self._requested_ms = 0
+        self.deferred: list[_Batch] = []
+        self.frozen: list[_Batch] | None = None
+        self.refused: dict[int, int] = {}
+        self._raft = raft
+        # By node: epoch and seq of its next batch. This counts batches that are proposed but not applied yet.
+        self._expected: dict[int, tuple[int, int]] = {}
+
+    @property
+    def _is_open(self) -> bool:
+        return self._raft.is_leader and self.term == self._raft.term
+
+    def begin(self, origins: Origins) -> None:
+        """Begin with what is applied. The leader has applied an entry of its own term, and so all earlier entries."""
+        self.term, self._expected = self._raft.term, origins.positions()
+
+    def get(self, node: int) -> tuple[int, int]:
+        """(epoch, seq) of the batch that the leader wants next from a node."""
+        return self._expected.get(node, (0, ENDED))
+
+    def expect_of(self, node: int) -> Expect:
+        return Expect(self._raft.options.group, self._raft.term, *self.get(node))
+
+    def take(self, node: int, epoch: int, seq: int, data: bytes, output: GroupOutput) -> None:
+        """As the leader, propose a batch if it is the next one. If one is missing, tell its node which."""
+        if self.deferred:
+            self.take_deferred(output)
+        if self.frozen is not None:
+            self.frozen.append((node, epoch, seq, data))
+        elif self.accepts(node, epoch, seq):
+            index = self._raft.propose(EntryKind.BATCH, [data])
+            if index is None:
+                self.expect_next(node, epoch, seq)
+                self.refused[node] = len(data)
+                return
+            if self.refused:
+                self.refused.pop(node, None)
+            if node != self._raft.options.id:
+                self._raft.peer_waits(node, index)
+        else:
+            current_epoch, expected = self.get(node)
+            is_outranked = epoch >> EPOCH_SHIFT < current_epoch >> EPOCH_SHIFT  # see `Turn.later_boot`
+            if epoch > current_epoch or seq > expected or is_outranked:
+                output.expects.append((node, self.expect_of(node)))
+
+    def accepts(self, node: int, epoch: int, seq: int) -> bool:
+        """Whether this batch may go into the log now. If so, the next one is expected from here on."""
+        current_epoch, expected = self.get(node)
+        if not (seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1):
+            return False
+        self._expected[node] = (epoch, seq + 1)
+        return True
+
+    def expect_next(self, node: int, epoch: int, seq: int) -> None:
+        self._expected[node] = (epoch, seq)
+
+    def defer(self, node: int, epoch: int, seq: int, data: bytes) -> None:
+        if not self.deferred:
+            self.deferred_at = self._raft.ticks
+        self.deferred.append((node, epoch, seq, data))
+
+    def take_deferred(self, output: GroupOutput) -> None:
+        batches, self.deferred = self.deferred, []
+        if self._is_open:
+            for batch in batches:
+                self.take(*batch, output)
+
+    def freeze(self) -> None:
+        """Keep batches back until `thaw`. To their origins that is like a slow link."""
+        self.frozen = []
+
+    def thaw(self, output: GroupOutput) -> bool:
+        """Returns whether it has taken batches."""
+        batches, self.frozen = self.frozen, None
+        if not (batches and self._is_open):
+            return False
+        for batch in batches:
+            self.take(*batch, output)
+        return True
+
+    def request_refused(self, now_ms: int, output: GroupOutput) -> None:
+        """Request refused batches once the log has capacity for them, so that they need not become overdue first."""
+        if not self._is_open:
+            self.refused.clear()
+        elif now_ms - self._requested_ms >= REQUEST_AGAIN_MS:
+            nodes = [node for node, size in self.refused.items() if self._raft.has_capacity(size)]
+            if nodes:
+                self._requested_ms = now_ms
+                output.expects.extend((node, self.expect_of(node)) for node in nodes)
