@@ -29,13 +29,13 @@ class ReplicaSet:
 
     Args:
         new_group: builds a replica from what the store has of it.
+        on_handle: gets the first handle of each group, and each one that replaces it.
 
     Attributes:
         groups: the replicas, also those that are still being copied.
         gateways: for the shards whose sessions no local replica serves.
         handles: for every replicated group, ascending.
-        touched_gateways: those that have work in the next turn.
-        on_change: called with the id of a group that has got another handle.
+        touched, touched_gateways: the replicas and the gateways that have work in the next turn.
     """
 
     def __init__(
@@ -44,13 +44,16 @@ class ReplicaSet:
         epoch: int,
         store: LogStore,
         machines: Mapping[int, StateMachine],
+        *,
         new_group: Callable[[StateMachine, OriginStream, Gateway | None], Group],
+        on_handle: Callable[[Handle], None],
     ) -> None:
         self.groups: dict[int, Group] = {}
         self.gateways: dict[int, Gateway] = {}
         self.handles: dict[int, Handle] = {}
+        self.touched: dict[int, Group] = {}
         self.touched_gateways: dict[int, Gateway] = {}
-        self.on_change: Callable[[int], None] = lambda _: None
+        self._on_handle = on_handle
         self._node = node
         self._epoch = epoch
         self._store = store
@@ -59,6 +62,8 @@ class ReplicaSet:
         self._new_group = new_group
         self._deleting: dict[int, int] = {}  # group -> the turn that deletes it
         self._deleted_installs = 0
+        # The store has every group in which this node ever took part, so it may found a new one.
+        self._is_intact = not store.view(METADATA_GROUP).initial_state()[0].recovering
 
     @property
     def installs(self) -> int:
@@ -87,22 +92,24 @@ class ReplicaSet:
             return not gateway.leader and any(is_voter(each, self._node) for each in known)
         return not group.is_relayed or is_voter(group.configuration, self._node)
 
-    def follow(self, roster: Roster, *, is_intact: bool) -> None:
-        """Have a handle for each group of the roster, and a replica of each that it wants here.
+    def check_intact(self) -> None:
+        """Call this after a turn of the metadata. A lost store knows all shards by the time that this has caught up."""
+        self._is_intact = not self.groups[METADATA_GROUP].raft.recovering
 
-        `is_intact`: the store has every group in which this node ever took part, so it may found a new one.
-        """
-        self._roster = roster
+    def follow(self, roster: Roster) -> range:
+        """Have a handle for each group of the roster, and a replica of each that it wants here. Returns the new ids."""
+        self._roster, known = roster, len(self.handles)
         for gid, placement in enumerate(roster.placements):
-            if gid not in self.handles:
-                self._add(gid, is_intact=is_intact)
+            if gid >= known:
+                self._add(gid)
             if self._node in placement.voters:
                 self.create(gid)
+        return range(known, len(self.handles))
 
-    def _add(self, gid: int, *, is_intact: bool) -> None:
+    def _add(self, gid: int) -> None:
         first = first_configuration_of(self._roster, gid)
         if self._node in first.voters and gid not in self._store.groups():
-            self._store.add(gid, first, recovering=not is_intact)
+            self._store.add(gid, first, recovering=not self._is_intact)
         stream = OriginStream(self._node, gid, self._epoch)
         is_stored = gid == METADATA_GROUP or self._is_stored(gid)
         if gid != METADATA_GROUP and (not is_stored or self._store.view(gid).initial_state()[0].recovering):
@@ -127,7 +134,7 @@ class ReplicaSet:
 
     def _use(self, handle: Handle) -> None:
         self.handles[handle.id] = handle
-        self.on_change(handle.id)
+        self._on_handle(handle)
 
     def _use_gateway(self, stream: OriginStream, configuration: Configuration, *, cursor: int) -> None:
         gateway = self.gateways[stream.group] = Gateway(stream, configuration, self.touched_gateways, cursor)
@@ -159,6 +166,7 @@ class ReplicaSet:
         """Give up a replica. Returns the write that empties it, and keeps its term and vote."""
         gid, raft = group.id, group.raft
         del self.groups[gid]
+        self.touched.pop(gid, None)
         self._deleted_installs += group.installs
         self._deleting[gid] = turn
         was_serving, barriers = group.state is SERVING, group.delete()

@@ -13,6 +13,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.host import Host, HostOptions
 from cluster.interfaces import LogStore
 from cluster.replication.envelope import Envelope
+from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster
@@ -85,11 +86,8 @@ class NodeCore:
         shards = {gid: QueueMachine(options.node) for gid in range(1, options.roster.shard_count + 1)}
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **shards, **self.queues}
         frames = FrameCodec()
-        self.host = Host(options, store, machines, draw, now_ms, frames=frames)
+        self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
         self.relayed = self.host.replicas.gateways
-        self.host.on_handle_changed = self._follow_handle
-        for gid in self.host.handles:
-            self._follow_handle(gid)
         self.names: Mapping[int, str] = self.host.membership.names
         self.frontend = Frontend(sessions, self)
         self.frontend.watch_leases(self.host.leases.lapsed)
@@ -123,12 +121,12 @@ class NodeCore:
     def service(self, kind: type[S]) -> S:
         return next(service for service in self._services if isinstance(service, kind))
 
-    def _follow_handle(self, gid: int) -> None:
-        if gid in self.relayed:
-            self.shards.pop(gid, None)
-            self.queues.pop(gid, None)
-        elif isinstance(machine := self.host.groups[gid].machine, QueueMachine):
-            self.shards[gid] = self.queues[gid] = machine
+    def _follow_handle(self, handle: Handle) -> None:
+        if isinstance(handle, Group) and isinstance(handle.machine, QueueMachine):
+            self.shards[handle.id] = self.queues[handle.id] = handle.machine
+        else:
+            self.shards.pop(handle.id, None)
+            self.queues.pop(handle.id, None)
 
     # -- NodeInterface --------------------------------------------------------------------------------------
 
@@ -298,9 +296,9 @@ class NodeCore:
         host = self.host
         if now_ms - host.now_ms > TICK_MS:
             host.set_clock(now_ms)
-        if not host.has_stalled:
+        if not host.health.has_stalled:
             return outputs
-        host.has_stalled = False
+        host.health.forget_stall()
         return self.frontend.revoke_deliveries(outputs)
 
     def flush(self, now_ms: int) -> Turn:
@@ -321,9 +319,9 @@ class NodeCore:
         if self._flows.is_urgent:
             self._flows.report()
         if self.host.messenger.waiting:
-            self.host.messenger.release(self.host.addressed)
+            self.host.messenger.release(self.host.open.turn.envelopes)
         outputs = self.take_output()
-        if self.host.has_stalled:
+        if self.host.health.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
         self.host.transient.evict_dead()
         turn = self.host.close_turn()

@@ -71,7 +71,7 @@ class BackupManager:
         messenger: Messenger,
         dispatch: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """`dispatch` is as in `EntryRepair`."""
+        """`dispatch` is `GroupRunner.dispatch`."""
         self._node = node
         self._groups = groups
         self._handles = handles

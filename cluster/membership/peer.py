@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from cluster.replication.envelope import HealthReport
+from cluster.replication.envelope import Envelope, HealthReport
 
 
 @dataclass(slots=True)
@@ -23,3 +23,13 @@ class Peer:
     clock_ms: int = 0  # its own clock in its newest envelope
     contact_ms: int = 0  # it is known to have received from this node at this time or later
     report: HealthReport | None = None  # its newest one; None: there was none yet, or its release makes none
+
+    def hear(self, envelope: Envelope, now_ms: int) -> bool:
+        """Returns whether the envelope has the newest reading of its clock. One from the bulk lane may be old."""
+        self.heard_ms, self.mark = now_ms, max(self.mark, envelope.mark)
+        if self.report is None:
+            self.contact_ms = now_ms  # an older release echoes nothing, so receiving from it must be enough
+        if not envelope.clock_ms or envelope.clock_ms < self.clock_ms:
+            return False
+        self.clock_ms = envelope.clock_ms
+        return True

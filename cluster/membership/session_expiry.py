@@ -8,6 +8,7 @@ from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from cluster.replication.origin import ENDED, EPOCH_SHIFT
 from cluster.replication.transient_group import TransientLink
+from cluster.replication.turn import Turn
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
@@ -34,9 +35,8 @@ class SessionExpiry:
         # Group -> last term in which this node has led it, and since when.
         self._led: dict[int, tuple[int, int]] = {}
 
-    def end_origins(self, roster: Roster, now_ms: int) -> list[tuple[int, int, str]]:
-        """As a leader, propose to end the streams of dead processes. Returns (group, node, reason) of each."""
-        ended: list[tuple[int, int, str]] = []
+    def end_origins(self, roster: Roster, now_ms: int, turn: Turn) -> None:
+        """As a leader, propose to end the streams of dead processes."""
         reports = self._detector.reports_health
         self._stalled = {key: term for key, term in self._stalled.items() if reports(key[1], Health.STALLED)}
         for group in self._groups.values():
@@ -60,29 +60,24 @@ class SessionExpiry:
                     self._proposed[(group.id, node)] = mark
                     if reason == STALLED:
                         self._stalled[group.id, node] = group.raft.term
-                    ended.append((group.id, node, reason))
-        return ended
+                    turn.expired_sessions.append((group.id, node, reason))
 
-    def give_up_links(self, now_ms: int) -> tuple[list[int], list[int]]:
+    def give_up_links(self, now_ms: int, turn: Turn) -> None:
         """Give up the commands for transient groups that are out of reach: nobody will answer them.
 
-        Returns the groups whose queues have ended, and those that may still have them. Only the metadata says which:
-        this node may be the one that is cut off.
+        Only the metadata says whether their queues have ended: this node may be the one that is cut off.
         """
-        lost: list[int] = []
-        unreachable: list[int] = []
         detector = self._detector
         for link in self._links.values():
             if not link.stream.pending or link.owner in detector.contacts:
                 continue
             if self._groups[METADATA_GROUP].origins.get(link.owner)[1] == ENDED:
-                lost.append(link.id)
+                turn.lost.append(link.id)
             elif now_ms - link.progress_ms > VOUCHED_GRACES * detector.grace_ms:
-                unreachable.append(link.id)
+                turn.unreachable.append(link.id)
             else:
                 continue
             link.stream.restart()
-        return lost, unreachable
 
     def _death_reason(self, node: int, boot: int, now_ms: int, led_ms: int) -> str:
         """Why this node, which has led a group for `led_ms`, takes a peer's process for dead. Empty if it does not."""

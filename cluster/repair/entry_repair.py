@@ -76,16 +76,16 @@ class EntryRepair:
         clock: Clock,
         *,
         messenger: Messenger,
-        dispatch: Callable[[Group, GroupOutput], None],
+        write: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """`dispatch` puts a group's output into the turn."""
+        """`write` is `OpenTurn.write`."""
         self._node = node
         self._groups = groups
         self._peers = peers
         self._store = store
         self._clock = clock
         self._messenger = messenger
-        self._dispatch = dispatch
+        self._write = write
         self._open: dict[tuple[int, int], PendingRepair] = {}
         self._received: list[tuple[int, int]] = []  # to be stored with this turn
         self._source = 0  # it had the last copy, and is asked first: members that lag do not answer
@@ -238,7 +238,7 @@ class EntryRepair:
         else:
             is_committed = log.term(entry.index) == entry.term
         if is_committed:
-            self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
+            self._write(group, GroupOutput(write=GroupWrite(group.id, live_rows=[entry])))
             self._source = node
             self._received.append((reply.group, reply.index))
 

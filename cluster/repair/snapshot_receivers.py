@@ -26,6 +26,7 @@ from cluster.replication.envelope import (
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
 from cluster.replication.turn import GroupOutput
+from cluster.roster import Roster
 from cluster.types import Entry
 
 KEEPALIVE_MS = 2_000
@@ -42,7 +43,7 @@ class _Answer:
 
 
 class SnapshotReceivers:
-    """Attributes: can_resume: False after a recovery, which may have replaced entries that were committed."""
+    """Receives the snapshots of all groups, at a bounded rate."""
 
     def __init__(
         self,
@@ -52,16 +53,16 @@ class SnapshotReceivers:
         *,
         bytes_per_s_max: int,
         messenger: Messenger,
-        dispatch: Callable[[Group, GroupOutput], None],
+        write: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """`dispatch` is as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
-        self.can_resume = True
+        """`write` is as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
+        self._can_resume = True
         self._groups = groups
         self._store = store
         self._clock = clock
         self._limit = RateLimit(bytes_per_s_max)
         self._messenger = messenger
-        self._dispatch = dispatch
+        self._write = write
         self._receivers: dict[int, SnapshotReceiver] = {}
         self._completed: dict[int, int] = {}  # by group: the index of the last snapshot that came whole
         self._unwritten: deque[_Answer] = deque()
@@ -69,6 +70,10 @@ class SnapshotReceivers:
         self._keepalive_at_ms = 0
         messenger.on(SnapshotOffer, self._receive_offer)
         messenger.on(SnapshotPart, self._receive_part)
+
+    def follow(self, roster: Roster) -> None:
+        """A recovery may have replaced entries that were committed, so no transfer resumes after one."""
+        self._can_resume = roster.generation == 0
 
     @property
     def received_bytes(self) -> int:
@@ -102,7 +107,7 @@ class SnapshotReceivers:
         Every transfer stores its entries in ascending order, from what was applied then. So what an interrupted one has
         left has no gaps, unless it builds on log rows that count as not applied since a restart.
         """
-        if not self.can_resume or group.raft.last_index > group.applied:
+        if not self._can_resume or group.raft.last_index > group.applied:
             return group.applied
         return max(group.applied, max(self._store.stored_below(group.id, index_max), default=0))
 
@@ -139,7 +144,7 @@ class SnapshotReceivers:
         entries = [entry for entry in receiver.entries if not self._is_stored(group.id, entry)]
         receiver.entries.clear()
         if entries:
-            self._dispatch(group, GroupOutput(write=GroupWrite(group.id, live_rows=entries)))
+            self._write(group, GroupOutput(write=GroupWrite(group.id, live_rows=entries)))
         return bool(entries)
 
     def _is_stored(self, gid: int, entry: Entry) -> bool:

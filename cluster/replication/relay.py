@@ -16,7 +16,7 @@ from cluster.replication.outbox import Item
 from cluster.types import SnapshotMeta
 
 ReadEntry = Callable[[int, int], bytes]
-"""The data of a live entry, by group and index: see `Host.entry_data`."""
+"""The data of a live entry, by group and index: see `GroupDirectory.entry_data`."""
 
 
 class RelayInterface(Protocol):

@@ -21,12 +21,13 @@ def drain_clients(host: Host, frontend: Frontend) -> None:
     is_closing = (member is None or member.departure is Departure.DRAINED) and not any(
         is_voter(group.configuration, host.node) for group in host.handles.values()
     )
-    frontend.is_draining, host.is_drained = is_closing, False
+    frontend.is_draining = is_closing
     if not is_closing:
+        host.health.set_drained(is_drained=False)
         return
     clients = [session for session in frontend.sessions() if not session.is_internal]
     for session in islice((each for each in clients if not each.ended), CLOSES_MAX):
         frontend.close(session.conn, DRAINED)
     streams = [group.stream for group in host.handles.values()]
     is_idle = not clients and all(stream.applied == stream.submitted for stream in streams)
-    host.is_drained = is_idle and not host.membership.leaves_last
+    host.health.set_drained(is_drained=is_idle and not host.membership.leaves_last)

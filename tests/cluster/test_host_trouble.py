@@ -6,7 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 from cluster.cluster_time import Clock, LogTime
-from cluster.host import RESEND_MS, Host, HostOptions
+from cluster.group_runner import RESEND_MS
+from cluster.host import Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect

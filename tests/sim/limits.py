@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
+import cluster.group_runner
 import cluster.host
 import cluster.membership.leader_balancer
 import cluster.membership.manager
@@ -50,7 +51,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.origin, "BATCH_BESIDE_BYTES_MIN", (0, 200, 16 * 1024)),
     (cluster.replication.origin, "TURNS_IN_FLIGHT_MAX", (1, 2, 6)),
     (cluster.replication.origin, "UNAPPLIED_BYTES_MAX", (500, 8 << 20)),
-    (cluster.host, "RESEND_MS", (100, 400, 1_000)),
+    (cluster.group_runner, "RESEND_MS", (100, 400, 1_000)),
     (cluster.membership.leader_balancer, "SETTLED_MS", (100, 500, 5_000)),
     (cluster.membership.leader_balancer, "REBALANCE_MS", (5_000, 30_000)),
     (cluster.host, "TICK_TASKS", (1, 3, 10)),

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.host import RESEND_MS
+from cluster.group_runner import RESEND_MS
 from cluster.membership.leader_balancer import REBALANCE_MS, SETTLED_MS
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.envelope import Health

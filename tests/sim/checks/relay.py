@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from cluster.cluster_time import TICK_MS
-from cluster.host import Host
+from cluster.group_runner import GroupRunner
 from cluster.raft.membership import is_voter
+from cluster.replica_set import ReplicaSet
 from cluster.replication import outbox, version
 from cluster.replication.envelope import Envelope, RecordsRequest, RelayFrame
-from cluster.replication.group import Group
+from cluster.replication.group import Group, Handle
 from cluster.replication.origin import GONE, HEADER, Origins
 from cluster.replication.state_machine import Meta
 from cluster.replication.turn import GroupOutput, Turn
@@ -92,14 +93,21 @@ class Reference:
 @contextmanager
 def watching(run: "Run") -> Iterator[None]:
     """A turn does not say to which epoch its effects belong, so they are noted as they enter it."""
-    original = Host._dispatch_stream
+    dispatch_stream, on_take_over = GroupRunner.dispatch_stream, ReplicaSet.on_take_over
 
-    def dispatch(host: Host, gid: int, output: GroupOutput) -> None:
+    def dispatch(runner: GroupRunner, gid: int, output: GroupOutput) -> None:
         if run.relay_checks is not None:
-            run.relay_checks.note(host, gid, output)
-        original(host, gid, output)
+            run.relay_checks.note(runner._replicas.handles[gid], output)
+        dispatch_stream(runner, gid, output)
 
-    with patch.object(Host, "_dispatch_stream", dispatch):
+    def count(replicas: ReplicaSet, group: Group) -> None:
+        run.changes["take-overs"] += 1
+        on_take_over(replicas, group)
+
+    with (
+        patch.object(GroupRunner, "dispatch_stream", dispatch),
+        patch.object(ReplicaSet, "on_take_over", count),
+    ):
         yield
 
 
@@ -127,12 +135,11 @@ class RelayChecks:
 
     # -- what sessions receive -------------------------------------------------------------------------
 
-    def note(self, host: Host, gid: int, output: GroupOutput) -> None:
-        self._counts["take-overs"] += output.has_taken_over
-        if output.effects and gid != METADATA_GROUP:
-            epoch = (host.node, host.handles[gid].stream.epoch)
-            self._unchecked.append((gid, epoch, comparable(output.effects)))
-            self._counts["relayed effects"] += len(output.effects) * (gid in host.replicas.gateways)
+    def note(self, handle: Handle, output: GroupOutput) -> None:
+        if output.effects and handle.id != METADATA_GROUP:
+            epoch = (handle.stream.node, handle.stream.epoch)
+            self._unchecked.append((handle.id, epoch, comparable(output.effects)))
+            self._counts["relayed effects"] += len(output.effects) * (not isinstance(handle, Group))
 
     def _check_turn(self, sim: SimNode, turn: Turn) -> None:
         for gid, epoch, effects in self._unchecked:

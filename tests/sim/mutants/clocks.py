@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cluster.cluster_time import Clock, LogTime
-from cluster.host import Host
+from cluster.directory import GroupDirectory
 
 Patch = pytest.MonkeyPatch
 
@@ -47,7 +47,7 @@ def a_lead_is_measured_between_entries_only(patch: Patch) -> None:
 
 def what_is_due_goes_by_the_clock_of_the_node(patch: Patch) -> None:
     """The log says that it is time, and nobody checks it."""
-    patch.setattr(Host, "log_time", lambda host, group: host.now_ms)
+    patch.setattr(GroupDirectory, "log_time", lambda directory, group: directory.groups[0].raft.clock.now_ms)
 
 
 MUTANTS: list[tuple[Any, int]] = [

@@ -329,7 +329,7 @@ def test_message_for_an_exclusive_queue_out_of_reach_is_refused():
     cluster = started()
     owner, other = client_of(cluster, 1), client_of(cluster, 2)
     declare(cluster, owner, "own", exclusive=True)
-    cluster.cores[3].host._relay_batch = lambda batch: None
+    cluster.cores[3].host.transients.receive_batch = lambda node, batch: None
     cut(cluster, (1, 2))
     assert publish(cluster, other, "own", ms=12_000) == [False]
     assert owner.is_open

@@ -121,9 +121,9 @@ def test_follower_with_stalled_disk_gives_up_its_messages_and_piles_up_nothing()
     step(cluster, clients[leader], 7_000)
     assert any(isinstance(event, Received) for event in clients[leader].events)
     assert "warren drain" not in watched.alarms(leader)["peer_slow_disk"], "no node could take its replicas"
-    waiting = len(cluster.cores[sick].host._waiting)
+    waiting = len(cluster.cores[sick].host.open.waiting)
     watched.run(5_000)
-    assert len(cluster.cores[sick].host._waiting) == waiting
+    assert len(cluster.cores[sick].host.open.waiting) == waiting
 
 
 def test_node_with_stalled_disk_is_drained_as_its_alarm_says() -> None:

@@ -1,0 +1,218 @@
+"""Gives the replicated groups of a node their ticks and their shares of a turn, and puts their output into the turn.
+
+All that a node does for each group and turn is here and in `Group.collect`. Only a touched group takes part in a turn.
+"""
+
+from collections.abc import Container
+
+from cluster.cluster_time import Clock
+from cluster.health_monitor import HealthMonitor
+from cluster.membership.stall_detector import PAUSE_MS_MAX
+from cluster.open_turn import OpenTurn, Waiting
+from cluster.raft.rpc import HeartbeatReply, RaftMessage
+from cluster.repair.consistency_check import ConsistencyCheck
+from cluster.repair.snapshot_senders import SnapshotSenders
+from cluster.replica_set import ReplicaSet
+from cluster.replication.envelope import Expect, Health
+from cluster.replication.group import Group, Handle
+from cluster.replication.relay import Relay
+from cluster.replication.turn import GroupOutput
+
+RESEND_MS = 1_000
+"""If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
+STATUS_REPORTS = 4
+"""A gateway knows no leader if it has had no status for so many periods of the health reports."""
+
+
+class GroupRunner:
+    """Attributes:
+    uncommitted: the groups that this node leads, and that wait for a majority.
+    touched_next: the groups that take part in the next turn, not in this one.
+    """
+
+    def __init__(
+        self,
+        replicas: ReplicaSet,
+        peers: Container[int],
+        clock: Clock,
+        open_turn: OpenTurn,
+        *,
+        health: HealthMonitor,
+        relay: Relay,
+        consistency_check: ConsistencyCheck,
+        senders: SnapshotSenders,
+    ) -> None:
+        self.uncommitted: dict[int, None] = {}
+        self.touched_next: dict[int, Group] = {}
+        self._replicas = replicas
+        self._peers = peers
+        self._clock = clock
+        self._open = open_turn
+        self._health = health
+        self._relay = relay
+        self._consistency_check = consistency_check
+        self._senders = senders
+
+    # -- inputs ----------------------------------------------------------------------------------------
+
+    def tick(self) -> None:
+        replicas = self._replicas
+        for group in replicas.groups.values():
+            if messages := group.tick():
+                self.send(group, messages)
+            if group.stream.pending and group.raft.leader:
+                self._resend_overdue(replicas.handles[group.id], group.raft.leader)
+        for gateway in replicas.gateways.values():
+            gateway.tick(self._clock.now_ms, STATUS_REPORTS * self._health.detector.report_ms)
+            if gateway.stream.pending and gateway.leader:
+                self._resend_overdue(gateway, gateway.leader)
+
+    def _resend_overdue(self, handle: Handle, leader: int) -> None:
+        stream, now_ms = handle.stream, self._clock.now_ms
+        if now_ms - stream.resent_at_ms < RESEND_MS:
+            return
+        oldest = stream.pending[0].seq
+        # Its Expect may be lost; a leader that is not ready ignores the batches.
+        stream.leader = leader
+        if stream.resend_mark == oldest:
+            self._resend(handle)
+        stream.resend_mark = oldest
+        stream.resent_at_ms = now_ms
+
+    def _resend(self, handle: Handle) -> None:
+        output = GroupOutput()
+        handle.resend(handle.stream.pending[0].seq, self._clock.now_ms, output)
+        self._dispatch_any(handle, output)
+
+    def receive_expect(self, handle: Handle, leader: int, expect: Expect) -> None:
+        output = GroupOutput()
+        handle.receive_expect(leader, expect, self._clock.now_ms, output)
+        self._dispatch_any(handle, output)
+
+    def peer_up(self, node: int) -> None:
+        for group in self._replicas.groups.values():
+            if group.leads:
+                self._open.envelope(node).expects.append(group.intake.expect_of(node))
+        # The leader's link to this node may have been up first, and its request has found no way back.
+        for handle in self._replicas.handles.values():
+            if handle.stream.pending and handle.stream.leader == node:
+                self._resend(handle)
+
+    def peer_down(self, node: int) -> None:
+        for group in self._replicas.groups.values():
+            group.raft.peer_lost(node)
+            group.touch()
+
+    def broadcast_if_stalled(self) -> None:
+        for gid in list(self.uncommitted):
+            group = self._replicas.groups[gid]
+            if not group.raft.broadcast_if_stalled():
+                del self.uncommitted[gid]
+            elif group.raft.has_ready():
+                group.touch()
+
+    def drop_group(self, gid: int) -> None:
+        self.touched_next.pop(gid, None)
+        self.uncommitted.pop(gid, None)
+
+    # -- a turn ----------------------------------------------------------------------------------------
+
+    def collect(self) -> None:
+        """Twice: what the first pass applies makes room for the next batch.
+
+        The new commit index then travels with this batch, and not in an envelope of its own.
+        """
+        touched, number, now_ms = self._replicas.touched, self._open.turn.number, self._clock.now_ms
+        for _ in range(2):
+            if not touched:
+                break
+            groups = list(touched.values())
+            self._open.active.update(touched)
+            touched.clear()
+            for group in groups:
+                output = GroupOutput()
+                group.collect(number, now_ms, output)
+                self.dispatch(group, output)
+                if group.raft.awaits_commit:
+                    self.uncommitted[group.id] = None
+                else:
+                    self.uncommitted.pop(group.id, None)
+
+    def finish_durable(self) -> None:
+        """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
+        waiting = self._open.waiting
+        while waiting and waiting[0].turn <= self._open.durable:
+            self._finish(waiting.popleft())
+
+    def _finish(self, waiting: Waiting) -> None:
+        group = waiting.group
+        if waiting.install:
+            output = GroupOutput()
+            group.installed(output)
+            self.dispatch(group, output)
+        if waiting.ready_number:
+            group.raft.on_persisted(waiting.ready_number)
+        if waiting.checkpoint:
+            group.compactor.on_persisted()
+        if messages := waiting.messages + group.raft.take_messages():
+            self.send(group, messages)
+        if group.raft.has_ready():
+            group.touch()
+
+    # -- output ----------------------------------------------------------------------------------------
+
+    def dispatch(self, group: Group, output: GroupOutput) -> None:
+        """Put a group's output where it belongs in the turn."""
+        if output.ready_number or output.write is not None:
+            self._open.write(group, output)
+        if output.messages:
+            self.send(group, output.messages)
+        if output.has_taken_over:
+            self._replicas.on_take_over(group)
+        for node, expect in output.expects:
+            if node == group.node:
+                self.receive_expect(group, node, expect)
+            else:
+                self._open.envelope(node).expects.append(expect)
+        if output.batches or output.effects or output.passed or output.reset:
+            self.dispatch_stream(group.id, output)
+        if (group.outboxes.fresh or group.has_new_status) and group.leads:
+            self._relay.publish(group)
+        for report in output.checksums:
+            self._consistency_check.applied(group, report)
+        if output.goes_on:
+            self.touched_next[group.id] = group
+        for peer in output.snapshots_wanted:
+            self._senders.offer(group, peer)
+
+    def _dispatch_any(self, handle: Handle, output: GroupOutput) -> None:
+        if isinstance(handle, Group):
+            self.dispatch(handle, output)
+        else:
+            self.dispatch_stream(handle.id, output)
+
+    def dispatch_stream(self, gid: int, output: GroupOutput) -> None:
+        """The part of an output that concerns this node's own commands and sessions."""
+        turn = self._open.turn
+        for node, batch in output.batches:
+            if node in self._peers:
+                self._open.envelope(node).batches.append(batch)
+        if output.effects:
+            turn.effects.append((gid, output.effects))
+        if output.passed:
+            turn.passed += self._health.leases.renew(gid, output.passed)
+        if output.reset:
+            turn.resets.append(gid)
+            self._health.leases.revoke(gid)
+
+    def send(self, group: Group, messages: list[RaftMessage]) -> None:
+        for message in messages:
+            if type(message) is not HeartbeatReply:
+                self._open.envelope(message.target).messages.append((group.id, message))
+            elif not (self._health.stalls.waiting_ms > PAUSE_MS_MAX and self._backs_off(group)):
+                self._open.reply(group.id, message)
+
+    def _backs_off(self, group: Group) -> bool:
+        """After each answer to a heartbeat, a leader sends again what still waits for this disk."""
+        detector = self._health.detector
+        return Health.STALLED in detector.health and detector.can_spare(group.configuration.voters)

@@ -1,0 +1,112 @@
+"""The health of one node. It feeds the detectors of cluster/membership/ in their order, and sends their reports."""
+
+from collections.abc import Callable, Mapping
+
+from cluster.cluster_time import Clock
+from cluster.interfaces import GroupWrite, LogStore
+from cluster.membership.availability import Availability
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.leases import Leases
+from cluster.membership.peer import Peer
+from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
+from cluster.open_turn import OpenTurn
+from cluster.replica_set import ReplicaSet
+from cluster.replication.envelope import Health
+from cluster.replication.messenger import Messenger
+from cluster.replication.relay import Relay
+from cluster.transients import Transients
+from cluster.types import METADATA_GROUP
+
+
+class HealthMonitor:
+    """Attributes:
+    shortage: what this node is low on.
+    has_stalled: it stood still for so long that it may count as dead. This lasts until `forget_stall`.
+    pause_ms_max: if turns and ticks are further apart, call `resume`.
+    """
+
+    def __init__(
+        self,
+        detector: FailureDetector,
+        peers: Mapping[int, Peer],
+        clock: Clock,
+        store: LogStore,
+        *,
+        replicas: ReplicaSet,
+        transients: Transients,
+        relay: Relay,
+        messenger: Messenger,
+        open_turn: OpenTurn,
+        processor_ms: Callable[[], tuple[int, int]],
+    ) -> None:
+        self.detector = detector
+        self.stalls = StallDetector(detector.grace_ms, usual_ms=self.usual_ms, processor_ms=processor_ms)
+        self.leases = Leases(replicas.handles, detector)
+        self.availability = Availability(replicas.handles, detector, self.leases, clock.now_ms)
+        self.shortage = Health(0)
+        self.has_stalled = self._is_drained = False
+        self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
+        self._peers = peers
+        self._clock = clock
+        self._store = store
+        self._replicas = replicas
+        self._transients = transients
+        self._relay = relay
+        self._messenger = messenger
+        self._open = open_turn
+
+    def set_shortage(self, shortage: Health) -> None:
+        self.shortage = shortage
+
+    def set_drained(self, *, is_drained: bool) -> None:
+        """Whether this node is leaving, and its clients have gone."""
+        self._is_drained = is_drained
+
+    def forget_stall(self) -> None:
+        self.has_stalled = False
+
+    def usual_ms(self) -> int | None:
+        """`FailureDetector.usual_ms` of the metadata's voters."""
+        voters = self._replicas.groups[METADATA_GROUP].configuration.voters
+        return self.detector.usual_ms(voters, self._clock.now_ms)
+
+    def resume(self, pause_ms: int) -> None:
+        """This node stood still. That is no silence of the others, but they may have taken it for dead."""
+        now_ms = self._clock.now_ms
+        if self._peers and pause_ms > self.detector.grace_ms - 2 * self.detector.report_ms:
+            self.has_stalled = True
+        self.availability.resume(now_ms)
+        self.update()
+        for peer in self._peers.values():
+            peer.heard_ms = peer.alive_ms = now_ms
+        for link in self._transients.links.values():
+            link.progress_ms = now_ms
+
+    def check_progress(self) -> None:
+        """Time this node's writes and pauses. Call this in each tick."""
+        stalls, detector, now_ms = self.stalls, self.detector, self._clock.now_ms
+        backlog_ms = detector.backlog_ms(now_ms)
+        stalls.tick(now_ms, written=self._open.written, durable=self._open.durable, backlog_ms=backlog_ms)
+        detector.write_ms, detector.pause_ms = stalls.disk.peak_ms, stalls.loop.peak_ms
+        if stalls.wants_probe(is_compared=detector.longest_write_ms >= LATE_MS and not self._store.is_full):
+            self._open.turn.writes.append(GroupWrite(METADATA_GROUP))
+
+    def update(self) -> None:
+        """Update the contacts, the leases and the readiness, and send the health reports that are due."""
+        detector, now_ms = self.detector, self._clock.now_ms
+        detector.update(now_ms)
+        detector.health = self.stalls.health  # the leases depend on this part, and the rest on them
+        self.leases.update()
+        detector.health |= self._health()
+        self.availability.update(now_ms)
+        for node, report in detector.due_reports(now_ms, self._open.turn.envelopes):
+            self._messenger.send(node, report)
+            self._relay.report_to(node)
+        self._transients.reroute(detector)
+
+    def _health(self) -> Health:
+        health = self.shortage | Health.DRAINED if self._is_drained else self.shortage
+        is_stuck = self.leases.lapsed and self._store.is_full
+        if is_stuck or self._replicas.is_recovering:
+            health |= Health.RECOVERING
+        return health if self.leases.lapsed else health | Health.LEASED

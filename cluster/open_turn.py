@@ -1,0 +1,104 @@
+"""The turn that a node is filling: all parts of the host put their output here (replication/turn.py).
+
+A turn joins the writes of all groups to one transaction, and all messages for a peer to one envelope. Some messages may
+leave only when a write is durable. They wait here under the number of the turn that has this write.
+"""
+
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from cluster.interfaces import GroupWrite
+from cluster.membership.peer import Peer
+from cluster.raft.rpc import HeartbeatReply, RaftMessage
+from cluster.replication.envelope import Envelope
+from cluster.replication.group import Group
+from cluster.replication.turn import GroupOutput, Turn
+
+
+@dataclass(slots=True)
+class Waiting:
+    """What a group does when a turn is durable."""
+
+    turn: int
+    group: Group
+    ready_number: int
+    messages: list[RaftMessage]
+    checkpoint: bool
+    install: bool
+
+
+class OpenTurn:
+    """Attributes:
+    turn: is replaced by `close`, so nobody may keep it.
+    active: the groups that had something to do in it. This one is changed in place.
+    written, durable: the last turn that had a write, and the last that is durable.
+    """
+
+    def __init__(self, node: int, boot: int, peers: Mapping[int, Peer]) -> None:
+        self.turn = Turn(1)
+        self.active: dict[int, object] = {}
+        self.written = self.durable = 0
+        self.waiting: deque[Waiting] = deque()
+        self._node = node
+        self._boot = boot
+        self._peers = peers
+        self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}  # by peer
+        self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
+
+    def envelope(self, node: int) -> Envelope:
+        """This turn's envelope to a peer. That to a node outside the roster is never sent."""
+        envelope = self.turn.envelopes.get(node)
+        if envelope is None:
+            if node not in self._peers:
+                return Envelope(self._node, self._boot, 0)
+            envelope = self.turn.envelopes[node] = Envelope(self._node, self._boot, self._peers[node].boot)
+            envelope.messages = self._deferred_replies.pop(node, [])
+        return envelope
+
+    def reply(self, group: int, reply: HeartbeatReply) -> None:
+        """Answer a heartbeat. Unless a read waits for it, that is deferred until the next envelope or heartbeat."""
+        key = (group, reply.target)
+        previous, self._answered[key] = self._answered.get(key), reply.token
+        if previous == reply.token:
+            self._deferred_replies.setdefault(reply.target, []).append((group, reply))
+        else:
+            self.envelope(reply.target).messages.append((group, reply))
+
+    def send_replies(self) -> None:
+        for node in list(self._deferred_replies):
+            self.envelope(node)
+
+    def drop_replies(self, node: int) -> None:
+        self._deferred_replies.pop(node, None)
+
+    def write(self, group: Group, output: GroupOutput) -> None:
+        """Take a group's write, and what must wait until this and all earlier ones are durable."""
+        turn, write = self.turn, output.write
+        if write is not None:
+            turn.writes.append(write)
+        self.waiting.append(
+            Waiting(
+                turn=turn.number if turn.writes else self.written,
+                group=group,
+                ready_number=output.ready_number,
+                messages=output.messages_after_persist,
+                checkpoint=write is not None and write.checkpoint is not None,
+                install=write is not None and write.install is not None,
+            )
+        )
+
+    def delete(self, group: Group, write: GroupWrite) -> None:
+        """Take the write that empties a replica. Nothing that waits may touch the replica again."""
+        self.turn.writes.append(write)
+        self.waiting = deque([waiting for waiting in self.waiting if waiting.group is not group])
+        self.active.pop(group.id, None)
+
+    def persisted(self, number: int) -> None:
+        self.durable = max(self.durable, number)
+
+    def close(self) -> None:
+        if self.turn.writes:
+            self.written = self.turn.number
+        self.turn = Turn(self.turn.number + 1)
+        self.active.clear()

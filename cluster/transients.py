@@ -1,0 +1,92 @@
+"""The transient groups as one node uses them: its own, and a link to that of each peer (transient_group.py)."""
+
+from collections.abc import Mapping
+
+from cluster.cluster_time import Clock, LogTime
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.peer import Peer
+from cluster.open_turn import OpenTurn
+from cluster.replication.envelope import Batch, Expect
+from cluster.replication.origin import OriginStream
+from cluster.replication.state_machine import StateMachine
+from cluster.replication.transient_group import TransientGroup, TransientLink
+from cluster.types import owner_of
+
+
+class Transients:
+    """`collect` has work only while `own.dirty`, or while there are `dirty_links`."""
+
+    def __init__(
+        self,
+        node: int,
+        epoch: int,
+        machine: StateMachine,
+        clock: Clock,
+        *,
+        peers: Mapping[int, Peer],
+        open_turn: OpenTurn,
+    ) -> None:
+        self.own = TransientGroup(machine, node, epoch, LogTime(clock, clock.now_ms))
+        self.links: dict[int, TransientLink] = {}
+        self.dirty_links: dict[int, TransientLink] = {}
+        self._clock = clock
+        self._peers = peers
+        self._open = open_turn
+
+    def link(self, gid: int) -> TransientLink:
+        if gid not in self.links:
+            self.links[gid] = TransientLink(
+                OriginStream(self.own.node, gid, self.own.epoch), self.dirty_links
+            )
+        return self.links[gid]
+
+    def receive_batch(self, node: int, batch: Batch) -> None:
+        """One for a third node is passed on, but not to an older release, which would take it for a fault."""
+        own = self.own
+        if batch.group == own.id:
+            if effects := own.receive_batch(node, batch, own.time.stamp()):
+                self._open.turn.effects.append((own.id, effects))
+        elif (owner := owner_of(batch.group)) in self._peers and self._peers[owner].report is not None:
+            self._open.envelope(owner).batches.append(batch)
+
+    def receive_expect(self, expect: Expect) -> None:
+        if expect.origin not in (0, self.own.node):
+            self._open.envelope(expect.origin).expects.append(expect)
+        elif (link := self.links.get(expect.group)) and (
+            replies := link.receive_expect(expect, self._clock.now_ms)
+        ):
+            self._open.turn.effects.append((link.id, replies))
+
+    def follow_owner(self, link: TransientLink, boot: int) -> None:
+        if link.follow(boot):
+            self._open.turn.lost.append(link.id)
+
+    def reroute(self, detector: FailureDetector) -> None:
+        for link in self.links.values():
+            via = link.owner if link.owner in detector.contacts else detector.relay_to(link.owner)
+            if via != link.via:
+                link.via = via
+                self._send(link, link.resend(self._clock.now_ms))
+
+    def tick(self, now_ms: int) -> None:
+        self.own.hurry()
+        for link in self.links.values():
+            if link.overdue(now_ms):
+                self._send(link, link.resend(now_ms))
+
+    def collect(self) -> None:
+        own, turn = self.own, self._open.turn
+        if own.dirty:
+            self._open.active[own.id] = own
+            effects, expects = own.collect(own.time.stamp())
+            if effects:
+                turn.effects.append((own.id, effects))
+            for node, expect in expects:
+                self._open.envelope(node).expects.append(expect)
+        for link in self.dirty_links.values():
+            self._send(link, link.collect(turn.number, self._clock.now_ms))
+        self.dirty_links.clear()
+
+    def _send(self, link: TransientLink, batches: list[Batch]) -> None:
+        if batches:
+            self._open.envelope(link.via).batches += batches
