@@ -1,0 +1,104 @@
+"""The toy's session: it translates requests into the scripts of node/session/. `TOY` is its row of `PROTOCOLS`."""
+
+from collections.abc import Iterable
+from functools import partial
+
+from node.broker.effects import Slice
+from node.broker.metadata.records import BindingRecord
+from node.errors import AccessRefused, AmqpError
+from node.message.records import read_record
+from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
+from node.session import declare, login
+from node.session.channels.channel import ClientChannel
+from node.session.channels.consume import consume
+from node.session.channels.holder import ConsumerOptions
+from node.session.channels.session import SessionWithChannels
+from node.session.client import Handshake, Kind, Row
+from node.session.context import SessionContext
+from node.session.flow_control import charges
+from node.session.pending_requests import Runner, Script
+from node.session.stats import connection_row
+from tests.toy.core import EXCHANGE, Login, ToyCore
+
+
+class ToyChannel(ClientChannel):
+    wire: ToyCore
+
+    def subscribe(self, topic: str) -> None:
+        self.run(self._subscribe(topic))
+
+    def _subscribe(self, topic: str) -> Script:
+        queue, _ = yield from declare.declare_queue(
+            self, "", {}, durable=True, exclusive=False, auto_delete=True
+        )
+        yield from declare.bind(self, BindingRecord(self.session.vhost, EXCHANGE, queue, False, topic, {}))
+        yield from consume(self, queue, queue, ConsumerOptions({}))
+        self.wire.send(b"ok")
+        self.session.touch()
+
+    def _subject(self) -> str:
+        return f"topic '{self.method}'"
+
+    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
+        for delivery_id in range(piece.first_id, piece.first_id + piece.count):
+            record, offset = read_record(data, offset)
+            self.wire.unacked.append((holder, delivery_id))
+            self.count_output(
+                self.wire.send(b"msg", record.routing_key.encode(errors="replace"), record.body)
+            )
+
+    @property
+    def has_unacked(self) -> bool:
+        return bool(self.wire.unacked)
+
+
+class ToySession(SessionWithChannels[ToyChannel]):
+    core: ToyCore
+    handshake = Handshake("toy", "PLAIN", {}, timeout_s=0)
+
+    def __init__(
+        self,
+        line_bytes_max: int,
+        context: SessionContext,
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        certified_user: str | None,
+    ) -> None:
+        core = ToyCore(line_bytes_max, context.node.now_ms())
+        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+
+    def _control(self, event: Login) -> None:
+        self.requests.run(self._log_in, event, session=self)
+
+    def _log_in(self, runner: Runner, event: Login) -> Script:
+        credentials = login.Credentials("PLAIN", event.user, event.password)
+        try:
+            yield from login.authenticate(runner, self, credentials, charges.LOGIN)
+            yield from self.enter(runner, event.vhost)
+            if error := self.admit_channel():
+                raise error
+        except login.LoginFailed:
+            self.fail(AccessRefused("the login is refused"))
+        except AmqpError as error:
+            self.fail(error)
+        else:
+            self.add_channel(ToyChannel(self, self.core, ToyChannel.subscribe, self.channel_closed))
+            self.core.logged_in()
+            self.receive(b"")
+
+    def notify_blocked(self, _reason: str | None) -> bool:
+        return False
+
+    def rows(self, kind: Kind) -> Iterable[Row]:
+        if kind == "connections":
+            return [connection_row(self, "toy", 0, is_closing=self.ended)]
+        return self.consumer_rows() if kind == "consumers" else []
+
+
+TOY = ClientProtocol(
+    "toy",
+    (ClientPort("toy", "toy"),),
+    lambda config, _core, _port: partial(ToySession, config.message_size_bytes_max),
+)
