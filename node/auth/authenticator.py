@@ -20,12 +20,13 @@ from node.auth.login_throttle import WAIT_S_MAX, LoginThrottle
 from node.auth.oauth.tokens import TokenVerifier
 from node.auth.password_checks import PasswordChecks
 from node.broker.metadata.machine import MetadataMachine
-from node.protocols.amqp091.connection.handshake import UNCHECKED, describe_login_failure
 from node.session.interfaces import BAD_CREDENTIALS, CheckLogin
 from node.session.token_scopes import Identity, TryLater, is_token
 
 logger = logging.getLogger(__name__)
 
+UNCHECKED: Final = ("EXTERNAL", "ANONYMOUS")
+"""The mechanisms of SASL without a password. The user only has to exist."""
 BUSY: Final = TryLater("its login was not checked, because too many others wait or have failed")
 ANSWERS_PER_TURN_MAX: Final = 100
 """Thousands may wait for one hash. Their sessions start over many turns of the loop, between other work."""
@@ -85,11 +86,16 @@ class Authenticator:
         elif user and self._metadata().accounts.user(user) is not None:
             reply(Identity(user))
         else:
-            reply(describe_login_failure(mechanism, user))
+            reply(
+                "there is no such user"
+                if user
+                else "it wants to log in with a certificate and has shown none"
+            )
 
     def _check(
         self, user: str, password: str, address: str, is_wanted: Callable[[], bool], reply: _Reply
     ) -> None:
+        """Every password and token comes here: of each protocol, and of the HTTP API."""
         if self._tokens is not None and is_token(password):
             address, work = network_of(address), partial(self._tokens.check, password, user)
             checked = self._token_queue.submit(address, work, is_wanted, weight_of(user, password))

@@ -18,7 +18,6 @@ from node.management.definitions.plan import ImportPlan, make_plan
 from node.management.definitions.policies import GlobalParameterSection, ParameterSection, PolicySection
 from node.management.definitions.section import Entity, Section
 from node.management.definitions.topology import BindingSection, ExchangeSection, QueueSection
-from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.system.cooperative import map_cooperatively
 
 PRODUCT = "Warren"
@@ -48,7 +47,7 @@ class Definitions:
 
         A list is an iterator, because it can be long. It yields None for each entity that is filtered out.
         """
-        version = AmqpOptions().version
+        version = node.RABBITMQ_VERSION
         exported: dict[str, Any] = {"rabbit_version": version, "rabbitmq_version": version}
         if vhost is None:
             exported |= {"product_name": PRODUCT, "product_version": node.__version__}

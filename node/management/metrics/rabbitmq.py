@@ -16,7 +16,6 @@ from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.metrics.exposition import histogram
 from node.management.stats.message_stats import NONE, add
-from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.session.client import Row
 from node.session.counters import Counted
 
@@ -69,7 +68,7 @@ _RAFT: Final = (
 
 def identity(managed: ManagedNode, endpoint: str) -> Iterator[Family]:
     """The identity and build metrics. Dashboards select by the label `endpoint`."""
-    status, version = managed.status.status(), AmqpOptions().version
+    status, version = managed.status.status(), node.RABBITMQ_VERSION
     yield _gauge(
         "identity_info",
         "The node and its cluster.",

@@ -10,9 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from cluster.replication.envelope import Health
-from node import __version__
+from node import RABBITMQ_VERSION, __version__
 from node.core import NodeCore
-from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.session.client import Row
 
 _PROC: Final = Path("/proc/self")
@@ -70,7 +69,7 @@ class ProcessStats:
             "applications": [
                 {"name": "warren", "description": "Warren", "version": __version__},
                 # Tools read the RabbitMQ version here.
-                {"name": "rabbit", "description": "RabbitMQ", "version": AmqpOptions().version},
+                {"name": "rabbit", "description": "RabbitMQ", "version": RABBITMQ_VERSION},
             ],
             "auth_mechanisms": [],
             "cluster_links": [],

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, TypeAlias
 
+from node import RABBITMQ_VERSION
 from node.errors import AmqpError, AmqpSyntaxError, CommandInvalid, NotAllowed
 from node.limits import (
     CHANNEL_MAX_DEFAULT,
@@ -52,8 +53,6 @@ EXTERNAL: Final = "EXTERNAL"
 """The client's certificate names the user (RFC 4422, appendix A)."""
 ANONYMOUS: Final = "ANONYMOUS"
 """The operator names the user (RFC 4505)."""
-UNCHECKED: Final = (EXTERNAL, ANONYMOUS)
-"""Mechanisms without a password. The user only has to exist."""
 
 _TUNE_IDS: Final = (10, 30)
 
@@ -76,7 +75,7 @@ class AmqpOptions:
     """
 
     product: str = "RabbitMQ"
-    version: str = "3.13.7"
+    version: str = RABBITMQ_VERSION
     cluster_name: str = "warren"
     platform: str = "Python"
     copyright: str = ""
@@ -155,13 +154,6 @@ def credentials(
         msg = f"invalid authentication mechanism '{mechanism}'"
         raise CommandInvalid(msg)
     return read(response)
-
-
-def describe_login_failure(mechanism: str, user: str) -> str:
-    """Why a login without a password was refused, for the log; "" if the mechanism has passwords."""
-    if mechanism not in UNCHECKED:
-        return ""
-    return "there is no such user" if user else "it wants to log in with a certificate and has shown none"
 
 
 def tune(options: AmqpOptions) -> ConnectionTune:

@@ -14,7 +14,6 @@ from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import churn_rates, message_stats
 from node.management.stats.queue_reader import add_lengths, count_shards
 from node.management.stats.time_series import RETENTION
-from node.protocols.amqp091.connection.handshake import AmqpOptions
 
 AGES_S = [age_s for age_s, _ in RETENTION]
 
@@ -26,7 +25,7 @@ class Overview(Resource, path="overview"):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get versions, object totals and message rates, for the virtual hosts that the caller can access."""
         status = request.node.status.status()
-        version = AmqpOptions().version
+        version = node.RABBITMQ_VERSION
         traffic = await request.node.stats.traffic([])
         vhosts, counters = request.open_vhosts(), SampleRange(request, "msg_rates")
         stats = await counters.fill(
