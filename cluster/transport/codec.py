@@ -30,8 +30,8 @@ from cluster.replication.envelope import (
     SnapshotPart,
     SnapshotPartReply,
 )
-from cluster.transport import notes
 from cluster.transport.frames import join, split
+from cluster.transport.released import notes
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 

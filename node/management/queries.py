@@ -10,8 +10,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, Final, NamedTuple, TypeVar
 
 from cluster.roster import node_name_of
+from cluster.transport.released.queries import from_released, to_released
 from cluster.types import Query
-from node.management.released_queries import from_released, to_released
 from node.system.cooperative import yield_if_due
 
 TIMEOUT_S: Final = 2.0

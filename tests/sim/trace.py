@@ -20,7 +20,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.roster import Roster
-from cluster.transport import notes
+from cluster.transport.released import notes
 
 LINES_KEPT = 40
 

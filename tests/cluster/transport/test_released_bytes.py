@@ -31,8 +31,8 @@ from cluster.replication.envelope import (
     StoredBytes,
     UsageReport,
 )
-from cluster.transport import notes
 from cluster.transport.codec import from_bytes, to_bytes
+from cluster.transport.released import notes
 from cluster.types import Configuration, Entry, SnapshotMeta
 from node.relay import payload
 
