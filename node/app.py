@@ -261,6 +261,7 @@ class Node:
             core,
             self._logins.identify,
             self._cluster_stats,
+            siblings=self._siblings,
             local_alarms=[
                 LocalAlarm("disk", lambda: self._alarms.disk),
                 LocalAlarm("memory", lambda: self._alarms.memory),
@@ -272,7 +273,6 @@ class Node:
             flushes_ms=self._writer.flushes_ms,
             warnings=self._guest.active,
         )
-        self._status.pid = self._siblings.pid
         self._administration = Administration(core, self._driver.wake)
         managed = ManagedNode(
             core,
@@ -345,9 +345,6 @@ class Node:
             self._ports,
             self._fail,
         )
-        if self._siblings.is_first:
-            self._status.unready_siblings = participant.unready_reason
-            self._status.clients_of_siblings = self._siblings.clients
         self._tasks.append(_spawn(participant.run()))
 
     async def _serve_clients(self) -> None:

@@ -1,22 +1,22 @@
 """The `StatusSource` of a running node. Every value is read on demand, from this node's replicas and gateways."""
 
 import asyncio
-import os
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import asdict, replace
 from itertools import chain
-from typing import Any
+from typing import Any, Protocol
 
 import node
 from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group, Handle
 from cluster.replication.histogram import Histogram
 from cluster.roster import State, node_name_of
-from cluster.types import Query, owner_of
+from cluster.types import METADATA_GROUP, Query, owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
+from node.broker.version import Behaviour
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.alarms import Alarms, LocalAlarm
@@ -49,6 +49,16 @@ class LogSizes(Query, about="sizes"):
     shards: list[int]
 
 
+class OtherProcesses(Protocol):
+    """Of this node; see node/runtime/processes/siblings.py."""
+
+    pid: int
+
+    def clients(self) -> tuple[int, int]: ...
+
+    def unready_reason(self) -> str | None: ...
+
+
 class CoreStatus:
     """Implements `node.management.interfaces.StatusSource`."""
 
@@ -59,6 +69,7 @@ class CoreStatus:
         login: Callable[[str, str, str], Awaitable[Identity | str]],
         stats: ClusterStats,
         *,
+        siblings: OtherProcesses,
         local_alarms: Sequence[LocalAlarm],
         log_bytes: Callable[[int], int],
         refusals: Callable[[], Mapping[int, str]],
@@ -75,6 +86,7 @@ class CoreStatus:
         self._core = core
         self._login = login
         self._stats = stats
+        self._siblings = siblings
         self._log_bytes = log_bytes
         self._refusals = refusals
         self._warnings = warnings
@@ -86,9 +98,6 @@ class CoreStatus:
         self._alarms = Alarms(core, self._names, self._health, local_alarms)
         self._membership_alarms = MembershipAlarms(core.host, self._members, self._health)
         self.serving = False
-        self.pid = os.getpid()
-        self.unready_siblings: Callable[[], str | None] = lambda: None
-        self.clients_of_siblings: Callable[[], tuple[int, int]] = lambda: (0, 0)  # connections and channels
         stats.queries.serve(
             LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in core.shards]
         )
@@ -108,10 +117,10 @@ class CoreStatus:
         return replace(status, shards=shards)
 
     def status(self) -> NodeStatus:
-        core, (connections, channels) = self._core, self.clients_of_siblings()
+        core, (connections, channels) = self._core, self._siblings.clients()
         return NodeStatus(
             node=node_name_of(self._config.name),
-            pid=self.pid,
+            pid=self._siblings.pid,
             cluster=self._config.cluster_name,
             version=node.__version__,
             is_ready=self.unready_reason() is None,
@@ -204,7 +213,12 @@ class CoreStatus:
         return QueueStatus(record.vhost, record.name, record.group, owner, *counts)
 
     def unready_reason(self) -> str | None:
-        return self.own_unready_reason() or self.unready_siblings()
+        """It does not wait for processes that can join only after an upgrade, because the upgrade would wait for it."""
+        host, needed = self._core.host, Behaviour.RELEASE_0_4
+        is_upgrading = host.groups[METADATA_GROUP].machine.version < needed and any(
+            not peer.up or peer.version < needed for peer in host.peers.values()
+        )
+        return self.own_unready_reason() or (None if is_upgrading else self._siblings.unready_reason())
 
     def own_unready_reason(self) -> str | None:
         """Of this process alone."""

@@ -15,6 +15,7 @@ from node.config.settings import load
 from node.management.alarms import CLOCK_MS_MAX, LEADERLESS_MS_MAX, Alarms
 from node.management.status import CoreStatus
 from node.protocols.amqp091.wire.methods import BasicConsume
+from node.runtime.processes.siblings import Siblings
 from node.session.interfaces import BAD_CREDENTIALS, NOT_LOOPBACK
 from node.session.token_scopes import Identity
 from tests.amqp_client import Received
@@ -40,6 +41,7 @@ def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str], stats
         cluster.cores[node],
         identify,
         stats or Mock(),
+        siblings=Siblings(None),
         local_alarms=[],
         log_bytes=lambda _group: 0,
         refusals=lambda: refusals,

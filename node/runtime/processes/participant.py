@@ -75,22 +75,11 @@ class Participant:
     def _is_idle(self) -> bool:
         return all(group.stream.applied == group.stream.submitted for group in self.host.handles.values())
 
-    def unready_reason(self) -> str | None:
-        """Why the node is not ready although this process is.
-
-        It does not wait for processes that can join only after an upgrade, because the upgrade would wait for it.
-        """
-        is_upgrading = any(not peer.up or peer.version < VERSION for peer in self.host.peers.values())
-        return None if is_upgrading and not self._has_version else self.siblings.unready_reason()
-
-    @property
-    def _has_version(self) -> bool:
-        return self.host.groups[METADATA_GROUP].machine.version >= VERSION
-
     @property
     def _may_admit(self) -> bool:
         member = self.host.membership.member
-        return self._has_version and member is not None and member.state is State.ACTIVE
+        has_version = self.host.groups[METADATA_GROUP].machine.version >= VERSION
+        return has_version and member is not None and member.state is State.ACTIVE
 
     def _should_listen(self, *, is_ready: bool) -> bool:
         """While no process is ready, the first one treats clients as a node of one process does."""

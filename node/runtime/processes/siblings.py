@@ -85,13 +85,13 @@ class Siblings:
         return any(each.unready_reason is None for each in self._reports.values())
 
     def clients(self) -> tuple[int, int]:
-        """The connections and the channels of the others."""
-        reports = self._reports.values()
+        """The connections and the channels of the others. Only the first process speaks for the node."""
+        reports = list(self._reports.values()) if self.is_first else []
         return sum([each.connections for each in reports]), sum([each.channels for each in reports])
 
     def unready_reason(self) -> str | None:
         """Why one of the other processes that the node should have is not ready, phrased to follow "this node"."""
-        if self._orders is None:
+        if self._orders is None or not self.is_first:
             return None
         config = self._orders.config
         for number in range(1, config.processes + 1):

@@ -29,6 +29,7 @@ from node.management.stats.process import ProcessStats
 from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.protocols.amqp091.session.session import AmqpSession
+from node.runtime.processes.siblings import Siblings
 from node.session.interfaces import CheckLogin, Output, Write
 from node.session.token_scopes import Identity
 from node.system.log_buffer import LogBuffer
@@ -198,6 +199,7 @@ class ApiDriver:
             self.core,
             identify,
             self.node.stats,
+            siblings=Siblings(None),
             local_alarms=[],
             log_bytes=lambda _group: 0,
             refusals=dict,
