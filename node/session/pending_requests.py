@@ -47,25 +47,6 @@ class Waiter(Protocol):
         """The group will never reply. For this reason the connection is about to be closed."""
 
 
-class Callback:
-    """A waiter without a deadline that only wants the reply."""
-
-    __slots__ = ("_then", "session")
-
-    def __init__(self, then: "Callable[[object], None]", session: "ClientConnection | None" = None) -> None:
-        self._then = then
-        self.session = session
-
-    def answered(self, value: object) -> None:
-        self._then(value)
-
-    def expired(self) -> None:
-        raise AssertionError
-
-    def abandoned(self) -> None:
-        """Nothing to do."""
-
-
 class Runner:
     """Runs one script beside all others. An uncaught `NoReply` ends the script, and its later replies are dropped.
 
