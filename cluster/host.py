@@ -160,7 +160,7 @@ class Host:
         groups, store, clock, messenger = self.groups, self._store, self.clock, self.messenger
         rate = self.options.copy_bytes_per_s_max
         self.repair = EntryRepair(
-            self.node, groups, self.peers, store, clock, messenger=messenger, write=self.open.write
+            groups, self.peers, store, clock, messenger=messenger, write=self.open.write
         )
         self.senders = SnapshotSenders(
             groups, store, clock, entry=self.repair.entry, bytes_per_s_max=rate, messenger=messenger

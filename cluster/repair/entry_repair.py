@@ -69,7 +69,6 @@ class EntryRepair:
 
     def __init__(
         self,
-        node: int,
         groups: Mapping[int, Group],
         peers: Mapping[int, Peer],
         store: LogStore,
@@ -79,7 +78,6 @@ class EntryRepair:
         write: Callable[[Group, GroupOutput], None],
     ) -> None:
         """`write` is `OpenTurn.write`."""
-        self._node = node
         self._groups = groups
         self._peers = peers
         self._store = store

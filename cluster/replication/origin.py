@@ -71,7 +71,6 @@ class OriginStream:
     next_seq: int = 1
     submitted: int = 0
     applied: int = 0
-    pending_bytes: int = 0
     # The leader that requested the stream with an Expect; 0: none yet, so keep all batches here.
     leader: int = 0
     resent_at_ms: int = 0
@@ -123,11 +122,8 @@ class OriginStream:
         if not is_deferred:
             self._is_urgent = True
         self._parts.extend(parts)
-        size = 0
         for part in parts:
-            size += len(part)
-        self._bytes += size
-        self.pending_bytes += size
+            self._bytes += len(part)
         self._ends.append((len(self._parts), self._bytes))
         self.submitted += 1
 
@@ -182,9 +178,7 @@ class OriginStream:
         """This node has applied all batches up to seq."""
         while self.pending and self.pending[0].seq <= seq:
             batch = self.pending.popleft()
-            size = len(batch.data)
-            self._unapplied_bytes -= size
-            self.pending_bytes -= size - HEADER.size
+            self._unapplied_bytes -= len(batch.data)
             self.applied = batch.upto
             if not batch.is_background and (not self.pending or self.pending[0].turn != batch.turn):
                 self._turns_in_flight -= 1
@@ -211,7 +205,7 @@ class OriginStream:
         self.epoch += 1
         self.next_seq = 1
         self.submitted = self.applied = 0
-        self.pending_bytes = self._bytes = self._unapplied_bytes = 0
+        self._bytes = self._unapplied_bytes = 0
         self.pending.clear()
         self._turns_in_flight = 0
         self._parts, self._ends = [], []

@@ -201,11 +201,11 @@ def test_a_stream_into_the_memory_of_a_dead_process_ends() -> None:
     link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(200)
-    assert one.host.links[link].stream.pending_bytes
+    assert one.host.links[link].stream.submitted > one.host.links[link].stream.applied
     one.host.peer_down(2, refused=True)
     one.run(2000, peer_speaks=False)
     assert one.lost == [link]
-    assert not one.host.links[link].stream.pending_bytes
+    assert one.host.links[link].stream.submitted == 0
 
 
 def test_a_stream_into_the_memory_of_a_silent_process_waits_for_the_grace() -> None:
@@ -235,7 +235,7 @@ def test_an_answer_to_the_stream_before_means_nothing() -> None:
     one.host.submit(link, (b"another",))
     one.turn()
     one.host.receive(Envelope(2, START_MS, START_MS, expects=[Expect(link, 0, epoch, 2)]))
-    assert one.host.links[link].stream.pending_bytes
+    assert one.host.links[link].stream.submitted > one.host.links[link].stream.applied
 
 
 def test_a_slow_disk_does_not_begin_the_election_anew() -> None:

@@ -121,5 +121,5 @@ def harness(tmp_path: Path) -> Iterator[Harness]:
     harness = Harness(tmp_path / "data")
     harness.store.form(1, FIRST)
     yield harness
-    if harness.environment.is_open:
+    if harness.environment._opened is not None:
         harness.close()

@@ -10,7 +10,6 @@ from enum import IntEnum
 from heapq import nsmallest
 from typing import NamedTuple
 
-from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, read_ahead_count
 from node.broker.queues.state.delayed import Item, Remainder
 from node.broker.queues.state.lane import Lane
@@ -73,25 +72,6 @@ class BrowsedRun(NamedTuple):
     since_ms: int = 0
 
 
-class ConsumerInfo(NamedTuple):
-    """An attached consumer as the management API shows it.
-
-    Args:
-        prefetch: 0: no limit.
-        is_active: False: it waits until another one leaves (single active consumer).
-    """
-
-    origin: int
-    session: int
-    consumer: int
-    prefetch: int
-    no_ack: bool
-    exclusive: bool
-    priority: int
-    unacked: int
-    is_active: bool
-
-
 def cursor_after(browsed: BrowsedRun, skipped: int) -> Position:
     """The position of the message that comes `skipped` messages after the first one."""
     first, second, third, index, offset, record = browsed.position
@@ -119,27 +99,6 @@ def first_waiting(queue: Queue) -> int:
     if queue.ready_count:
         return min([index for lane in queue.in_order if (index := lane.first_index)])
     return min([_first_ahead(consumer)[1] for consumer in queue.consumers.reading_ahead.values()], default=0)
-
-
-def attached(queue: Queue) -> list[ConsumerInfo]:
-    """Return the attached consumers of a queue, by origin and id."""
-    return [
-        ConsumerInfo(
-            origin=key[0],
-            session=consumer.session[1],
-            consumer=key[1],
-            prefetch=0 if consumer.window == UNLIMITED_WINDOW else consumer.window,
-            no_ack=consumer.no_ack,
-            exclusive=consumer.exclusive,
-            priority=consumer.priority,
-            unacked=consumer.unacked - read_ahead_count([consumer])
-            if key in queue.consumers.reading_ahead
-            else consumer.unacked,
-            is_active=not queue.settings.single_active or queue.consumers.active is consumer,
-        )
-        for key, consumer in sorted(queue.consumers.by_key.items(), key=lambda item: item[0])
-        if consumer.attached
-    ]
 
 
 def _browsed(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:

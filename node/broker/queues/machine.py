@@ -17,10 +17,8 @@ from cluster.replication.state_machine import Meta, Relayed, Row
 from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues.browse import (
     BrowsedRun,
-    ConsumerInfo,
     MessageState,
     Position,
-    attached,
     browse,
     first_waiting,
 )
@@ -271,10 +269,6 @@ class QueueMachine:
             if count := sum([live.get(index, 0) for index in log_indexes]):
                 counts[uid] = count
         return counts
-
-    def consumers(self, uid: int) -> list[ConsumerInfo]:
-        queue = self._queues.get(uid)
-        return attached(queue) if queue is not None else []
 
     def first_waiting(self, uid: int) -> int:
         """The log index of the oldest message that waits in a queue. 0: there is none."""

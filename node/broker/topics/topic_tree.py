@@ -33,11 +33,6 @@ class TopicTree(Generic[V]):
     def pop(self, topic: str) -> V | None:
         return radix.pop(self._root, topic)
 
-    def matching(self, topic_filter: str, after: str = "") -> Iterator[tuple[str, V]]:
-        for topic, value in self.scan(topic_filter, after):
-            if value is not None:
-                yield topic, value
-
     def items(self, after: str = "") -> Iterator[tuple[str, V]]:
         """All topics, also those that start with `$`."""
         for topic, value in self._scan(["#"], after, has_system_topics=True):
@@ -45,7 +40,7 @@ class TopicTree(Generic[V]):
                 yield topic, value
 
     def scan(self, topic_filter: str, after: str = "") -> Iterator[tuple[str, V | None]]:
-        """As `matching`, but a step that finds nothing yields its position and None.
+        """The topics that match, with their values. A step that finds nothing yields its position and None.
 
         So a caller can bound its work, and resume after any position. The steps depend only on
         the tree's content.

@@ -40,13 +40,11 @@ class ClusterTraffic:
     """The counters of all nodes, summed.
 
     Attributes:
-        unreachable: nodes whose counters are missing.
         open: the numbers of connections and channels.
         held: ready, unacked and consumers of each exclusive queue, by uid.
     """
 
-    def __init__(self, unreachable: list[str]) -> None:
-        self.unreachable = unreachable
+    def __init__(self) -> None:
         self.open: dict[str, int] = {"connections": 0, "channels": 0}
         self.held: dict[int, tuple[int, int, int]] = {}
         self._counted: dict[tuple[str, Any], list[Counted]] = {}  # by each node that has counted something
@@ -176,7 +174,7 @@ class ClusterStats:
 
     async def _query_traffic(self, query: Traffic) -> ClusterTraffic:
         reported = await self.queries.ask_all(query)
-        traffic = ClusterTraffic(reported.unreachable)
+        traffic = ClusterTraffic()
         for start in range(0, len(reported.rows), ROWS_MAX):
             traffic.merge(reported.rows[start : start + ROWS_MAX])
             await yield_if_due()

@@ -96,11 +96,6 @@ class Samples:
         self._now_s = 0  # of the round that runs
         self._complete_s = (0, 0)  # of the last two rounds that have ended
 
-    @property
-    def size_bytes(self) -> int:
-        """Of all points."""
-        return sum([series.size_bytes for series in self._series.values()])
-
     def begin(self, now_s: int) -> None:
         """Begin a round. If the clock was set back, all series are dropped."""
         if now_s < self._now_s:

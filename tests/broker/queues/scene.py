@@ -249,9 +249,9 @@ class Scene:
         ]
         if queue.consumers.pause is not None:
             parts.append("paused")
-        consumers = machine.consumers(uid)
-        if not all(info.is_active for info in consumers):
-            active = [self._name_of(info.origin, info.consumer) for info in consumers if info.is_active]
+        attached = {key: each for key, each in queue.consumers.by_key.items() if each.attached}
+        active = [self._name_of(*key) for key, each in attached.items() if each is queue.consumers.active]
+        if queue.settings.single_active and len(active) < len(attached):
             parts.append(f"{' '.join(active) or 'nobody'} is active")
         return " | ".join(parts) or "empty"
 

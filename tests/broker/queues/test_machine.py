@@ -211,15 +211,6 @@ def test_config_round_trip() -> None:
     assert QueueConfig.decode(CONFIG) == QueueConfig()
 
 
-def test_consumers_are_listed_for_the_admin(driver: Driver) -> None:
-    """Holders of basic.get and detached consumers are not among them."""
-    driver.publish(3)
-    driver.attach(4, origin=2, prefetch=2, priority=1)
-    driver.run(commands.get_one(0, 1, 50, 7))
-    assert driver.machine.consumers(7) == [(2, 4, 4, 2, False, False, 1, 2, True)]
-    assert list(driver.machine.queue_uids()) == [7]
-
-
 def test_commands_with_damaged_messages_are_not_understood() -> None:
     """Checked before a command is appended to a log: `apply` does not read messages, and would let it pass."""
     machine = QueueMachine(1)

@@ -71,6 +71,10 @@ def test_the_trie_finds_the_filters_that_the_model_finds(seed):
     assert sorted(trie.filters()) == sorted(model)
 
 
+def matching(tree, topic_filter, after=""):
+    return [(topic, value) for topic, value in tree.scan(topic_filter, after) if value is not None]
+
+
 def changing_trees(rng, levels):
     tree, model = TopicTree(), {}
     for step in range(120):
@@ -93,9 +97,9 @@ def test_the_tree_finds_the_topics_that_the_model_finds_from_any_position(seed):
     for tree, model in changing_trees(rng, levels):
         topic_filter, after = some_filter(rng, levels), some_topic(rng, levels)
         expected = [(t, model[t]) for t in in_order(model) if model_matches(topic_filter, t)]
-        assert list(tree.matching(topic_filter)) == expected
+        assert matching(tree, topic_filter) == expected
         later = [item for item in expected if item[0].split("/") > after.split("/")]
-        assert list(tree.matching(topic_filter, after)) == later
+        assert matching(tree, topic_filter, after) == later
         assert list(tree.items()) == [(topic, model[topic]) for topic in in_order(model)]
 
 
@@ -140,7 +144,7 @@ def test_paths_as_deep_as_a_packet_allows_need_no_recursion():
     for last in "xy":
         tree.put(deep + last, last)
     assert sorted(values[1] for values in trie.matching(deep + "x")) == ["#", "+"]
-    assert [value for _, value in tree.matching(deep + "+")] == ["x", "y"]
+    assert [value for _, value in matching(tree, deep + "+")] == ["x", "y"]
 
 
 def test_a_filter_or_topic_of_one_device_takes_under_300_bytes():

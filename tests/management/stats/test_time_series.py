@@ -15,6 +15,10 @@ def run(samples: Samples, at_s: int, ready: dict[Key, int]) -> None:
     samples.end()
 
 
+def size_bytes(samples: Samples) -> int:
+    return sum(series.size_bytes for series in samples._series.values())
+
+
 def read(samples: Samples, times_s: range, key: Key = KEY) -> list[int]:
     changes = dict(samples.changes(key, times_s))
     return list(accumulate(changes.get(index, {}).get("messages_ready", 0) for index in range(len(times_s))))
@@ -28,14 +32,14 @@ def test_samples_are_exact_at_each_resolution_for_a_day() -> None:
     for age, step in ((600, 5), (3600, 60), (28_800, 600), (86_400, 1800)):
         seconds = range(end - age, end + 1, step)
         assert read(samples, range(START_S + seconds.start, START_S + seconds.stop, step)) == list(seconds)
-    assert samples.size_bytes <= 300 * 3 * 8
+    assert size_bytes(samples) <= 300 * 3 * 8
 
 
 def test_busy_queues_share_the_budget_and_keep_their_newest_samples() -> None:
     samples = Samples(budget_bytes=24_000)
     for tick in range(1, 101):
         run(samples, START_S + tick * SAMPLE_S, {("replicated queue", uid): tick for uid in range(100)})
-    assert samples.size_bytes <= 24_000
+    assert size_bytes(samples) <= 24_000
     assert read(samples, range(START_S + 490, START_S + 501, SAMPLE_S)) == [98, 99, 100]
 
 
@@ -43,7 +47,7 @@ def test_empty_and_deleted_queues_take_nothing() -> None:
     samples = Samples()
     run(samples, START_S, {KEY: 5})
     run(samples, START_S + 5, {("replicated queue", 2): 0})
-    assert samples.size_bytes == 0
+    assert size_bytes(samples) == 0
 
 
 def test_backlog_at_the_start_of_a_node_has_not_grown_but_a_later_one_has() -> None:

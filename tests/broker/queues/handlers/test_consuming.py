@@ -23,14 +23,13 @@ def test_sync_point_is_answered_after_what_came_before_it() -> None:
     assert driver.machine.counts(7) == (0, 0, 1)
 
 
-@pytest.mark.parametrize(
-    ("window", "more", "prefetch"), [(5, 3, 5), (commands.UNLIMITED_WINDOW, 7, 0), ((1 << 64) - 1, 7, 0)]
-)
-def test_wider_window_is_filled_at_once(window: int, more: int, prefetch: int) -> None:
+@pytest.mark.parametrize(("window", "more"), [(5, 3), (commands.UNLIMITED_WINDOW, 7), ((1 << 64) - 1, 7)])
+def test_wider_window_is_filled_at_once(window: int, more: int) -> None:
     driver = _attached(2)
     effects = driver.run(commands.resize(1, window))
     assert len(records_of(effects, 1)) == more
-    assert driver.machine.consumers(7)[0].prefetch == prefetch
+    [consumer] = driver.machine._queues[7].consumers.by_key.values()
+    assert consumer.window == min(window, commands.UNLIMITED_WINDOW)
 
 
 def test_window_of_nothing_assigns_nothing() -> None:
