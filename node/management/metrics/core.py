@@ -7,8 +7,8 @@ from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt.state import MqttState
 from node.core import NodeCore
 from node.management.interfaces import Metric
+from node.protocols.mqtt.session.client import PROTOCOLS
 from node.protocols.mqtt.session.service import MqttService
-from node.protocols.mqtt.session.stats import PROTOCOLS
 
 
 class CoreMetrics:

@@ -6,9 +6,7 @@ from typing import Any, Final
 from cluster.types import Query
 from node.core import NodeCore
 from node.management.queries import Queries
-from node.protocols.mqtt.session.service import MqttService
-from node.protocols.mqtt.session.session import MqttSession
-from node.protocols.mqtt.session.stats import protocol_of
+from node.protocols.mqtt.session.service import MqttService, SessionOwner
 
 FILTERS_MAX: Final = 2000
 """After so many filters, a response has no further session."""
@@ -37,7 +35,7 @@ def serve(queries: Queries, core: NodeCore, name_of: Callable[[int], str]) -> No
 def _connections(service: MqttService, named: list[Any], name_of: Callable[[int], str]) -> Iterator[Any]:
     for client_id, session in _find(service, named):
         if session is not None:
-            row = {"name": name_of(session.conn), "protocol": protocol_of(session)}
+            row = {"name": name_of(session.conn), "protocol": session.protocol}
             yield client_id, row | {"subscription_count": len(session.filters)}
 
 
@@ -52,7 +50,7 @@ def _filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
             yield client_id, (topic_filter, subscription.pack())
 
 
-def _find(service: MqttService, named: list[Any]) -> Iterator[tuple[str, MqttSession | None]]:
+def _find(service: MqttService, named: list[Any]) -> Iterator[tuple[str, SessionOwner | None]]:
     for client_id, connection, uid in named:
         session = service.sessions.get(connection)
         yield client_id, session if session is not None and session.uid == uid else None

@@ -15,12 +15,12 @@ from node.broker.version import Behaviour
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.records import pack_will
 from node.protocols.mqtt.session import login
+from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.ownership import may_replace
 from node.protocols.mqtt.session.permissions import publish_error
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import Replay
-from node.protocols.mqtt.session.stats import protocol_of
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events
 from node.session.flow_control import charges
@@ -31,13 +31,12 @@ if TYPE_CHECKING:
     from typing import Any
 
     from node.protocols.mqtt.connection.events import Connect, Will
-    from node.protocols.mqtt.session.session import MqttSession
 
 ASSIGNED_ID_BYTES: Final = 12
 NOT_UPGRADED: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
 
 
-def connect(session: "MqttSession", packet: "Connect") -> "Script":
+def take_session(session: MqttClient, packet: "Connect") -> "Generator[None, Any, SessionOpened]":
     node, service = session.node, session.service
     session.client_id = packet.client_id or f"warren-{node.random_bytes(ASSIGNED_ID_BYTES).hex()}"
     session.expiry_s = min(packet.session_expiry_s, service.options.session_expiry_s_max)
@@ -64,18 +63,18 @@ def connect(session: "MqttSession", packet: "Connect") -> "Script":
     assert isinstance(opened, SessionOpened), opened
     _enter(session, vhost)
     session.is_kept = opened.is_present or session.expiry_s > 0
-    if opened.is_present:
-        yield from _resume(session, opened)
-    elif session.is_kept:
+    if session.is_kept and not opened.is_present:
         yield from _admit_kept(session)
-    if opened.has_will_pending:  # the old will must come before what the client publishes now
-        uid = node.metadata.vhosts.uid_of(vhost)
-        node.submit(
-            session.home, mqtt_commands.await_will(session.request(session.home), uid, session.client_id)
-        )
-        yield
-    if not session.mqtt.closing:
-        yield from _accept(session, packet, opened)
+    return opened
+
+
+def await_will(session: MqttClient) -> "Script":
+    """The will of the last owner must come before what the client publishes now."""
+    uid = session.node.metadata.vhosts.uid_of(session.vhost)
+    session.node.submit(
+        session.home, mqtt_commands.await_will(session.request(session.home), uid, session.client_id)
+    )
+    yield
 
 
 def _size_of(packet: "Connect") -> int:
@@ -85,7 +84,7 @@ def _size_of(packet: "Connect") -> int:
     return len(packet.client_id) + will_bytes
 
 
-def _would_retain_more(session: "MqttSession", vhost: str, will: "Will") -> "Generator[None, Any, bool]":
+def _would_retain_more(session: MqttClient, vhost: str, will: "Will") -> "Generator[None, Any, bool]":
     """Whether the will would add a retained topic during a memory alarm. That outlasts the session's reserve."""
     if not (will.header.retain and will.payload and session.context.pressure.is_low_on_memory):
         return False
@@ -97,14 +96,14 @@ def _would_retain_more(session: "MqttSession", vhost: str, will: "Will") -> "Gen
     return True
 
 
-def _admit_kept(session: "MqttSession") -> "Script":
+def _admit_kept(session: MqttClient) -> "Script":
     """Only the home shard knows that a session is new. If it is refused, it ends with its connection."""
     expiry_s, session.expiry_s, session.has_will = session.expiry_s, 0, False
     yield from session.admit(charges.KEPT_SESSION)
     session.expiry_s, session.has_will = expiry_s, True
 
 
-def _await_shards(session: "MqttSession", vhost: str) -> "Script":
+def _await_shards(session: MqttClient, vhost: str) -> "Script":
     """A cluster that has just started needs a moment to commit its version."""
     service, node = session.service, session.node
     deadline_ms = node.now_ms() + HANDSHAKE_TIMEOUT_MS
@@ -120,7 +119,7 @@ def _await_shards(session: "MqttSession", vhost: str) -> "Script":
     session.home = service.shard_of(vhost, session.client_id)
 
 
-def _replace_session(session: "MqttSession", vhost: str, packet: "Connect") -> "Generator[None, Any, object]":
+def _replace_session(session: MqttClient, vhost: str, packet: "Connect") -> "Generator[None, Any, object]":
     """Another user has the client id. Returns the reply to a second attempt, or the same refusal."""
     node = session.node
     uid = node.metadata.vhosts.uid_of(vhost)
@@ -138,7 +137,7 @@ def _replace_session(session: "MqttSession", vhost: str, packet: "Connect") -> "
 
 
 def _open_session(
-    runner: Runner, session: "MqttSession", vhost: str, packet: "Connect", replaces: int
+    runner: Runner, session: MqttClient, vhost: str, packet: "Connect", replaces: int
 ) -> Script:
     """A script of its own, which resumes the client's: if the client is gone by then, its session must still close."""
     will, session.has_will = packet.will, True
@@ -166,43 +165,18 @@ def _open_session(
         session.script.answered(reply)
 
 
-def _enter(session: "MqttSession", vhost: str) -> None:
+def _enter(session: MqttClient, vhost: str) -> None:
     context = session.context
     session.vhost = vhost
     session.traffic = context.counters.vhost(vhost)
     context.counters.churn.connection_created += 1
-    session.service.counters.connections[protocol_of(session)] += 1
+    session.service.counters.connections[session.protocol] += 1
     client_events.connection_created(session, handshake_of(session))
     context.throttles.apply_limits(session)
     login.check_vhost(session, vhost)  # the user or the vhost may have been deleted meanwhile
 
 
-def _resume(session: "MqttSession", opened: SessionOpened) -> "Script":
-    if opened.next_number > 1:
-        session.publishing.resume(opened.next_number, dict(opened.received))
-    session.node.barrier(session.request(METADATA_GROUP))
-    yield
-    yield from session.kept_subscriptions.resume(opened)
-
-
-def _accept(session: "MqttSession", packet: "Connect", opened: SessionOpened) -> "Script":
-    session.mqtt.accept(
-        is_present=opened.is_present,
-        assigned_id="" if packet.client_id else session.client_id,
-        session_expiry_s=None if session.expiry_s == packet.session_expiry_s else session.expiry_s,
-    )
-    if opened.released:
-        session.outbound.resume(opened.released)
-    if opened.is_present:
-        session.subscriptions.begin()
-    session.receive(b"")
-    session.set_timer()
-    session.touch()
-    if opened.is_present:
-        yield from session.kept_subscriptions.rejoin_shares()
-
-
-def end_connection(session: "MqttSession", first_unsent: int) -> None:
+def end_connection(session: MqttClient, first_unsent: int) -> None:
     """See `mqtt_commands.end_connection`. It does nothing if the session is not open."""
     uid, session.uid = session.uid, 0
     if not uid:

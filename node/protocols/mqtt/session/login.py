@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import unquote
 
 from node.errors import AmqpError
+from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
@@ -15,7 +16,6 @@ from node.session.token_scopes import TryLater, is_token
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.connection.events import Connect
-    from node.protocols.mqtt.session.session import MqttSession
 
 VHOSTS_BY_PORT: Final = "mqtt_port_to_vhost_mapping"
 VHOSTS_BY_CERTIFICATE: Final = "mqtt_default_vhosts"
@@ -31,7 +31,7 @@ class Credentials(NamedTuple):
     vhost: str | None = None
 
 
-def log_in(session: "MqttSession", connect: "Connect") -> Generator[None, Any, str]:
+def log_in(session: MqttClient, connect: "Connect") -> Generator[None, Any, str]:
     """Check the credentials, the access to the vhost and the connection limits. Returns the vhost."""
     try:
         credentials = _credentials(session, connect)
@@ -49,7 +49,7 @@ def log_in(session: "MqttSession", connect: "Connect") -> Generator[None, Any, s
     return vhost
 
 
-def _authenticate(session: "MqttSession", credentials: Credentials) -> Generator[None, Any, None]:
+def _authenticate(session: MqttClient, credentials: Credentials) -> Generator[None, Any, None]:
     context = session.context
     session.user = credentials.user
     if not (context.options.takes_tokens and is_token(credentials.password)):
@@ -64,13 +64,13 @@ def _authenticate(session: "MqttSession", credentials: Credentials) -> Generator
     _check_loopback(session)  # a token names its user only now
 
 
-def check_vhost(session: "MqttSession", vhost: str) -> None:
+def check_vhost(session: MqttClient, vhost: str) -> None:
     if (error := vhost_error(session, vhost)) is not None:
         exists = session.node.metadata.vhosts.uid_of(vhost)
         raise Refusal(Reason.NOT_AUTHORIZED if exists else Reason.BAD_USER_NAME_OR_PASSWORD, error.text)
 
 
-def _credentials(session: "MqttSession", connect: "Connect") -> Credentials:
+def _credentials(session: MqttClient, connect: "Connect") -> Credentials:
     options = session.service.options
     if options.logs_in_by_certificate and session.certified_user:
         return Credentials("EXTERNAL", session.certified_user, "")
@@ -87,12 +87,12 @@ def _credentials(session: "MqttSession", connect: "Connect") -> Credentials:
     return Credentials("PLAIN", user, password, vhost if colon else None)
 
 
-def _check_loopback(session: "MqttSession") -> None:
+def _check_loopback(session: MqttClient) -> None:
     if session.user in session.context.options.loopback_users and not session.is_loopback:
         raise Refusal(Reason.BAD_USER_NAME_OR_PASSWORD, NOT_LOOPBACK)
 
 
-def _default_vhost(session: "MqttSession", credentials: Credentials) -> str:
+def _default_vhost(session: MqttClient, credentials: Credentials) -> str:
     lookups = [(VHOSTS_BY_CERTIFICATE, credentials.user)] if credentials.mechanism == "EXTERNAL" else []
     for name, key in (*lookups, (VHOSTS_BY_PORT, str(session.local.address.port))):
         parameter = session.node.metadata.parameters.get("", "", name)

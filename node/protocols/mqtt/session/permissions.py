@@ -3,25 +3,21 @@
 Each function returns why the client may not, or "". What a filter delivers is decided by `ReadableTopics`.
 """
 
-from typing import TYPE_CHECKING
-
 from node.broker.metadata.mqtt.subscriptions import session_queue_name, share_queue_name
 from node.broker.topics.names import split_share
+from node.protocols.mqtt.session.client import MqttClient
 from node.session import access_control
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.token_scopes import Identity
 
-if TYPE_CHECKING:
-    from node.protocols.mqtt.session.session import MqttSession
 
-
-def publish_error(session: "MqttSession", vhost: str, topic: str) -> str:
+def publish_error(session: MqttClient, vhost: str, topic: str) -> str:
     identity = Identity(session.user, session.grant)
     error = access_control.publish_error(session.node, identity, vhost, topic, session.client_id)
     return "" if error is None else error.text
 
 
-def subscribe_error(session: "MqttSession", topic_filter: str, qos: int) -> str:
+def subscribe_error(session: MqttClient, topic_filter: str, qos: int) -> str:
     """A clean session has no queue, but needs the rights to the one that RabbitMQ would declare."""
     group, _ = split_share(topic_filter)
     queue = share_queue_name(topic_filter) if group else session_queue_name(session.client_id)
@@ -34,7 +30,7 @@ def subscribe_error(session: "MqttSession", topic_filter: str, qos: int) -> str:
     )
 
 
-def read_error(session: "MqttSession", topic_filter: str) -> str:
+def read_error(session: MqttClient, topic_filter: str) -> str:
     """For a filter that a resumed session has. The rights to make its queue are not needed again."""
     group, _ = split_share(topic_filter)
     return (
@@ -44,19 +40,19 @@ def read_error(session: "MqttSession", topic_filter: str) -> str:
     )
 
 
-def queue_error(session: "MqttSession", queue: str, *actions: str, vhost: str = "") -> str:
+def queue_error(session: MqttClient, queue: str, *actions: str, vhost: str = "") -> str:
     """`vhost` is for a client that has not entered one yet."""
     errors = (_access_error(session, vhost or session.vhost, action, "queue", queue) for action in actions)
     return next(filter(None, errors), "")
 
 
-def _access_error(session: "MqttSession", vhost: str, action: str, kind: str, name: str) -> str:
+def _access_error(session: MqttClient, vhost: str, action: str, kind: str, name: str) -> str:
     identity = Identity(session.user, session.grant)
     error = access_control.permission_error(session.node, identity, vhost, action, kind=kind, name=name)
     return "" if error is None else error.text
 
 
-def _filter_error(session: "MqttSession", topic_filter: str) -> str:
+def _filter_error(session: MqttClient, topic_filter: str) -> str:
     """A share needs more than some allowed topic: what a member may not read is late for the others."""
     identity = Identity(session.user, session.grant)
     rights = access_control.topic_rights(session.node, identity, session.vhost, "read", session.client_id)

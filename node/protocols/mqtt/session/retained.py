@@ -4,25 +4,19 @@ A retained message is stored before it is routed, and a subscription is known ev
 are read. So a new subscriber gets the newest value of each topic in one of these two ways.
 """
 
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
 
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_retained_page
 from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
-from node.session.pending_requests import NoReply, Runner, Script
 
 if TYPE_CHECKING:
     from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.service import MqttService
-    from node.session.context import SessionContext
-
-READS_MAX: Final = 256
-"""Of one node, in flight. A log entry answers only so much, and the reads beyond that have to be repeated."""
 
 
 def store_command(
@@ -51,37 +45,6 @@ def store_command(
         source=will[0],
         number=will[1],
     )
-
-
-class RetainedReads:
-    """Lets the reads of a node take turns, when very many clients subscribe at once."""
-
-    def __init__(self, context: "SessionContext") -> None:
-        self._context = context
-        self._waiting: deque[tuple[int, int, Callable[[int], Parts]]] = deque()
-        self._in_flight = 0
-
-    def submit(self, request_id: int, shard: int, command: Callable[[int], Parts]) -> None:
-        self._waiting.append((request_id, shard, command))
-        self._submit_next()
-
-    def _submit_next(self) -> None:
-        requests = self._context.requests
-        while self._waiting and self._in_flight < READS_MAX:
-            request_id, shard, command = self._waiting.popleft()
-            if requests.waiter(request_id) is not None:
-                requests.run(self._read, request_id, shard, command)
-
-    def _read(self, runner: Runner, request_id: int, shard: int, command: Callable[[int], Parts]) -> Script:
-        self._in_flight += 1
-        self._context.node.submit(shard, command(runner.request(shard)))
-        try:
-            page = yield
-        except NoReply:
-            page = None  # nobody gets it: `request_id` was open in the same shard
-        self._in_flight -= 1
-        self._context.requests.answer(request_id, page)
-        self._submit_next()
 
 
 class Replay:

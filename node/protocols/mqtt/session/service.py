@@ -1,17 +1,17 @@
 """What the MQTT sessions of a node share: its place in the cluster, the fan-out, and the counters."""
 
 import zlib
-from collections import Counter
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final, Protocol
 
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, Inbound, TakenOver
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.version import Behaviour
+from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
-from node.protocols.mqtt.session.retained import RetainedReads
+from node.protocols.mqtt.session.retained_reads import RetainedReads
 from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.reasons import Reason
@@ -19,29 +19,26 @@ from node.session.pending_requests import Runner, Script
 from node.session.service import Service
 
 if TYPE_CHECKING:
+    from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.options import MqttOptions
-    from node.protocols.mqtt.session.session import MqttSession
     from node.session.frontend import Frontend
 
 SESSION_DELETED: Final = "an operator has deleted the session"
 
 
-@dataclass(slots=True)
-class MqttCounters:
-    """Since the start of the process, but for `backlog_bytes` and `connections`.
+class SessionOwner(Protocol):
+    """The connection that has a session, as the node and the HTTP API see it."""
 
-    Attributes:
-        dropped: messages at QoS 0 that found a backlog full, and those that exceeded a client's packet size.
-        retained_refused: retained messages that were not stored, because their vhost was at a limit.
-        backlog_bytes: that wait for clean sessions now. A message counts once for each.
-        connections: that are open now, by the API's name of their protocol.
-    """
+    conn: int
+    uid: int
 
-    dropped: int = 0
-    retained_refused: int = 0
-    wills: int = 0
-    backlog_bytes: int = 0
-    connections: Counter[str] = field(default_factory=Counter)
+    @property
+    def protocol(self) -> str: ...
+
+    @property
+    def filters(self) -> "Mapping[str, Subscription]": ...
+
+    def leave(self, refusal: Refusal) -> None: ...
 
 
 class MqttService(Service):
@@ -57,7 +54,7 @@ class MqttService(Service):
         self.context = context = frontend.context
         self.node = context.node
         self.counters = MqttCounters()
-        self.sessions: dict[int, MqttSession] = {}
+        self.sessions: dict[int, SessionOwner] = {}
         self.subscription_count = 0
         self.interest = Interest(context)
         self.fan_out = FanOut(context, self.counters)

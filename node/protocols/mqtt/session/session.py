@@ -5,14 +5,13 @@ CONNECT, PUBLISH, SUBSCRIBE and UNSUBSCRIBE run as scripts, one after the other.
 
 import weakref
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Rejection
+from node.broker.effects import SessionOpened
 from node.broker.metadata import changes
-from node.errors import AmqpError, InternalError, ResourceError
+from node.errors import AmqpError
 from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
-from node.protocols.mqtt.connection.connection import Connection
 from node.protocols.mqtt.connection.events import (
     Acks,
     Closed,
@@ -23,30 +22,28 @@ from node.protocols.mqtt.connection.events import (
     Unsubscribe,
 )
 from node.protocols.mqtt.session import connecting, stats
+from node.protocols.mqtt.session.client import MqttClient
+from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.publishing.batch import Batch
 from node.protocols.mqtt.session.publishing.publisher import Publishing
-from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.subscribing.clean import CleanSubscriptions
 from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events
-from node.session.client import ClientSession
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.interfaces import Fault, LoginRefused, RequestRefused
 from node.session.sequencer import Script, Sequencer
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.session.service import MqttService
     from node.session.client import Kind, Row
-    from node.session.connection import Flushable
     from node.session.context import SessionContext
     from node.session.token_scopes import Identity
 
@@ -89,44 +86,17 @@ class Requests(Sequencer[Request]):
         raise AssertionError  # there are no deadlines: a node without a majority closes its clients
 
 
-class MqttSession(ClientSession):
-    """The `ClientSession` of MQTT.
+class MqttSession(MqttClient):
+    """The `ClientSession` of MQTT."""
 
-    Attributes:
-        home: the shard that has the session, and the queue of a kept one.
-        uid: of the session there; 0: not opened yet, or closed.
-        generation: of this connection; see `SessionOpened`.
-        is_kept: its messages go through a queue, and its QoS 2 state is in the home shard.
-        has_will: the end of the connection makes the will due.
-    """
+    __slots__ = ("__weakref__", "_outbound", "_publishing", "_subscriptions")
 
-    __slots__ = (
-        "__weakref__", "_outbound", "_publishing", "_subscriptions", "certified_user", "expiry_s", "generation",
-        "has_will", "home", "is_kept", "is_websocket", "mqtt", "script", "service", "uid",
-    )  # fmt: skip
+    script: Requests
 
-    client_id: str
-
-    def __init__(
-        self,
-        context: "SessionContext",
-        conn: int,
-        *,
-        peer: str,
-        is_loopback: bool,
-        service: "MqttService",
-        certified_user: str | None = None,
-        is_websocket: bool = False,
-    ) -> None:
-        self.mqtt = Connection(service.options, context.node.now_ms())
-        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.mqtt)
-        self.service = service
-        self.certified_user = certified_user
-        self.is_websocket = is_websocket
+    def __init__(self, context: "SessionContext", conn: int, **arguments: Any) -> None:
+        """The arguments are those of `MqttClient`."""
+        super().__init__(context, conn, **arguments)
         self.script = Requests(self)
-        self.client_id = ""
-        self.home = self.uid = self.generation = self.expiry_s = 0
-        self.is_kept = self.has_will = False
         self._outbound: Outbound | None = None
         self._publishing: Publishing | None = None
         self._subscriptions: Subscriptions | None = None
@@ -142,13 +112,14 @@ class MqttSession(ClientSession):
     @property
     def publishing(self) -> Publishing:
         if self._publishing is None:
-            self._publishing = Publishing(self)
+            self._publishing = Publishing(self, self._kept if self.is_kept else None)
         return self._publishing
 
     @property
     def subscriptions(self) -> Subscriptions:
         if self._subscriptions is None:
-            self._subscriptions = KeptSubscriptions(self) if self.is_kept else CleanSubscriptions(self)
+            kind = KeptSubscriptions if self.is_kept else CleanSubscriptions
+            self._subscriptions = kind(self.outbound)
         return self._subscriptions
 
     @property
@@ -156,15 +127,19 @@ class MqttSession(ClientSession):
         return self._subscriptions.filters if self._subscriptions is not None else {}
 
     @property
-    def kept_subscriptions(self) -> KeptSubscriptions:
-        subscriptions = self.subscriptions
-        assert isinstance(subscriptions, KeptSubscriptions), "the caller has checked `is_kept`"
-        return subscriptions
+    def queue_uid(self) -> int:
+        return self.subscriptions.queue_uid
 
     @property
-    def clean_subscriptions(self) -> CleanSubscriptions:
+    def backlog(self) -> Backlog:
         subscriptions = self.subscriptions
         assert isinstance(subscriptions, CleanSubscriptions), "the caller has checked `is_kept`"
+        return subscriptions.backlog
+
+    @property
+    def _kept(self) -> KeptSubscriptions:
+        subscriptions = self.subscriptions
+        assert isinstance(subscriptions, KeptSubscriptions), "the caller has checked `is_kept`"
         return subscriptions
 
     # Events
@@ -172,7 +147,7 @@ class MqttSession(ClientSession):
     def receive(self, data: bytes) -> None:
         self.received_bytes += len(data)
         mqtt = self.mqtt
-        events = mqtt.receive_data(data, self.node.now_ms(), self.service.node.cluster_ms())
+        events = mqtt.receive_data(data, self.node.now_ms(), self.node.cluster_ms())
         if mqtt.partial_bytes != self.partial_bytes and not self.ended:
             self.context.input_budget.reserve(self, mqtt.partial_bytes)
         if mqtt.new_alias_bytes:
@@ -239,7 +214,7 @@ class MqttSession(ClientSession):
             return
         match event:
             case Connect():
-                self.script.run(connecting.connect(self, event))
+                self.script.run(self._connect(event))
             case Subscribe():
                 filters = [request.filter for request in event.requests]
                 self._in_order(lambda: self.subscriptions.subscribe(event), len(filters), filters)
@@ -261,6 +236,38 @@ class MqttSession(ClientSession):
             case _:
                 raise AssertionError(event)
         self.touch()
+
+    def _connect(self, packet: Connect) -> Script:
+        opened = yield from connecting.take_session(self, packet)
+        if opened.is_present:
+            yield from self._resume(opened)
+        if opened.has_will_pending:
+            yield from connecting.await_will(self)
+        if not self.mqtt.closing:
+            yield from self._accept(packet, opened)
+
+    def _resume(self, opened: SessionOpened) -> Script:
+        if opened.next_number > 1:
+            self.publishing.resume(opened.next_number, dict(opened.received))
+        self.node.barrier(self.request(METADATA_GROUP))
+        yield
+        yield from self._kept.resume(opened)
+
+    def _accept(self, packet: Connect, opened: SessionOpened) -> Script:
+        self.mqtt.accept(
+            is_present=opened.is_present,
+            assigned_id="" if packet.client_id else self.client_id,
+            session_expiry_s=None if self.expiry_s == packet.session_expiry_s else self.expiry_s,
+        )
+        if opened.released:
+            self.outbound.resume(opened.released)
+        if opened.is_present:
+            self.subscriptions.begin()
+        self.receive(b"")
+        self.set_timer()
+        self.touch()
+        if opened.is_present:
+            yield from self._kept.rejoin_shares()
 
     def on_timer(self, now_ms: int) -> None:
         self._handle(self.mqtt.tick(now_ms))
@@ -285,52 +292,7 @@ class MqttSession(ClientSession):
         if not self.ended:
             self.script.answered(refusal)
 
-    # For its parts
-
-    def request(self, group: int) -> int:
-        """Open a request of the running script."""
-        return self.script.request(group, has_deadline=False)
-
-    def admit(self, charge: charges.Charge) -> Script:
-        """Charge the running script for memory. A refusal ends the connection, so that the client tries again."""
-        if refusal := (yield from self.context.memory.admit(self.script, charge)):
-            raise Refusal(Reason.SERVER_BUSY, refusal)
-
-    def is_still_owner(self, reply: object) -> bool:
-        """Whether the connection goes on after this reply of the home shard. It leaves if another has its session."""
-        if reply is Rejection.TAKEN_OVER:
-            self.leave(taken_over())
-            return False
-        return not self.ended
-
-    def stall(self, waiting: "Flushable") -> None:
-        """Flush again when the client has read its output, or in the next turn if only this one's budget is spent."""
-        self.stalled[self.id] = waiting
-        if self.writable and self.budget_bytes <= 0:
-            self.context.stalled[self.conn] = self
-
-    def log(self, reason: str) -> None:
-        if self.vhost:
-            self.context.outputs.append(
-                RequestRefused(self.conn, f"MQTT client {self.client_id[:100]!r}: {reason}")
-            )
-        else:
-            self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
-
     # The end
-
-    def leave(self, refusal: Refusal) -> None:
-        """Close the connection. What the client has sent so far still takes effect."""
-        if self.mqtt.closing or self.ended:
-            return
-        if refusal.is_logged:
-            self.log(refusal.text)
-        if self.mqtt.is_open or refusal.is_temporary:
-            self.mqtt.disconnect(refusal.reason, refusal.text)
-        else:
-            self.has_will = False
-            self.mqtt.refuse(refusal.reason, refusal.public_text)
-        self.touch()
 
     def close(self, error: AmqpError, timeout_ms: int) -> None:
         is_stopping = timeout_ms == SHUTDOWN_RELEASE_TIMEOUT_MS
@@ -343,19 +305,10 @@ class MqttSession(ClientSession):
         self.end()
         self._abandon()
 
-    def refusal_for(self, error: AmqpError) -> Refusal:
-        if isinstance(error, InternalError):
-            error.add_note(f"MQTT client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
-            self.context.outputs.append(Fault(self.conn, error))
-            return Refusal(Reason.UNSPECIFIED_ERROR, error.text)
-        if isinstance(error, ResourceError):
-            return Refusal(Reason.QUOTA_EXCEEDED, error.text)
-        return error if isinstance(error, Refusal) else Refusal(Reason.ADMINISTRATIVE_ACTION, error.text)
-
     def end(self) -> None:
         if not self.ended and self.vhost:
             client_events.connection_closed(self, handshake_of(self))
-            self.service.counters.connections[stats.protocol_of(self)] -= 1
+            self.service.counters.connections[self.protocol] -= 1
         super().end()
 
     def lose(self) -> None:

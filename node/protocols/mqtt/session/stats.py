@@ -1,38 +1,28 @@
 """The stats of an MQTT connection and its consumers: JSON values with RabbitMQ's field names."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
+
+from node.protocols.mqtt.session.client import MqttClient
 
 if TYPE_CHECKING:
-    from node.protocols.mqtt.session.session import MqttSession
     from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
     from node.session.client import Kind, Row
 
-PROTOCOLS: Final = {3: "MQTT 3-1", 4: "MQTT 3-1-1", 5: "MQTT 5-0"}
 
-
-def rows(session: "MqttSession", subscriptions: "Subscriptions | None", kind: "Kind") -> "Iterator[Row]":
+def rows(session: MqttClient, subscriptions: "Subscriptions | None", kind: "Kind") -> "Iterator[Row]":
     if kind == "connections":
         yield _connection(session, subscriptions)
     elif kind == "consumers" and subscriptions is not None:
         yield from _consumers(session, subscriptions)
 
 
-def protocol_of(session: "MqttSession") -> str:
-    return "Web " * session.is_websocket + PROTOCOLS[session.mqtt.version]
-
-
-def mechanism_of(session: "MqttSession") -> str:
-    is_certified = session.service.options.logs_in_by_certificate and session.certified_user
-    return "EXTERNAL" if is_certified else "PLAIN"
-
-
-def _connection(session: "MqttSession", subscriptions: "Subscriptions | None") -> "Row":
+def _connection(session: MqttClient, subscriptions: "Subscriptions | None") -> "Row":
     return {
         "user": session.user,
         "vhost": session.vhost,
-        "protocol": protocol_of(session),
-        "auth_mechanism": mechanism_of(session),
+        "protocol": session.protocol,
+        "auth_mechanism": session.mechanism,
         "state": _state(session),
         "channels": 0,
         "channel_max": 0,
@@ -46,7 +36,7 @@ def _connection(session: "MqttSession", subscriptions: "Subscriptions | None") -
     }
 
 
-def _state(session: "MqttSession") -> str:
+def _state(session: MqttClient) -> str:
     if session.mqtt.closing:
         return "closing"
     if session.context.pressure.is_blocked(session):
@@ -54,7 +44,7 @@ def _state(session: "MqttSession") -> str:
     return "flow" if session.node.now_ms() < session.slowed_until_ms else "running"
 
 
-def _consumers(session: "MqttSession", subscriptions: "Subscriptions") -> "Iterator[Row]":
+def _consumers(session: MqttClient, subscriptions: "Subscriptions") -> "Iterator[Row]":
     for consumer in list(subscriptions.consumers()):
         yield {
             "consumer_tag": consumer.tag,
@@ -63,7 +53,7 @@ def _consumers(session: "MqttSession", subscriptions: "Subscriptions") -> "Itera
             "exclusive": False,
             "active": True,
             "activity_status": "up",
-            "prefetch_count": min(consumer.window, session.outbound.window),
+            "prefetch_count": min(consumer.window, subscriptions.outbound.window),
             "messages_unacknowledged": consumer.unacked,
             "arguments": {},
             "queue": {"name": consumer.queue, "vhost": session.vhost},

@@ -84,7 +84,7 @@ class Backlog:
                 if not item.is_waiting:
                     session.requests.run(self._read_page, item, session=session)
                 break
-            is_expired = item.header.is_expired(session.service.node.cluster_ms())
+            is_expired = item.header.is_expired(session.node.cluster_ms())
             if is_expired or not self._outbound.readable.allows(item.header.topic):
                 self._pop()
             elif not self._may_write():

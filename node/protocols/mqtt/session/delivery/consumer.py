@@ -93,7 +93,7 @@ class QueueConsumer(ClientConsumer, ABC):
             # A new token or a restored permission gets these messages.
             session.leave(Refusal(Reason.NOT_AUTHORIZED, error.text))
             raise RepairPending
-        first, now_ms = piece.first_id, session.service.node.cluster_ms()
+        first, now_ms = piece.first_id, session.node.cluster_ms()
         session.context.counters.queue(self.uid).deliver += piece.count
         if piece.redelivered:
             session.traffic.redeliver += piece.count

@@ -6,7 +6,7 @@ spread over several turns, and later messages wait behind it.
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.delivery.options import Options, merged, size_of
@@ -15,8 +15,7 @@ if TYPE_CHECKING:
     from node.broker.effects import Inbound
     from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.delivery.backlog import Backlog
-    from node.protocols.mqtt.session.service import MqttCounters
+    from node.protocols.mqtt.session.counters import MqttCounters
     from node.session.client import ClientSession
     from node.session.context import SessionContext
 
@@ -29,7 +28,19 @@ STEP_SUBSCRIBERS: Final = 500
 PENDING_BYTES_MAX: Final = 64 << 20
 """Beyond this, messages at QoS 0 from other nodes are dropped. Publishers of this node are slowed down instead."""
 
-Subscribers = Iterable[tuple["Backlog", "Subscription | Options"]]
+
+class Subscriber(Protocol):
+    """The backlog of a clean session."""
+
+    @property
+    def session(self) -> "ClientSession": ...
+
+    def send(
+        self, header: "Header", payloads: list[bytes], size_bytes: int, options: "Subscription | Options"
+    ) -> None: ...
+
+
+Subscribers = Iterable[tuple[Subscriber, "Subscription | Options"]]
 
 
 class _Pending(NamedTuple):
@@ -114,14 +125,14 @@ class FanOut:
 
 
 def _one_copy_each(
-    matched: "Sequence[Mapping[Backlog, Subscription]]", sender: "ClientSession | None"
-) -> "Mapping[Backlog, Subscription | Options]":
-    subscribers: dict[Backlog, Subscription | Options] = {}
+    matched: "Sequence[Mapping[Subscriber, Subscription]]", sender: "ClientSession | None"
+) -> "Mapping[Subscriber, Subscription | Options]":
+    subscribers: dict[Subscriber, Subscription | Options] = {}
     for each in matched:
-        for backlog, subscription in each.items():
-            if not (subscription.no_local and backlog.session is sender):
-                other = subscribers.get(backlog)
-                subscribers[backlog] = subscription if other is None else merged(other, subscription)
+        for subscriber, subscription in each.items():
+            if not (subscription.no_local and subscriber.session is sender):
+                other = subscribers.get(subscriber)
+                subscribers[subscriber] = subscription if other is None else merged(other, subscription)
     return subscribers
 
 
@@ -132,6 +143,6 @@ def _send(
     size_bytes: int,
     sender: "ClientSession | None",
 ) -> None:
-    for backlog, options in subscribers:
-        if not (options.no_local and backlog.session is sender):
-            backlog.send(header, payloads, size_bytes, options)
+    for subscriber, options in subscribers:
+        if not (options.no_local and subscriber.session is sender):
+            subscriber.send(header, payloads, size_bytes, options)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
     from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.protocols.mqtt.connection.events import Acks
     from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.session import MqttSession
     from node.session.delivery.consumer import ClientConsumer
 
 WINDOW_MAX: Final = 2_048
@@ -58,7 +58,7 @@ class Outbound:
 
     __slots__ = ("_last_id", "held", "readable", "session", "stages", "window")
 
-    def __init__(self, session: "MqttSession") -> None:
+    def __init__(self, session: MqttClient) -> None:
         self.session = session
         self.readable = ReadableTopics(session)
         self.window = min(session.mqtt.receive_maximum, WINDOW_MAX)
@@ -101,7 +101,7 @@ class Outbound:
             retain=header.retain and options.retain_as_published,
             is_dup=is_dup,
             subscription_ids=identifiers(identifier) if identifier else (),
-            now_ms=session.service.node.cluster_ms() if header.expiry_s >= 0 else 0,
+            now_ms=session.node.cluster_ms() if header.expiry_s >= 0 else 0,
         )
         session.budget_bytes -= size_bytes
         context.output_budget.built_bytes += size_bytes

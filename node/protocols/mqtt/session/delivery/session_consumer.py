@@ -127,7 +127,7 @@ class SessionConsumer(QueueConsumer):
 
     def _options_of_share(self, uid: int) -> "Subscription | Options":
         """Only a delivery at QoS 2 is handed over from a shared subscription."""
-        queue, filters = self.session.node.metadata.mqtt.queue(uid), self.session.subscriptions.filters
+        queue, filters = self.session.node.metadata.mqtt.queue(uid), self.session.filters
         shares = [filters[share] for share in (queue.filters if queue else ()) if share in filters]
         return shares[0]._replace(qos=2) if shares else Options(2)
 

@@ -139,7 +139,7 @@ class ShareConsumer(QueueConsumer):
             return
         self.settled(len(payloads), is_returned=False)
         if session.is_kept:
-            session.node.submit(self.group, hand_over(self.id, ranges, session.subscriptions.queue_uid))
+            session.node.submit(self.group, hand_over(self.id, ranges, session.queue_uid))
         else:
             session.requests.run(self._settle_and_send, header, payloads, options, ranges, session=session)
 
@@ -158,5 +158,5 @@ class ShareConsumer(QueueConsumer):
         yield
         self._settling -= len(payloads)
         if not session.ended:
-            session.clean_subscriptions.backlog.send(header, payloads, size_of(header, payloads), options)
+            session.backlog.send(header, payloads, size_of(header, payloads), options)
             self.flush()

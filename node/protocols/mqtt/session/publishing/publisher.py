@@ -18,6 +18,7 @@ from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.records import pack_records
+from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.permissions import publish_error
 from node.protocols.mqtt.session.publishing.ack_order import AckOrder
@@ -33,7 +34,7 @@ from node.session.publishing.bundler import Bundler
 if TYPE_CHECKING:
     from node.protocols.mqtt.connection.events import Publish
     from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.session import MqttSession
+    from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
     from node.rate_limit import TokenBucket
     from node.session.pending_requests import Runner, Script
     from node.session.publishing.route_cache import RoutePlan
@@ -55,15 +56,17 @@ class Publishing:
     """The `Publisher` of an MQTT client."""
 
     __slots__ = (
-        "_acks", "_allowed", "_bundler", "_next_number", "_received", "_router", "_wake_id", "free_rate", "in_flight",
-        "session", "traffic",
+        "_acks", "_allowed", "_bundler", "_kept", "_next_number", "_received", "_router", "_wake_id", "free_rate",
+        "in_flight", "session", "traffic",
     )  # fmt: skip
 
     reply_to = ""
     transaction = None
 
-    def __init__(self, session: "MqttSession") -> None:
+    def __init__(self, session: MqttClient, kept: "KeptSubscriptions | None") -> None:
+        """`kept`: the subscriptions of a kept session. They have its queue."""
         self.session = session
+        self._kept = kept
         self.traffic = session.traffic
         self.in_flight = 0
         self.free_rate: TokenBucket | None = None
@@ -125,8 +128,8 @@ class Publishing:
                     raise Refusal(Reason.RECEIVE_MAXIMUM_EXCEEDED, text)
             if batch.has_retained:
                 yield from self._store_retained(batch.runs)
-            if batch.has_qos2 and self.session.is_kept:
-                yield from self._commit_numbers(batch.runs)
+            if batch.has_qos2 and self._kept is not None:
+                yield from self._commit_numbers(batch.runs, self._kept)
             yield from self._route(batch)
         finally:
             self.session.release(batch.size_bytes)
@@ -197,12 +200,12 @@ class Publishing:
                 run.reason = Reason.QUOTA_EXCEEDED
                 self._forget(run.header.qos, run.packet_ids)
 
-    def _commit_numbers(self, runs: list[Run]) -> "Script":
+    def _commit_numbers(self, runs: list[Run], kept: "KeptSubscriptions") -> "Script":
         session, received = self.session, self._received
         runs = [run for run in runs if run.header.qos == EXACTLY_ONCE and run.reason is None]
         if not runs:
             return
-        yield from session.kept_subscriptions.declare_queue()  # the numbers are remembered as long as it exists
+        yield from kept.declare_queue()  # the numbers are remembered as long as it exists
         first, packet_ids = self._next_number, list[int]()
         for run in runs:
             if run.is_repeated:
@@ -249,7 +252,7 @@ class Publishing:
         if not is_current and session.context.topics.is_behind:
             return Wait.BARRIER
         try:
-            plan = self._router.plan(header, session.subscriptions.no_local_queue if session.is_kept else 0)
+            plan = self._router.plan(header, self._kept.no_local_queue if self._kept else 0)
         except QueueMoving:
             return Wait.MOVE
         is_delivered = not session.is_kept and session.service.fan_out.deliver(
@@ -280,7 +283,8 @@ class Publishing:
         options = commands.MessageOptions(ttl_ms=max(header.expiry_s * 1000, -1))
         if run.number != UNNUMBERED:
             low = min(max(low, self._next_number - NUMBERS_REMEMBERED_MAX), run.number)
-            source = commands.NUMBERED | self.session.subscriptions.queue_uid
+            assert self._kept is not None, "only a kept session numbers its messages"
+            source = commands.NUMBERED | self._kept.queue_uid
             options = options._replace(source_uid=source, source_low=low, source_seq=run.number)
         if header.expiry_s >= 0 or options.source_uid:
             plan = plan.with_options(options, has_dedup_ids=False)

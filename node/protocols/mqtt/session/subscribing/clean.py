@@ -6,21 +6,21 @@ from typing import TYPE_CHECKING
 from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.delivery.backlog import Backlog
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
 from node.session.flow_control import charges
 
 if TYPE_CHECKING:
-    from node.protocols.mqtt.session.session import MqttSession
     from node.session.sequencer import Script
 
 
 class CleanSubscriptions(Subscriptions):
     __slots__ = ("_replay", "backlog")
 
-    def __init__(self, session: "MqttSession") -> None:
-        super().__init__(session)
-        self.backlog = Backlog(session.outbound)
+    def __init__(self, outbound: Outbound) -> None:
+        super().__init__(outbound)
+        self.backlog = Backlog(outbound)
         self._replay: Replay | None = None  # of the SUBSCRIBE that is not acknowledged yet
 
     def _charge_of(self, filters: Sequence[str]) -> charges.Charge:

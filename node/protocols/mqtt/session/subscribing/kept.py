@@ -13,7 +13,9 @@ from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.errors import AmqpError, ResourceLocked
 from node.protocols.mqtt.records import pack_records
+from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
 from node.protocols.mqtt.session.permissions import queue_error, read_error
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
@@ -23,7 +25,6 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
 
 if TYPE_CHECKING:
-    from node.protocols.mqtt.session.session import MqttSession
     from node.session.sequencer import Script
 
 QUEUE_DELETED: Final = "the queue of the session is deleted"
@@ -32,7 +33,7 @@ QUEUE_DELETED: Final = "the queue of the session is deleted"
 class _PendingRead(NamedTuple):
     """A request that waits for messages of another node. They must be read when they arrive: the cache may be full."""
 
-    session: "MqttSession"
+    session: MqttClient
     request_id: int
 
     def flush(self) -> bool:
@@ -45,8 +46,8 @@ class KeptSubscriptions(Subscriptions):
 
     __slots__ = ("_consumer", "_may_have_old_values", "_pinned_below", "no_local_queue", "queue_uid")
 
-    def __init__(self, session: "MqttSession") -> None:
-        super().__init__(session)
+    def __init__(self, outbound: Outbound) -> None:
+        super().__init__(outbound)
         self.queue_uid = self.no_local_queue = 0
         self._consumer: SessionConsumer | None = None
         self._may_have_old_values = False  # in its queue, of filters that it has no more
@@ -200,7 +201,7 @@ class KeptSubscriptions(Subscriptions):
     def _attach(self, record: QueueRecord) -> "Script":
         session = self.session
         self.queue_uid = record.uid
-        consumer = self._consumer = SessionConsumer(session.outbound, record, self._on_cancel)
+        consumer = self._consumer = SessionConsumer(self.outbound, record, self._on_cancel)
         session.context.queue_creator.ensure(record)
         request_id = session.request(session.home)
         command = mqtt_commands.attach_session(
@@ -228,7 +229,7 @@ class KeptSubscriptions(Subscriptions):
         if self._may_have_old_values:
             session.node.submit(session.home, commands.sync_point(session.request(session.home)))
             yield
-        read_after = session.service.node.applied_index(session.home)
+        read_after = session.node.applied_index(session.home)
         while not replay.is_done:
             # During an alarm, the client must take one page before the next is stored.
             while self._consumer.copies and session.context.pressure.has_alarm(session):
@@ -240,7 +241,7 @@ class KeptSubscriptions(Subscriptions):
             replay.request(session.request(replay.shard))
             packed, count = list[bytes](), 0
             for header, payloads, options in replay.take((yield)):
-                if not session.outbound.readable.allows(header.topic):
+                if not self.outbound.readable.allows(header.topic):
                     continue
                 assert isinstance(options.identifier, int), "of one subscription"
                 copy = header._replace(qos=min(header.qos, options.qos), replay_id=options.identifier)

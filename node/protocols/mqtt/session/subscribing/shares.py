@@ -20,17 +20,18 @@ if TYPE_CHECKING:
     from typing import Any
 
     from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.session.session import MqttSession
+    from node.protocols.mqtt.session.delivery.outbound import Outbound
     from node.session.sequencer import Script
 
 
 class Shares:
     """Attributes: groups: the shards that may hold something for the connection."""
 
-    __slots__ = ("_session", "by_filter", "groups")
+    __slots__ = ("_outbound", "_session", "by_filter", "groups")
 
-    def __init__(self, session: "MqttSession") -> None:
-        self._session = session
+    def __init__(self, outbound: "Outbound") -> None:
+        self._session = outbound.session
+        self._outbound = outbound
         self.by_filter: dict[str, ShareConsumer] = {}
         self.groups: dict[int, None] = {}
 
@@ -45,7 +46,7 @@ class Shares:
             yield from session.admit(charges.QUEUE.times(1, len(share)))
         while share not in self.by_filter:
             record = yield from self._declare(share)
-            consumer = ShareConsumer(session.outbound, record, self._on_cancel, subscription, self.groups)
+            consumer = ShareConsumer(self._outbound, record, self._on_cancel, subscription, self.groups)
             self.by_filter[share] = consumer
             session.context.queue_creator.ensure(record)
             request_id = session.request(record.group)

@@ -17,7 +17,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe
-    from node.protocols.mqtt.session.session import MqttSession
+    from node.protocols.mqtt.session.delivery.outbound import Outbound
     from node.session.flow_control.charges import Charge
     from node.session.sequencer import Script
 
@@ -38,11 +38,12 @@ class Subscriptions(ABC):
         first_unsent: see `SessionConsumer`.
     """
 
-    __slots__ = ("_filters_size", "_shapes", "_share_count", "_shares", "filters", "session")
+    __slots__ = ("_filters_size", "_shapes", "_share_count", "_shares", "filters", "outbound", "session")
     queue_uid = no_local_queue = first_unsent = 0
 
-    def __init__(self, session: "MqttSession") -> None:
-        self.session = session
+    def __init__(self, outbound: "Outbound") -> None:
+        self.session = outbound.session
+        self.outbound = outbound
         self.filters: dict[str, Subscription] = {}
         self._filters_size = self._share_count = 0
         self._shapes: Counter[Shape] | None = None  # only a session with many filters counts them
@@ -158,7 +159,7 @@ class Subscriptions(ABC):
     @property
     def shares(self) -> Shares:
         if self._shares is None:
-            self._shares = Shares(self.session)
+            self._shares = Shares(self.outbound)
         return self._shares
 
     def consumers(self) -> Iterator[QueueConsumer]:

@@ -1,0 +1,145 @@
+"""An MQTT client as the parts of its session see it. They depend on this base class, and `MqttSession` on them."""
+
+from abc import abstractmethod
+from typing import TYPE_CHECKING, Any, Final
+
+from node.broker.effects import Rejection
+from node.errors import AmqpError, InternalError, ResourceError
+from node.protocols.mqtt.connection.connection import Connection
+from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.wire.reasons import Reason
+from node.session.client import ClientSession
+from node.session.flow_control import charges
+from node.session.interfaces import Fault, LoginRefused, RequestRefused
+from node.session.sequencer import Script, Sequencer
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from node.broker.metadata.mqtt.subscriptions import Subscription
+    from node.protocols.mqtt.session.delivery.fan_out import Subscriber
+    from node.protocols.mqtt.session.service import MqttService
+    from node.session.connection import Flushable
+    from node.session.context import SessionContext
+
+PROTOCOLS: Final = {3: "MQTT 3-1", 4: "MQTT 3-1-1", 5: "MQTT 5-0"}
+
+
+class MqttClient(ClientSession):
+    """Who the client is, where its session is stored, and how a part asks a group or ends the connection.
+
+    Attributes:
+        home: the shard that has the session, and the queue of a kept one.
+        uid: of the session there; 0: not opened yet, or closed.
+        generation: of this connection; see `SessionOpened`.
+        is_kept: its messages go through a queue, and its QoS 2 state is in the home shard.
+        has_will: the end of the connection makes the will due.
+    """
+
+    __slots__ = (
+        "certified_user", "expiry_s", "generation", "has_will", "home", "is_kept", "is_websocket", "mqtt", "script",
+        "service", "uid",
+    )  # fmt: skip
+
+    client_id: str
+    script: Sequencer[Any]
+
+    def __init__(
+        self,
+        context: "SessionContext",
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        service: "MqttService",
+        certified_user: str | None = None,
+        is_websocket: bool = False,
+    ) -> None:
+        self.mqtt = Connection(service.options, context.node.now_ms())
+        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=self.mqtt)
+        self.service = service
+        self.certified_user = certified_user
+        self.is_websocket = is_websocket
+        self.client_id = ""
+        self.home = self.uid = self.generation = self.expiry_s = 0
+        self.is_kept = self.has_will = False
+
+    @property
+    def protocol(self) -> str:
+        """As the HTTP API names it."""
+        return "Web " * self.is_websocket + PROTOCOLS[self.mqtt.version]
+
+    @property
+    def mechanism(self) -> str:
+        return "EXTERNAL" if self.service.options.logs_in_by_certificate and self.certified_user else "PLAIN"
+
+    @property
+    @abstractmethod
+    def filters(self) -> "Mapping[str, Subscription]":
+        """All of the session, the shared ones too."""
+
+    @property
+    @abstractmethod
+    def queue_uid(self) -> int:
+        """Of the queue in which the messages of a kept session wait; 0: it has none."""
+
+    @property
+    @abstractmethod
+    def backlog(self) -> "Subscriber":
+        """Where those of a clean session wait."""
+
+    @abstractmethod
+    def flush(self) -> None:
+        """Send what waits: the client may have credit again."""
+
+    def request(self, group: int) -> int:
+        """Open a request of the running script."""
+        return self.script.request(group, has_deadline=False)
+
+    def admit(self, charge: charges.Charge) -> Script:
+        """Charge the running script for memory. A refusal ends the connection, so that the client tries again."""
+        if refusal := (yield from self.context.memory.admit(self.script, charge)):
+            raise Refusal(Reason.SERVER_BUSY, refusal)
+
+    def is_still_owner(self, reply: object) -> bool:
+        """Whether the connection goes on after this reply of the home shard. It leaves if another has its session."""
+        if reply is Rejection.TAKEN_OVER:
+            self.leave(taken_over())
+            return False
+        return not self.ended
+
+    def stall(self, waiting: "Flushable") -> None:
+        """Flush again when the client has read its output, or in the next turn if only this one's budget is spent."""
+        self.stalled[self.id] = waiting
+        if self.writable and self.budget_bytes <= 0:
+            self.context.stalled[self.conn] = self
+
+    def log(self, reason: str) -> None:
+        if self.vhost:
+            self.context.outputs.append(
+                RequestRefused(self.conn, f"MQTT client {self.client_id[:100]!r}: {reason}")
+            )
+        else:
+            self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
+
+    def leave(self, refusal: Refusal) -> None:
+        """Close the connection. What the client has sent so far still takes effect."""
+        if self.mqtt.closing or self.ended:
+            return
+        if refusal.is_logged:
+            self.log(refusal.text)
+        if self.mqtt.is_open or refusal.is_temporary:
+            self.mqtt.disconnect(refusal.reason, refusal.text)
+        else:
+            self.has_will = False
+            self.mqtt.refuse(refusal.reason, refusal.public_text)
+        self.touch()
+
+    def refusal_for(self, error: AmqpError) -> Refusal:
+        if isinstance(error, InternalError):
+            error.add_note(f"MQTT client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
+            self.context.outputs.append(Fault(self.conn, error))
+            return Refusal(Reason.UNSPECIFIED_ERROR, error.text)
+        if isinstance(error, ResourceError):
+            return Refusal(Reason.QUOTA_EXCEEDED, error.text)
+        return error if isinstance(error, Refusal) else Refusal(Reason.ADMINISTRATIVE_ACTION, error.text)
