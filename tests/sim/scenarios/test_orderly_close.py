@@ -14,6 +14,7 @@ from tests.sim.scenarios.test_membership import drain
 from tests.sim.scenarios.test_partitions import client_of, close_reason, declare, publish, started, wait
 from tests.sim.scenarios.test_queue_moves import begin, record_of
 from tests.sim.scenarios.test_relay import until
+from tests.sweeps import sweep
 
 SLOW_MS = 300
 
@@ -90,7 +91,7 @@ def test_consumer_goes_on_in_order(close: Callable[[SimCluster, SimClient], None
     assert bodies(scene.spare) == list(range(10))
 
 
-@pytest.mark.parametrize("after_ms", range(0, 1_800, SLOW_MS))
+@pytest.mark.parametrize("after_ms", sweep(range(0, 1_800, SLOW_MS), sample=[0, 3 * SLOW_MS]))
 def test_consumer_goes_on_in_order_while_its_queue_moves(after_ms: int) -> None:
     scene = Scene()
     cluster = scene.cluster
