@@ -9,12 +9,8 @@ To Raft, a declined message is a lost one. A leader sends it again after each an
 off by not answering for a while. Once the others have deleted the messages, a small snapshot replaces what it declined.
 """
 
-from typing import TYPE_CHECKING
-
+from cluster.raft.core import Raft
 from cluster.raft.rpc import AppendEntries, HeartbeatReply, RaftMessage
-
-if TYPE_CHECKING:
-    from cluster.raft.core import Raft
 
 CATCH_UP_BYTES_MAX = 64 << 10
 """Committed data that a full member takes from one message: a member that keeps up gets acks and purges that way."""
@@ -24,7 +20,7 @@ BACKOFF_TICKS = 40
 
 
 class CatchUpThrottle:
-    def __init__(self, raft: "Raft") -> None:
+    def __init__(self, raft: Raft) -> None:
         self._raft = raft
         self._backoff_until = 0  # in ticks
 

@@ -14,15 +14,11 @@ damaged.
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from cluster.interfaces import RepairPending
+from cluster.raft.log import RaftLog
 from cluster.raft.state import RaftState
 from cluster.types import Entry
-
-if TYPE_CHECKING:
-    from cluster.raft.log import RaftLog
-
 
 STUCK_MS = 2_000
 """A leader that cannot read an entry steps down when it has committed nothing for this long."""
@@ -31,7 +27,7 @@ NO_CAMPAIGN_TIMEOUTS = 4
 SCAN_BYTES_MAX = 1 << 20
 
 
-def intact_entries(log: "RaftLog", first: int, last: int) -> Iterator[Entry]:
+def intact_entries(log: RaftLog, first: int, last: int) -> Iterator[Entry]:
     """The entries from `first` to `last`, without the committed ones whose rows are damaged."""
     while first <= last:
         try:

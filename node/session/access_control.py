@@ -1,26 +1,22 @@
 """Permission checks for a client: by its token if it has one, else by the metadata."""
 
 import re
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple, Protocol
 
 from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
 from node.broker.metadata.accounts.topic_patterns import PatternRule
 from node.broker.metadata.mqtt.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
-from node.errors import AccessRefused
+from node.errors import AccessRefused, NotAllowed
+from node.session.client import ClientSession
+from node.session.interfaces import NodeInterface
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.token_scopes import Identity
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
 
-    from node.errors import NotAllowed
-    from node.session.client import ClientSession
-    from node.session.interfaces import NodeInterface
-
-
-def check_access(session: "ClientSession", action: str, kind: str, name: str) -> None:
+def check_access(session: ClientSession, action: str, kind: str, name: str) -> None:
     """Raise 403 unless the user may `configure`, `write` or `read` that `queue` or `exchange`."""
     identity = Identity(session.user, session.grant)
     error = access_error(session.node, identity, session.vhost, action, kind=kind, name=name)
@@ -29,8 +25,8 @@ def check_access(session: "ClientSession", action: str, kind: str, name: str) ->
 
 
 def access_error(
-    node: "NodeInterface", identity: Identity, vhost: str, action: str, *, kind: str, name: str
-) -> "AccessRefused | None":
+    node: NodeInterface, identity: Identity, vhost: str, action: str, *, kind: str, name: str
+) -> AccessRefused | None:
     """The 403 that `check_access` would raise, or None.
 
     The queue of an MQTT subscription has all that its filters match: topic permissions apply as it delivers. So a
@@ -47,15 +43,15 @@ def access_error(
 
 
 def permission_error(
-    node: "NodeInterface", identity: Identity, vhost: str, action: str, *, kind: str, name: str
-) -> "AccessRefused | None":
+    node: NodeInterface, identity: Identity, vhost: str, action: str, *, kind: str, name: str
+) -> AccessRefused | None:
     """The 403 of the permissions to `configure`, `write` and `read` alone."""
     if identity.grant is None:
         return node.metadata.accounts.check_access(identity.user, vhost, action, kind, name)
     return identity.grant.check_access(identity.user, vhost, action, kind, name, now_ms=node.now_ms())
 
 
-def check_topic(session: "ClientSession", action: str, exchange: str, routing_key: str) -> None:
+def check_topic(session: ClientSession, action: str, exchange: str, routing_key: str) -> None:
     """Raise 403 unless the user may `write` or `read` with that routing key at the exchange."""
     error = topic_error(session, action, exchange, (routing_key,))
     if routing_key.startswith(SYSTEM_LEVEL) and (action, exchange) == ("write", TOPIC_EXCHANGE):
@@ -65,8 +61,8 @@ def check_topic(session: "ClientSession", action: str, exchange: str, routing_ke
 
 
 def topic_error(
-    session: "ClientSession", action: str, exchange: str, routing_keys: "Iterable[str]"
-) -> "AccessRefused | None":
+    session: ClientSession, action: str, exchange: str, routing_keys: Iterable[str]
+) -> AccessRefused | None:
     """403 where the user may not `write` or `read` with one of these routing keys at the exchange."""
     node, grant = session.node, session.grant
     if grant is None:
@@ -126,7 +122,7 @@ class TopicRights(NamedTuple):
 
 
 def topic_rights(
-    node: "NodeInterface", identity: Identity, vhost: str, action: str, client_id: str | None
+    node: NodeInterface, identity: Identity, vhost: str, action: str, client_id: str | None
 ) -> TopicRights | None:
     """To `read` or `write`, until `routes_version` changes. None: no topic permission confines the client."""
     user, grant = identity
@@ -141,8 +137,8 @@ def topic_rights(
 
 
 def publish_error(
-    node: "NodeInterface", identity: Identity, vhost: str, topic: str, client_id: str | None
-) -> "AccessRefused | None":
+    node: NodeInterface, identity: Identity, vhost: str, topic: str, client_id: str | None
+) -> AccessRefused | None:
     """403 where a client may not publish to an MQTT topic."""
     if error := permission_error(node, identity, vhost, "write", kind="exchange", name=TOPIC_EXCHANGE):
         return error
@@ -150,7 +146,7 @@ def publish_error(
     return reserved_error(topic) if rights is None or rights.allows(topic) else rights.refusal(topic)
 
 
-def reserved_error(topic: str) -> "AccessRefused | None":
+def reserved_error(topic: str) -> AccessRefused | None:
     if not is_reserved(topic):
         return None
     return AccessRefused(f"topic {topic[:100]!r} is the broker's own: publish outside {SYSTEM_LEVEL}/")
@@ -161,7 +157,7 @@ class ReadableTopics:
 
     __slots__ = ("_rights", "_session", "_version")
 
-    def __init__(self, session: "ClientSession") -> None:
+    def __init__(self, session: ClientSession) -> None:
         self._session = session
         self._rights: TopicRights | None = None
         self._version = -1
@@ -184,7 +180,7 @@ class ReadableTopics:
             self._rights = topic_rights(node, identity, vhost, "read", session.client_id)
 
 
-def vhost_error(session: "ClientSession", vhost: str) -> "NotAllowed | None":
+def vhost_error(session: ClientSession, vhost: str) -> NotAllowed | None:
     """530 where the user may not enter the vhost."""
     node, grant = session.node, session.grant
     if grant is None or node.metadata.topology.exchange(vhost, "") is None:
@@ -192,14 +188,14 @@ def vhost_error(session: "ClientSession", vhost: str) -> "NotAllowed | None":
     return grant.check_vhost(session.user, vhost, node.now_ms())
 
 
-def has_tag(session: "ClientSession", tag: str) -> bool:
+def has_tag(session: ClientSession, tag: str) -> bool:
     if session.grant is not None:
         return tag in session.grant.tags
     user = session.node.metadata.accounts.user(session.user)
     return user is not None and tag in user.tags
 
 
-def check_events(session: "ClientSession", source: str) -> None:
+def check_events(session: ClientSession, source: str) -> None:
     """Raise 403 if the source of a new binding is the event exchange, and the user may not see all vhosts.
 
     The permission to read is not enough: `.*` gives it, also where it was set before there were events.

@@ -4,13 +4,12 @@ Those parts live in the `SessionContext`, on which `ClientSession` depends. They
 """
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from node.errors import AmqpError
-    from node.rate_limit import TokenBucket
-    from node.session.flow_control.bulk_detector import BulkDetector
-    from node.session.interfaces import NodeInterface
+from node.errors import AmqpError
+from node.rate_limit import TokenBucket
+from node.session.flow_control.bulk_detector import BulkDetector
+from node.session.interfaces import NodeInterface
 
 
 class ProtocolCore(Protocol):
@@ -105,7 +104,7 @@ class ClientConnection(ABC):
     )  # fmt: skip
 
     def __init__(
-        self, node: "NodeInterface", conn: int, peer: str, core: ProtocolCore, budget_bytes: int
+        self, node: NodeInterface, conn: int, peer: str, core: ProtocolCore, budget_bytes: int
     ) -> None:
         self.node = node
         self.conn = conn
@@ -138,7 +137,7 @@ class ClientConnection(ABC):
         """Notify the client why it is blocked, or (None) that it is unblocked. False: it does not support that."""
 
     @abstractmethod
-    def fail(self, error: "AmqpError") -> None:
+    def fail(self, error: AmqpError) -> None:
         """Close the connection with an error, and abandon all unfinished work."""
 
     @property

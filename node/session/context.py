@@ -1,13 +1,14 @@
 """What all sessions of a node share: the port to the groups, pending requests, consumers, flow control and output."""
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 from cluster.replication.envelope import FREEZE_MS_MAX
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import transient_group_of
 from node.limits import REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
+from node.session.connection import ClientConnection
 from node.session.counters import NodeCounters
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
@@ -27,15 +28,9 @@ from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
 from node.session.publishing.topic_routes import TopicRoutes
 from node.session.queue_creation import QueueCreator
 from node.session.timers import Timers
+from node.session.token_scopes import Grant
 
 assert FREEZE_MS_MAX + FAILOVER_MS_MAX < REQUEST_TIMEOUT_MS, "a backup and an election fail no request"
-
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from node.session.connection import ClientConnection
-    from node.session.token_scopes import Grant
 
 
 @dataclass(slots=True, frozen=True)
@@ -76,7 +71,7 @@ class SessionContext:
     )  # fmt: skip
 
     def __init__(
-        self, options: SessionOptions, node: NodeInterface, sessions: "Mapping[int, ClientConnection]"
+        self, options: SessionOptions, node: NodeInterface, sessions: Mapping[int, ClientConnection]
     ) -> None:
         self.options = options
         self.node = node
@@ -119,7 +114,7 @@ class SessionContext:
         self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a token
 
-    def plans_of(self, session: "ClientConnection", grant: "Grant | None") -> PlanCache:
+    def plans_of(self, session: ClientConnection, grant: Grant | None) -> PlanCache:
         """The route cache for a client's publishes. Clients without a token share that of their user."""
         vhost = session.vhost
         if grant is not None:
@@ -138,7 +133,7 @@ class SessionContext:
             plans = self._plans[vhost, user] = PlanCache(partial(self.counters.published, vhost))
         return plans
 
-    def evict_plans(self, session: "ClientConnection") -> None:
+    def evict_plans(self, session: ClientConnection) -> None:
         """Drop the route cache that only this client has."""
         plans = self._token_plans.pop(session.conn, None)
         if plans is not None:

@@ -7,13 +7,11 @@ seconds. Those of a channel are taken only when it is queried, because a node ma
 
 from collections.abc import Callable, Hashable, Mapping
 from operator import attrgetter
-from typing import TYPE_CHECKING, ClassVar, Final, TypeVar
+from typing import ClassVar, Final, TypeVar
 
 from cluster.cluster_time import TICK_MS
 from cluster.replication.histogram import Histogram
-
-if TYPE_CHECKING:
-    from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.machine import MetadataMachine
 
 Counts = tuple[int, ...]
 Counted = Mapping[str, tuple[int, float]]
@@ -139,7 +137,7 @@ class NodeCounters:
         for uid in uids:
             self.queue(uid).publish += count
 
-    def tick(self, now_ms: int, metadata: "MetadataMachine") -> None:
+    def tick(self, now_ms: int, metadata: MetadataMachine) -> None:
         """Sample some counters. Every SAMPLE_MS, start over, and drop those of deleted queues and exchanges."""
         self._now_ms = now_ms
         if now_ms >= self._next_ms:
@@ -154,7 +152,7 @@ class NodeCounters:
                 traffic.sample(now_ms)
             del self._unsampled[-self._samples_per_tick :]
 
-    def _drop_deleted(self, metadata: "MetadataMachine") -> None:
+    def _drop_deleted(self, metadata: MetadataMachine) -> None:
         for uid in [uid for uid in self.queues if metadata.topology.queue_by_uid(uid) is None]:
             del self.queues[uid]
         for key in [key for key in self.exchanges if metadata.topology.exchange(*key) is None]:

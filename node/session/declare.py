@@ -9,7 +9,7 @@ Every node keeps the whole topology in memory. So what is new is charged to the 
 """
 
 from collections.abc import Callable, Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.argument_tables import encode_table
@@ -24,6 +24,7 @@ from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.message.field_types import Table
 from node.session import direct_reply
 from node.session.access_control import check_access, check_events, check_topic
+from node.session.client import ClientSession
 from node.session.flow_control import charges
 from node.session.lookup import (
     await_metadata,
@@ -34,9 +35,6 @@ from node.session.lookup import (
     rejection_error,
 )
 from node.session.sequencer import Script, Sequencer
-
-if TYPE_CHECKING:
-    from node.session.client import ClientSession
 
 SERVER_NAME_PREFIX = "amq.gen-"
 
@@ -210,7 +208,7 @@ def _check_not_default(exchange: str) -> None:
         raise AccessRefused("operation not permitted on the default exchange")
 
 
-def _check_binding(session: "ClientSession", binding: BindingRecord) -> None:
+def _check_binding(session: ClientSession, binding: BindingRecord) -> None:
     check_access(session, "write", "exchange" if binding.to_exchange else "queue", binding.destination)
     check_access(session, "read", "exchange", binding.source)
     check_topic(session, "read", binding.source, binding.routing_key)
@@ -218,7 +216,7 @@ def _check_binding(session: "ClientSession", binding: BindingRecord) -> None:
         raise AccessRefused("cannot bind or unbind to a volatile (direct reply-to) queue")
 
 
-def _check_dead_letters(session: "ClientSession", name: str, arguments: Table) -> None:
+def _check_dead_letters(session: ClientSession, name: str, arguments: Table) -> None:
     """Raise 403 unless the user may read the queue and write to its dead letter exchange."""
     exchange = read_settings(arguments).dead_letter_exchange
     if exchange is not None:

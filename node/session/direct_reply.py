@@ -9,13 +9,11 @@ whichever node it is. Once the requester has gone, the message goes nowhere.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cluster.types import transient_group_of
 from node.broker.metadata.records import OUTSIDE_METADATA
-
-if TYPE_CHECKING:
-    from node.session.interfaces import NodeInterface
+from node.session.interfaces import NodeInterface
 
 QUEUE: Final = "amq.rabbitmq.reply-to"
 """The name that clients use for their queue of replies. There is no queue with this name."""
@@ -32,7 +30,7 @@ def address(node_id: int, uid: int) -> str:
     return _PREFIX + urlsafe_b64encode(data).decode("ascii").removesuffix(_PADDING)
 
 
-def target(node: "NodeInterface", routing_key: str) -> tuple[int, int] | None:
+def target(node: NodeInterface, routing_key: str) -> tuple[int, int] | None:
     """Return the group and uid of the queue that an address names. None: it is no address in this cluster."""
     text = routing_key.removeprefix(_PREFIX)
     if text == routing_key or len(text) != _ADDRESS_CHARACTERS:

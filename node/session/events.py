@@ -6,28 +6,23 @@ and nobody waits for it. If the queues do not keep up, events are dropped, and t
 """
 
 from collections import deque
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.events import ACTOR, EVENT_EXCHANGE, EVENT_VHOST, INTERNAL_USER, Event, event_properties
 from node.broker.exchanges.routable import DecodedMessage
+from node.broker.metadata.effects import RowsChanged
 from node.broker.metadata.events import events_of
 from node.broker.queues import commands
 from node.message.records import pack_record
-from node.session.interfaces import EventsDropped
-from node.session.pending_requests import NoReply, Runner, Script
+from node.session.flow_control.backpressure import BackPressure
+from node.session.interfaces import EventsDropped, NodeInterface, Output
+from node.session.metadata_sync import MetadataSync
+from node.session.moving_queues import MovingQueues
+from node.session.pending_requests import NoReply, PendingRequests, Runner, Script, Waiter
 from node.session.publishing.route_cache import PlanCache
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from node.broker.metadata.effects import RowsChanged
-    from node.session.flow_control.backpressure import BackPressure
-    from node.session.interfaces import NodeInterface, Output
-    from node.session.metadata_sync import MetadataSync
-    from node.session.moving_queues import MovingQueues
-    from node.session.pending_requests import PendingRequests, Waiter
-    from node.session.queue_creation import QueueCreator
+from node.session.queue_creation import QueueCreator
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
 """Events that are submitted and not stored yet. Changes of the metadata wait at half of this; other events
@@ -48,7 +43,7 @@ REPORT_MS = 10_000
 class _Change(NamedTuple):
     """One command's changes of the metadata, with the events that are not published yet."""
 
-    events: "Iterator[Event | None]"
+    events: Iterator[Event | None]
     actor: str
     time_ms: int
     row_count: int
@@ -59,13 +54,13 @@ class EventPublisher:
 
     def __init__(  # noqa: PLR0917 - its collaborators
         self,
-        node: "NodeInterface",
-        requests: "PendingRequests",
-        queue_creator: "QueueCreator",
-        metadata_sync: "MetadataSync",
-        pressure: "BackPressure",
-        outputs: "list[Output]",
-        moves: "MovingQueues",
+        node: NodeInterface,
+        requests: PendingRequests,
+        queue_creator: QueueCreator,
+        metadata_sync: MetadataSync,
+        pressure: BackPressure,
+        outputs: list[Output],
+        moves: MovingQueues,
     ) -> None:
         self._node = node
         self._requests = requests
@@ -124,7 +119,7 @@ class EventPublisher:
             self.dropped += 1
         self.in_flight_bytes -= len(packed)
 
-    def on_rows_changed(self, changed: "RowsChanged") -> None:
+    def on_rows_changed(self, changed: RowsChanged) -> None:
         """Publish the events of a command, as far as the bounds allow now. Its request must still be open."""
         node = self._node
         if changed.is_everywhere and not node.leads(METADATA_GROUP):
@@ -192,7 +187,7 @@ class EventPublisher:
         return self._shortage_bytes <= SHORTAGE_BYTES_MAX
 
 
-def _actor(waiter: "Waiter | None") -> str:
+def _actor(waiter: Waiter | None) -> str:
     if isinstance(waiter, Runner) and waiter.session is None:
         return waiter.user
     return INTERNAL_USER if waiter is None or waiter.session is None else waiter.session.user

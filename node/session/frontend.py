@@ -7,7 +7,8 @@ The shell passes in its events, and then takes all output of the turn at once. N
 turn depends on its runs and effects, and not on the number of connections.
 """
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Container, Iterable, Mapping
+from typing import Any
 
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.effects import (
@@ -27,10 +28,14 @@ from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.errors import ConnectionForced, InternalError
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
+from node.session.client import ClientSession
+from node.session.connection import ClientConnection
 from node.session.connection_limits import count_open
 from node.session.context import SessionContext, SessionOptions
+from node.session.counters import NodeCounters
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.flow_control import charges
+from node.session.flow_control.memory_guard import Room
 from node.session.flow_control.unlimited_prefetch import UnlimitedWindows
 from node.session.interfaces import (
     NO_SOCKET,
@@ -42,16 +47,8 @@ from node.session.interfaces import (
     RequestRefused,
     Write,
 )
+from node.session.metadata_sync import MetadataSync
 from node.session.token_scopes import Identity
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Container, Iterable, Mapping
-
-    from node.session.client import ClientSession
-    from node.session.connection import ClientConnection
-    from node.session.counters import NodeCounters
-    from node.session.flow_control.memory_guard import Room
-    from node.session.metadata_sync import MetadataSync
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET = "the node lost its place in the cluster; connect again"
@@ -87,7 +84,7 @@ class Frontend:
 
     def connect(
         self,
-        new_session: "Callable[..., ClientSession]",
+        new_session: Callable[..., ClientSession],
         conn: int,
         peer: str,
         *,
@@ -171,7 +168,7 @@ class Frontend:
         return self._context
 
     @property
-    def metadata_sync(self) -> "MetadataSync":
+    def metadata_sync(self) -> MetadataSync:
         return self._context.metadata_sync
 
     def report(self, moved: QueueMoved) -> None:
@@ -206,7 +203,7 @@ class Frontend:
         self._context.pressure.is_low_on_memory = is_low_on_memory
         self._context.pressure.set_shortage(reason)
 
-    def set_rooms(self, own: "Room", of_peers: "list[Room]") -> None:
+    def set_rooms(self, own: Room, of_peers: list[Room]) -> None:
         """Follow a measurement of memory. The budgets shrink with the room: they are shares of the whole limit."""
         context, options = self._context, self._context.options
         context.memory.set_rooms(own, of_peers)
@@ -227,7 +224,7 @@ class Frontend:
             self.lag_control.release_all()
             self._force_close(self._sessions.values(), CUT_OFF)
 
-    def watch_leases(self, groups: "Container[int]") -> None:
+    def watch_leases(self, groups: Container[int]) -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
         self._context.locator.lapsed = groups
 
@@ -240,15 +237,15 @@ class Frontend:
         self._force_close(revoked.values(), GROUP_RESET)
         return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
 
-    def set_full(self, limits: "Mapping[str, int]") -> None:
+    def set_full(self, limits: Mapping[str, int]) -> None:
         """Block the publishers of vhosts that are at their storage quota. `limits` has these quotas, in bytes."""
         self._context.pressure.set_full(limits)
 
-    def sessions(self) -> "list[ClientSession]":
+    def sessions(self) -> list[ClientSession]:
         return list(self._sessions.values())
 
     @property
-    def counters(self) -> "NodeCounters":
+    def counters(self) -> NodeCounters:
         """The counters of this node, with all that was published so far."""
         self._context.counters.collect()
         return self._context.counters
@@ -327,7 +324,7 @@ class Frontend:
 
     # The node's side: what the groups have applied
 
-    def on_effects(self, group: int, effects: "Iterable[object]") -> None:
+    def on_effects(self, group: int, effects: Iterable[object]) -> None:
         """Dispatch the effects of `group` to waiters and consumers, in order."""
         answer = self._context.requests.answer
         consumers = self._context.consumers.by_id
@@ -462,6 +459,6 @@ class Frontend:
             count_open(session for session in self._sessions.values() if session.vhost)
             self._context.throttles.changed(effect.scope, effect.name)
 
-    def _force_close(self, sessions: "Iterable[ClientConnection]", text: str) -> None:
+    def _force_close(self, sessions: Iterable[ClientConnection], text: str) -> None:
         for session in list(sessions):
             session.fail(ConnectionForced(text))

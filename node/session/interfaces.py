@@ -8,16 +8,13 @@ Every node has a replica of the metadata, and sessions read it. A node may have 
 sessions query such a group for its queues (`query_queue`), and wait for its messages (`relayed_records`).
 """
 
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from collections.abc import Container, Iterable
+from typing import NamedTuple, Protocol
 
+from node.broker.effects import Slice
+from node.broker.metadata.machine import MetadataMachine
 from node.config.addresses import Address
-
-if TYPE_CHECKING:
-    from collections.abc import Container, Iterable
-
-    from node.broker.effects import Slice
-    from node.broker.metadata.machine import MetadataMachine
-    from node.errors import InternalError
+from node.errors import InternalError
 
 
 class NodeInterface(Protocol):
@@ -31,11 +28,11 @@ class NodeInterface(Protocol):
     def node_name(self) -> str: ...
 
     @property
-    def metadata(self) -> "MetadataMachine":
+    def metadata(self) -> MetadataMachine:
         """The local replica of group 0, for reading only. Do not keep it: it may be replaced."""
 
     @property
-    def relayed(self) -> "Container[int]":
+    def relayed(self) -> Container[int]:
         """The shards that no local replica serves now."""
 
     @property
@@ -115,7 +112,7 @@ class NodeInterface(Protocol):
             KeyError: the entry is gone although it has live messages. This is a bug in this node.
         """
 
-    def relayed_records(self, group: int, piece: "Slice") -> tuple[bytes, int]:
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int]:
         """For a shard in `relayed`: bytes that hold the records of a slice, and the offset of the first.
 
         Raises:
@@ -123,7 +120,7 @@ class NodeInterface(Protocol):
             LostEntry: as in `entry_data`.
         """
 
-    def fetch_records(self, group: int, slices: "Iterable[Slice]") -> None:
+    def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:
         """The first slice could not be read, and the others are needed next. Call this again after each tick.
 
         `Frontend.on_records` is called when messages have arrived.
@@ -213,7 +210,7 @@ class Fault(NamedTuple):
     """An internal error has ended the connection `conn`. Write `error` to the log, with its cause and its notes."""
 
     conn: int
-    error: "InternalError"
+    error: InternalError
 
 
 BAD_CREDENTIALS = "the user or the password is wrong"

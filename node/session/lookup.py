@@ -2,34 +2,32 @@
 
 from base64 import urlsafe_b64encode
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import QueueState, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import Owner, QueueRecord
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
-
-if TYPE_CHECKING:
-    from node.session.client import ClientSession
-    from node.session.sequencer import Sequencer
+from node.session.client import ClientSession
+from node.session.sequencer import Sequencer
 
 RANDOM_BYTES = 17
 """Random bytes in a server-generated name. As URL-safe base64, the first 22 characters hold 132 bits of them."""
 
 
-def generate_name(session: "ClientSession", prefix: str) -> str:
+def generate_name(session: ClientSession, prefix: str) -> str:
     """A unique name: `prefix` and 22 random URL-safe characters."""
     return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
 
 
-def await_metadata(script: "Sequencer[Any]") -> Generator[None, Any, None]:
+def await_metadata(script: Sequencer[Any]) -> Generator[None, Any, None]:
     """A read barrier: wait until the local metadata has all that was committed before now."""
     script.session.node.barrier(script.request(METADATA_GROUP))
     yield
 
 
-def await_move(script: "Sequencer[Any]", record: QueueRecord) -> Generator[None, Any, QueueRecord]:
+def await_move(script: Sequencer[Any], record: QueueRecord) -> Generator[None, Any, QueueRecord]:
     """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
     session = script.session
     while session.context.moves.holds(record.uid):
@@ -38,7 +36,7 @@ def await_move(script: "Sequencer[Any]", record: QueueRecord) -> Generator[None,
     return session.node.metadata.topology.queue_by_uid(record.uid) or record
 
 
-def query_state(script: "Sequencer[Any]", group: int, uid: int) -> Generator[None, Any, QueueState | None]:
+def query_state(script: Sequencer[Any], group: int, uid: int) -> Generator[None, Any, QueueState | None]:
     """Query a queue in its group, or where it has moved meanwhile. None: the group does not have it."""
     node = script.session.node
     node.query_queue(group, uid, script.request(group))
@@ -54,7 +52,7 @@ def query_state(script: "Sequencer[Any]", group: int, uid: int) -> Generator[Non
     return value if isinstance(value, QueueState) else None
 
 
-def find_queue(script: "Sequencer[Any]", name: str) -> Generator[None, Any, QueueRecord]:
+def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
     """Find a queue that the connection may use. Raises 404, or 405 if it belongs to another connection.
 
     Another node may have declared the queue a moment ago, so the error comes only after a read barrier.
@@ -72,7 +70,7 @@ def find_queue(script: "Sequencer[Any]", name: str) -> Generator[None, Any, Queu
     return record
 
 
-def rejection_error(session: "ClientSession", rejection: Rejection, name: str) -> AmqpError:
+def rejection_error(session: ClientSession, rejection: Rejection, name: str) -> AmqpError:
     queue = resource_name("queue", name, session.vhost)
     match rejection:
         case Rejection.NO_QUEUE:

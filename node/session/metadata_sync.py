@@ -9,19 +9,14 @@ So the first clients wait for a read barrier of the metadata group. All of them 
 no majority, the barrier passes late, and until then clients try again and again.
 """
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Hashable, Mapping
 
 from cluster.types import METADATA_GROUP
 from node.limits import NEVER_MS
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Hashable, Mapping
-
-    from node.session.connection import ClientConnection
-    from node.session.interfaces import NodeInterface
-    from node.session.pending_requests import PendingRequests, Runner, Script
-    from node.session.timers import Timers
-
+from node.session.connection import ClientConnection
+from node.session.interfaces import NodeInterface
+from node.session.pending_requests import PendingRequests, Runner, Script
+from node.session.timers import Timers
 
 LINGER_MS = 10_000
 """After the last client has left, the node stays subscribed to the metadata for so long: another may come soon."""
@@ -37,10 +32,10 @@ class MetadataSync:
 
     def __init__(
         self,
-        node: "NodeInterface",
-        requests: "PendingRequests",
-        timers: "Timers",
-        sessions: "Mapping[int, ClientConnection]",
+        node: NodeInterface,
+        requests: PendingRequests,
+        timers: Timers,
+        sessions: Mapping[int, ClientConnection],
     ) -> None:
         self._is_current = False
         self._node = node
@@ -52,7 +47,7 @@ class MetadataSync:
         self._awaits_barrier = False
         self._waiting: dict[Hashable, Callable[[], None]] = {}
 
-    def wait(self, key: "Hashable", action: "Callable[[], None]") -> None:
+    def wait(self, key: Hashable, action: Callable[[], None]) -> None:
         """Call `action` now or as soon as the metadata is current, unless `cancel(key)` is called before."""
         if self.need():
             action()
@@ -76,7 +71,7 @@ class MetadataSync:
             self._is_current = False
             self._node.subscribe_metadata(is_needed=False)
 
-    def cancel(self, key: "Hashable") -> None:
+    def cancel(self, key: Hashable) -> None:
         self._waiting.pop(key, None)
         self._needed_ms = self._node.now_ms()
 
@@ -90,7 +85,7 @@ class MetadataSync:
         if not self._awaits_barrier:
             self._requests.run(self._become_current)
 
-    def _become_current(self, runner: "Runner") -> "Script":
+    def _become_current(self, runner: Runner) -> Script:
         self._awaits_barrier = True
         self._node.subscribe_metadata(is_needed=True)
         self._node.barrier(runner.request(METADATA_GROUP))

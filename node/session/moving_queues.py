@@ -8,18 +8,14 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import TYPE_CHECKING
 
 from node.broker.metadata.records import Move, Phase
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
-from node.session.pending_requests import NoReply, Runner, Script
-
-if TYPE_CHECKING:
-    from node.session.delivery.consumer import ClientConsumer, Consumers
-    from node.session.interfaces import NodeInterface
-    from node.session.pending_requests import PendingRequests
-    from node.session.publishing.bundle import Bundle
+from node.session.delivery.consumer import ClientConsumer, Consumers
+from node.session.interfaces import NodeInterface
+from node.session.pending_requests import NoReply, PendingRequests, Runner, Script
+from node.session.publishing.bundle import Bundle
 
 
 class QueueMoving(Exception):
@@ -54,7 +50,7 @@ class MovingQueues:
 
     __slots__ = ("_consumers", "_holds", "_node", "_requests", "_waiting", "has_work", "transactions")
 
-    def __init__(self, node: "NodeInterface", requests: "PendingRequests", consumers: "Consumers") -> None:
+    def __init__(self, node: NodeInterface, requests: PendingRequests, consumers: Consumers) -> None:
         self._node = node
         self._requests = requests
         self._consumers = consumers
@@ -138,7 +134,7 @@ class MovingQueues:
             lambda number: moving.claim_consumers(number, uid, hold.move.id, windows),
         )
 
-    def _consumers_of(self, uid: int) -> "list[ClientConsumer]":
+    def _consumers_of(self, uid: int) -> list[ClientConsumer]:
         return [
             each for each in self._consumers.by_id.values() if each.uid == uid and each.writer is not None
         ]

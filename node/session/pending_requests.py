@@ -10,13 +10,11 @@ Whatever waits for a reply is a script. The `Sequencer` runs those of a client's
 from collections import deque
 from collections.abc import Callable, Generator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Protocol, TypeVarTuple
+from typing import Any, Protocol, TypeVarTuple
 
 from node.broker.events import INTERNAL_USER
-
-if TYPE_CHECKING:
-    from node.session.connection import ClientConnection
-    from node.session.interfaces import NodeInterface
+from node.session.connection import ClientConnection
+from node.session.interfaces import NodeInterface
 
 Script = Generator[None, Any, None]
 """A script submits a command, yields, and gets the value of the reply. It yields once for each open request."""
@@ -35,7 +33,7 @@ class Waiter(Protocol):
     """Gets the outcome of a request, unless that is dropped. Scripts are built on it. A `Receipt` is one, for speed."""
 
     @property
-    def session(self) -> "ClientConnection | None":
+    def session(self) -> ClientConnection | None:
         """The client connection that waits. None: the node itself waits."""
 
     def answered(self, value: object) -> None: ...
@@ -61,7 +59,7 @@ class Runner:
         requests: "PendingRequests",
         script: Callable[..., Script],
         args: tuple[object, ...],
-        session: "ClientConnection | None",
+        session: ClientConnection | None,
         user: str,
     ) -> None:
         self._requests = requests
@@ -93,7 +91,7 @@ class PendingRequests:
 
     __slots__ = ("_deadlines", "_node", "_open", "_timeout_ms")
 
-    def __init__(self, node: "NodeInterface", timeout_ms: int) -> None:
+    def __init__(self, node: NodeInterface, timeout_ms: int) -> None:
         self._node = node
         self._timeout_ms = timeout_ms
         self._open: dict[int, tuple[Waiter, int]] = {}
@@ -107,7 +105,7 @@ class PendingRequests:
         self,
         script: Callable[[Runner, *Args], Script],
         *args: *Args,
-        session: "ClientConnection | None" = None,
+        session: ClientConnection | None = None,
         user: str = INTERNAL_USER,
     ) -> None:
         """Start a script, which runs until it needs a reply. `session` is closed if a group never gives one."""

@@ -4,14 +4,10 @@ A declaration writes only to the metadata, so the group may not know the queue y
 once. If the group does not have the queue after that, the queue was deleted, and must not be created again.
 """
 
-from typing import TYPE_CHECKING
-
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
-
-if TYPE_CHECKING:
-    from node.broker.metadata.machine import MetadataMachine
-    from node.broker.metadata.records import QueueRecord
-    from node.session.interfaces import NodeInterface
+from node.session.interfaces import NodeInterface
 
 CREATED_MAX = 65536
 """A node remembers so many creations. If there are more, it starts over, which only costs redundant commands."""
@@ -22,11 +18,11 @@ class QueueCreator:
 
     __slots__ = ("_node", "created")
 
-    def __init__(self, node: "NodeInterface") -> None:
+    def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self.created: dict[int, None] = {}
 
-    def ensure(self, record: "QueueRecord") -> None:
+    def ensure(self, record: QueueRecord) -> None:
         """Make sure that the group knows the queue. Call this before a command that names the queue."""
         if record.uid in self.created or self._node.knows_queue(record.group, record.uid):
             return
@@ -34,13 +30,13 @@ class QueueCreator:
             self.created.clear()
         self.create(record)
 
-    def create(self, record: "QueueRecord") -> None:
+    def create(self, record: QueueRecord) -> None:
         """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
         self.created[record.uid] = None
         self._node.submit(record.group, create_command(self._node.metadata, record))
 
 
-def create_command(metadata: "MetadataMachine", record: "QueueRecord") -> commands.Parts:
+def create_command(metadata: MetadataMachine, record: QueueRecord) -> commands.Parts:
     """The commands that create a queue in its group, with its effective arguments."""
     config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, record.table)
     created = commands.create_queue(0, record.uid, config.encode())
@@ -49,7 +45,7 @@ def create_command(metadata: "MetadataMachine", record: "QueueRecord") -> comman
     return created + arguments_command(metadata, record.uid, 0) if is_changed else created
 
 
-def arguments_command(metadata: "MetadataMachine", uid: int, request_id: int) -> commands.Parts:
+def arguments_command(metadata: MetadataMachine, uid: int, request_id: int) -> commands.Parts:
     """The command that gives a queue its effective arguments. The queue must be in the metadata.
 
     Several nodes may submit it. The group keeps the arguments of the newest metadata revision.

@@ -6,14 +6,12 @@ waits, all later events of the client wait behind it.
 
 from abc import ABC, abstractmethod
 from collections import deque
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import Generic, TypeVar
 
 from node.errors import AmqpError
+from node.session.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script as Script  # noqa: PLC0414
-
-if TYPE_CHECKING:
-    from node.session.client import ClientSession
 
 Event = TypeVar("Event")
 
@@ -23,7 +21,7 @@ class Sequencer(ABC, Generic[Event]):
 
     __slots__ = ("_request_id", "_script", "_waiting", "session")
 
-    def __init__(self, session: "ClientSession") -> None:
+    def __init__(self, session: ClientSession) -> None:
         self.session = session
         self._script: Script | None = None
         self._request_id = 0

@@ -5,13 +5,11 @@ many connections there are.
 """
 
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from cluster.cluster_time import TICK_MS
 from node.limits import NEVER_MS
-
-if TYPE_CHECKING:
-    from node.session.interfaces import NodeInterface
+from node.session.interfaces import NodeInterface
 
 BUCKET_MS: Final = TICK_MS
 """The time of a timer is rounded up to a multiple of this, because a node does not tick more often."""
@@ -34,7 +32,7 @@ class TimerTarget(Protocol):
 class Timers:
     __slots__ = ("_buckets", "_dropped", "_node", "_times")
 
-    def __init__(self, node: "NodeInterface") -> None:
+    def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self._buckets: dict[int, dict[TimerTarget, None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times

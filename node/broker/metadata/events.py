@@ -6,11 +6,12 @@ derived from the rows that a command has changed. They are not replicated.
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from node.broker.argument_tables import decode_table
 from node.broker.events import Event, pid, table_terms
 from node.broker.metadata.graph import Binding
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import ExchangeRecord, QueueRecord, Scope, UserRecord
@@ -24,16 +25,13 @@ from node.broker.metadata.rows import (
 )
 from node.broker.metadata.vhost import PREDECLARED
 
-if TYPE_CHECKING:
-    from node.broker.metadata.machine import MetadataMachine
-
 _CREDENTIALS = re.compile(r"@|pass|pwd|secret|token|key|hash|credential", re.IGNORECASE)
 """The value of a parameter that has any of this may hold a credential, such as the password in a URI."""
 _BUILT_IN_EXCHANGES = (("", "direct"), *PREDECLARED)
 
 
 def events_of(
-    changes: Iterable[RowChange], metadata: "MetadataMachine", node_name: str
+    changes: Iterable[RowChange], metadata: MetadataMachine, node_name: str
 ) -> Iterator[Event | None]:
     """The events of changed rows, without their actor. None is a step without an event, where the caller may yield."""
     for kind, old, new in changes:
@@ -193,7 +191,7 @@ def _policy_cleared(policy: Policy) -> Iterator[Event]:
 
 
 def _queue_policies(
-    old: Policy | None, new: Policy | None, metadata: "MetadataMachine"
+    old: Policy | None, new: Policy | None, metadata: MetadataMachine
 ) -> Iterator[Event | None]:
     """Events for the queues to which the policy applies now, or applied until now."""
     policy = new or old

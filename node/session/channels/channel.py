@@ -6,9 +6,10 @@ While a channel waits for an answer, other channels go on. A channel is the `Pub
 
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from cluster.types import METADATA_GROUP
+from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.errors import AmqpError, HardError, InternalError, NotFound
 from node.message.channel_events import (
@@ -21,25 +22,22 @@ from node.message.channel_events import (
     Request,
     Settle,
 )
+from node.message.published_run import PublishedRun
+from node.rate_limit import TokenBucket
 from node.session.channels.events import consumer_deleted
+from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit
+from node.session.channels.transaction import Transaction
+from node.session.client import ClientSession
 from node.session.counters import Traffic
+from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.getter import Getter
+from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
 from node.session.pending_requests import Runner, Script
 from node.session.publishing.publish import publish
 from node.session.sequencer import Sequencer
-
-if TYPE_CHECKING:
-    from node.broker.effects import Slice
-    from node.message.published_run import PublishedRun
-    from node.rate_limit import TokenBucket
-    from node.session.channels.holder import Holder, ReplyConsumer
-    from node.session.channels.transaction import Transaction
-    from node.session.client import ClientSession
-    from node.session.delivery.consumer import ClientConsumer
-    from node.session.delivery.getter import Getter
-    from node.session.delivery.shared_prefetch import SharedPrefetch
 
 
 class ClientChannel(Sequencer[ChannelEvent]):
@@ -59,7 +57,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     def __init__(
         self,
-        session: "ClientSession",
+        session: ClientSession,
         wire: ChannelHandle,
         start: Callable[[Any, Any], None],
         on_end: "Callable[[ClientChannel], None]",
@@ -94,7 +92,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         """The queue, exchange or consumer of the running request, as error texts name it."""
 
     @abstractmethod
-    def write_records(self, data: bytes, offset: int, piece: "Slice", head: bytes, holder: int) -> None:
+    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
         """Send the messages of a slice, and call `count_output`. `Settle` names `holder`; 0: none will follow."""
 
     @property
@@ -106,7 +104,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         """When the oldest unsettled delivery of each holder was sent, if the protocol keeps track of that."""
         return {}
 
-    def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
+    def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         """See `DeliveryWriter`. Only a protocol with consumers that use no acks needs it."""
         raise NotImplementedError
 
@@ -234,7 +232,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     # As a writer
 
-    def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
+    def write(self, consumer: ClientConsumer, piece: Slice) -> None:
         try:
             data, offset = self.session.context.locator.locate(consumer.group, piece)
         except InternalError as error:
@@ -253,7 +251,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             for traffic in counters:
                 traffic.redeliver += count
 
-    def fail_to_write(self, piece: "Slice", error: InternalError) -> None:
+    def fail_to_write(self, piece: Slice, error: InternalError) -> None:
         error.add_note(f"channel {self.wire.number} was to get {piece}")
         self.session.fail(error)
 
@@ -264,18 +262,18 @@ class ClientChannel(Sequencer[ChannelEvent]):
         session.context.output_budget.built_bytes += size_bytes
         session.context.dirty[session.conn] = session
 
-    def cancelled(self, consumer: "ClientConsumer") -> None:
+    def cancelled(self, consumer: ClientConsumer) -> None:
         self.remove_consumer(consumer)
         consumer.read_ahead.keep(0)
 
     def join(self, group: int) -> None:
         self.groups[group] = None
 
-    def moved(self, consumer: "ClientConsumer") -> None:
+    def moved(self, consumer: ClientConsumer) -> None:
         self.join(consumer.group)
         self.holders[consumer.id] = self.holders[consumer.id]._replace(group=consumer.group)
 
-    def remove_consumer(self, consumer: "ClientConsumer") -> None:
+    def remove_consumer(self, consumer: ClientConsumer) -> None:
         consumer.end()
         if self.consumers.get(consumer.tag) is consumer:
             del self.consumers[consumer.tag]
@@ -283,7 +281,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag:
                 self.reply_consumer = None
 
-    def _release_consumer(self, consumer: "ClientConsumer") -> None:
+    def _release_consumer(self, consumer: ClientConsumer) -> None:
         session, holder = self.session, self.holders[consumer.id]
         session.context.memory.release(session, charges.CONSUMER.with_table(holder.options.arguments))
         consumer_deleted(session, self.id, consumer, holder)
@@ -328,7 +326,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         except AmqpError as error:
             self.fail(error)
 
-    def _publish_when_current(self, runs: "list[PublishedRun]", done: int, first_seq: int) -> Script:
+    def _publish_when_current(self, runs: list[PublishedRun], done: int, first_seq: int) -> Script:
         """Publish all but the first `done` runs of a burst, after a read barrier on the metadata and any move."""
         wait = self.session.node.barrier
         while done < len(runs):

@@ -6,21 +6,18 @@ several groups: see docs/concepts/transactions.md.
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from node.broker.effects import Overflowed
 from node.broker.queues import commands
 from node.errors import PreconditionFailed
+from node.message.channel_events import Settle
+from node.session.channels.channel import ClientChannel
 from node.session.channels.settle import by_consumer, command, release, resume_deliveries
 from node.session.channels.transaction import Transaction
 from node.session.pending_requests import NoReply, Runner, Script
 
-if TYPE_CHECKING:
-    from node.message.channel_events import Settle
-    from node.session.channels.channel import ClientChannel
 
-
-def commit(channel: "ClientChannel", transaction: Transaction) -> Script:
+def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     """It ends when every group has its part on a majority of disks.
 
     Raises 406 if full queues have refused messages. Everything else is committed then.
@@ -33,7 +30,7 @@ def commit(channel: "ClientChannel", transaction: Transaction) -> Script:
 
 
 def _await_groups(
-    runner: Runner, channel: "ClientChannel", transaction: Transaction, request_ids: list[int]
+    runner: Runner, channel: ClientChannel, transaction: Transaction, request_ids: list[int]
 ) -> Script:
     """Submit, and fill `request_ids`. After their replies, resume the channel with whether queues refused messages.
 
@@ -60,7 +57,7 @@ def _await_groups(
         channel.answered(is_partial)
 
 
-def submit(channel: "ClientChannel", transaction: Transaction, request: Callable[[int], int]) -> None:
+def submit(channel: ClientChannel, transaction: Transaction, request: Callable[[int], int]) -> None:
     """Submit the transaction to its groups. `request` opens a request to a group."""
     session = channel.session
     bundles, returned, settled = transaction.bundles, transaction.returned, transaction.settled
@@ -83,7 +80,7 @@ def submit(channel: "ClientChannel", transaction: Transaction, request: Callable
 
 
 def _add_settled(
-    channel: "ClientChannel", settled: "list[Settle]", by_group: dict[int, list[bytes]]
+    channel: ClientChannel, settled: list[Settle], by_group: dict[int, list[bytes]]
 ) -> dict[int, None]:
     """Add commands for what was settled to `by_group`. Returns the groups that have such commands."""
     groups: dict[int, None] = {}

@@ -1,28 +1,26 @@
 """The events of channels and consumers for `amq.rabbitmq.event`; see also node/session/client_events.py."""
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from node.broker.events import pid, table_terms
+from node.session.channels.holder import Holder
+from node.session.client import ClientSession
 from node.session.client_events import connection_name, emits_events, publish
-
-if TYPE_CHECKING:
-    from node.session.channels.holder import Holder
-    from node.session.client import ClientSession
-    from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.consumer import ClientConsumer
 
 
-def channel_created(session: "ClientSession", channel_id: int, number: int) -> None:
+def channel_created(session: ClientSession, channel_id: int, number: int) -> None:
     if emits_events(session):
         publish(session, "channel.created", _channel(session, channel_id, number))
 
 
-def channel_closed(session: "ClientSession", channel_id: int, number: int) -> None:
+def channel_closed(session: ClientSession, channel_id: int, number: int) -> None:
     if emits_events(session):
         publish(session, "channel.closed", _channel(session, channel_id, number))
 
 
 def consumer_created(
-    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holder: "Holder"
+    session: ClientSession, channel_id: int, consumer: ClientConsumer, holder: Holder
 ) -> None:
     if not emits_events(session):
         return
@@ -36,14 +34,14 @@ def consumer_created(
 
 
 def consumer_deleted(
-    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holder: "Holder"
+    session: ClientSession, channel_id: int, consumer: ClientConsumer, holder: Holder
 ) -> None:
     """consumer.deleted, however the consumer has ended."""
     if emits_events(session):
         publish(session, "consumer.deleted", _consumer(session, channel_id, consumer, holder))
 
 
-def _channel(session: "ClientSession", channel_id: int, number: int) -> dict[str, Any]:
+def _channel(session: ClientSession, channel_id: int, number: int) -> dict[str, Any]:
     return {
         "name": f"{connection_name(session)} ({number})",
         "number": number,
@@ -54,7 +52,7 @@ def _channel(session: "ClientSession", channel_id: int, number: int) -> dict[str
 
 
 def _consumer(
-    session: "ClientSession", channel_id: int, consumer: "ClientConsumer", holder: "Holder"
+    session: ClientSession, channel_id: int, consumer: ClientConsumer, holder: Holder
 ) -> dict[str, Any]:
     return {
         "consumer_tag": consumer.tag,

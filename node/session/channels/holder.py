@@ -1,17 +1,16 @@
 """What a channel records about its consumers, for acks and for stats."""
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-if TYPE_CHECKING:
-    from node.message.field_types import Table
-    from node.session.counters import Traffic
-    from node.session.delivery.getter import Getter
+from node.message.field_types import Table
+from node.session.counters import Traffic
+from node.session.delivery.getter import Getter
 
 
 class ConsumerOptions(NamedTuple):
     """What a client asks of a consumer. `no_ack`: its messages are settled when they are sent."""
 
-    arguments: "Table"
+    arguments: Table
     no_ack: bool = False
     exclusive: bool = False
 
@@ -24,9 +23,9 @@ class Holder(NamedTuple):
 
     group: int
     queue: str
-    traffic: "tuple[Traffic, Traffic, Traffic]"
+    traffic: tuple[Traffic, Traffic, Traffic]
     options: ConsumerOptions
-    getter: "Getter | None" = None
+    getter: Getter | None = None
     is_single_active: bool = False
 
 

@@ -1,22 +1,20 @@
 """Acks, rejects and requeues of a client. They reach the group of the queue as ranges of delivery ids."""
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from node.broker.queues import commands
 from node.message.channel_events import Deliveries, Disposition
-
-if TYPE_CHECKING:
-    from node.session.channels.holder import Holder
-    from node.session.client import ClientSession
-    from node.session.delivery.shared_prefetch import SharedPrefetch
+from node.session.channels.holder import Holder
+from node.session.client import ClientSession
+from node.session.delivery.shared_prefetch import SharedPrefetch
 
 
 class Settler(Protocol):
     """What these functions need of a `ClientChannel`, which calls them."""
 
-    session: "ClientSession"
-    holders: "dict[int, Holder]"
-    limit: "SharedPrefetch | None"
+    session: ClientSession
+    holders: dict[int, Holder]
+    limit: SharedPrefetch | None
 
 
 def ack(channel: Settler, deliveries: Deliveries) -> None:

@@ -1,13 +1,9 @@
 """The uncommitted publishes and settlements of a transactional channel. `commit.py` commits them."""
 
-from typing import TYPE_CHECKING
-
 from node.errors import ContentTooLarge
-
-if TYPE_CHECKING:
-    from node.message.channel_events import Settle
-    from node.session.client import ClientSession
-    from node.session.publishing.bundle import Bundle
+from node.message.channel_events import Settle
+from node.session.client import ClientSession
+from node.session.publishing.bundle import Bundle
 
 SETTLEMENT_BYTES = 64
 """What a buffered range of deliveries is charged."""
@@ -18,7 +14,7 @@ class Transaction:
 
     __slots__ = ("_is_too_large", "_session", "bundles", "returned", "settled", "size_bytes")
 
-    def __init__(self, session: "ClientSession") -> None:
+    def __init__(self, session: ClientSession) -> None:
         self._session = session
         self.bundles: list[Bundle] = []
         self.returned: list[tuple[int, bytes]] = []  # count, packed
@@ -35,7 +31,7 @@ class Transaction:
         settled = [delivery for event in self.settled for delivery in event.deliveries]
         return sum([last - first + 1 for _, first, last in settled])
 
-    def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None:
+    def keep(self, bundles: list[Bundle], size_bytes: int) -> None:
         self.bundles += bundles
         self._session.context.moves.transactions[self] = self.bundles
         self._charge(size_bytes)
@@ -45,7 +41,7 @@ class Transaction:
         self.returned.append((count, packed))
         self._charge(len(packed))
 
-    def add_settled(self, event: "Settle") -> None:
+    def add_settled(self, event: Settle) -> None:
         self.settled.append(event)
         self._charge(SETTLEMENT_BYTES * len(event.deliveries))
 

@@ -13,19 +13,17 @@ done. Its states: `TRANSITIONS`.
 """
 
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final, Literal, Protocol
+from typing import Final, Literal, Protocol
 
 from cluster.interfaces import LostEntry, RepairPending
+from node.broker.effects import Recall, Slice
 from node.broker.queues import commands
 from node.broker.version import Behaviour
+from node.session.connection import ClientConnection, Flushable
 from node.session.delivery.ack_batcher import AckBatcher
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
-
-if TYPE_CHECKING:
-    from node.broker.effects import Recall, Slice
-    from node.session.connection import ClientConnection, Flushable
-    from node.session.flow_control.output_budget import OutputBudget
-    from node.session.interfaces import NodeInterface
+from node.session.flow_control.output_budget import OutputBudget
+from node.session.interfaces import NodeInterface
 
 UNLIMITED = 1 << 62
 """The credit of a client without any limit."""
@@ -87,13 +85,13 @@ class DeliveryWriter(Protocol):
     """Writes messages to one client, in its protocol."""
 
     @property
-    def session(self) -> "ClientConnection": ...
+    def session(self) -> ClientConnection: ...
 
     @property
     def limit(self) -> SharedCredit | None:
         """The limit for all consumers of the client together. None: there is none."""
 
-    def write(self, consumer: "ClientConsumer", piece: "Slice") -> None:
+    def write(self, consumer: "ClientConsumer", piece: Slice) -> None:
         """Write the messages of a slice.
 
         Raises:
@@ -127,7 +125,7 @@ class Consumers:
     __slots__ = ("ack_batcher", "awaiting", "by_id", "getters", "node", "output_budget", "stalled", "waiting")
 
     def __init__(
-        self, node: "NodeInterface", output_budget: "OutputBudget", stalled: "dict[int, ClientConnection]"
+        self, node: NodeInterface, output_budget: OutputBudget, stalled: dict[int, ClientConnection]
     ) -> None:
         self.node = node
         self.output_budget = output_budget
@@ -160,7 +158,7 @@ class Consumers:
         if settled := self.ack_batcher.take(group):
             self.node.submit(group, settled, is_deferred=is_deferred)
 
-    def recall(self, group: int, effect: "Recall") -> None:
+    def recall(self, group: int, effect: Recall) -> None:
         """Return messages that a consumer was not sent, because other consumers could have them, or nobody may."""
         consumer_id, needs_reply, is_all = effect
         consumer = self.by_id.get(consumer_id) or self.getters.get(consumer_id)
@@ -228,7 +226,7 @@ class ClientConsumer:
 
     # From the group to the client
 
-    def deliver(self, slices: "list[Slice]", *, is_late: bool) -> None:
+    def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
         """Take messages that the group has assigned. Write as many as the credit allows, in order. The others wait.
 
         Args:

@@ -4,15 +4,11 @@ If a client takes one message after the other, the getter reads ahead. So not ev
 between the nodes. Messages that the client does not take go back to the queue.
 """
 
-from typing import TYPE_CHECKING
-
 from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.version import Behaviour
+from node.session.delivery.consumer import Consumers
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
-
-if TYPE_CHECKING:
-    from node.session.delivery.consumer import Consumers
 
 
 class Getter:
@@ -31,7 +27,7 @@ class Getter:
         "group", "id", "uid", "unacked",
     )  # fmt: skip
 
-    def __init__(self, consumers: "Consumers", group: int, uid: int, session: int) -> None:
+    def __init__(self, consumers: Consumers, group: int, uid: int, session: int) -> None:
         self._consumers = consumers
         self._session = session
         self._buffer = ReadAheadBuffer()

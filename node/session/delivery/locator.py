@@ -4,20 +4,16 @@ A run is delivered in slices, and mostly in order. So the locator remembers wher
 next slice of the run usually begins there.
 """
 
-from typing import TYPE_CHECKING
+from collections.abc import Container
 
 from cluster.interfaces import LostEntry, RepairPending
+from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.errors import InternalError
 from node.message import codec
 from node.message.field_types import Long
 from node.message.records import with_header
-
-if TYPE_CHECKING:
-    from collections.abc import Container
-
-    from node.broker.effects import Slice
-    from node.session.interfaces import NodeInterface
+from node.session.interfaces import NodeInterface
 
 _NO_ENTRY = (0, 0, b"")
 
@@ -34,7 +30,7 @@ class Locator:
 
     __slots__ = ("_entry", "_node", "_runs", "lapsed")
 
-    def __init__(self, node: "NodeInterface") -> None:
+    def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self.lapsed: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
@@ -45,7 +41,7 @@ class Locator:
         """Release the entry that was read last, which may be large."""
         self._entry = _NO_ENTRY
 
-    def locate(self, group: int, piece: "Slice") -> tuple[bytes, int]:
+    def locate(self, group: int, piece: Slice) -> tuple[bytes, int]:
         """Return bytes that hold the records of a slice, and the offset of the first.
 
         Raises:

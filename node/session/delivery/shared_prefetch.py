@@ -3,16 +3,12 @@
 A consumer may have a prefetch of its own as well. Then the smaller credit counts.
 """
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final
 
 from node.limits import NEVER_MS
-from node.session.delivery.consumer import UNLIMITED, window_of
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from node.session.delivery.consumer import ClientConsumer
-    from node.session.timers import Timers
+from node.session.delivery.consumer import UNLIMITED, ClientConsumer, window_of
+from node.session.timers import Timers
 
 POLL_MS: Final = 1000
 """While a client holds as many messages as it may, its waiting messages are checked after each such time."""
@@ -31,7 +27,7 @@ class SharedPrefetch:
         "_consumers", "_held", "_next_ids", "_parked", "_timers", "_turn", "_unacked", "prefetch", "timer_due_ms",
     )  # fmt: skip
 
-    def __init__(self, consumers: "Mapping[str, ClientConsumer]", timers: "Timers") -> None:
+    def __init__(self, consumers: Mapping[str, ClientConsumer], timers: Timers) -> None:
         self._consumers = consumers
         self._timers = timers
         self._held = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
@@ -114,7 +110,7 @@ class SharedPrefetch:
                 self._next_ids[consumer.id] = consumer.read_ahead.next_id
         self._set_timer()
 
-    def _resize(self, consumer: "ClientConsumer") -> None:
+    def _resize(self, consumer: ClientConsumer) -> None:
         consumer.resize(window_of(consumer.prefetch, self.prefetch))
 
     def _set_timer(self) -> None:

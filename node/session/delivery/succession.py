@@ -11,16 +11,13 @@ The group keeps no state for this. The newcomer's node repeats its attach, and s
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from cluster.backoff import Backoff
 from node.broker.effects import Challenged, Vouched
 from node.broker.queues import commands
 from node.broker.version import Behaviour
-
-if TYPE_CHECKING:
-    from node.session.delivery.consumer import Consumers
-    from node.session.pending_requests import PendingRequests
+from node.session.delivery.consumer import Consumers
+from node.session.pending_requests import PendingRequests
 
 PAUSES = Backoff(20, 500)
 
@@ -38,7 +35,7 @@ class Newcomer:
 class Successions:
     """Both sides, on one node. `wait_ms_max` bounds the wait for a node that lives, and gets nothing committed."""
 
-    def __init__(self, consumers: "Consumers", requests: "PendingRequests", wait_ms_max: int) -> None:
+    def __init__(self, consumers: Consumers, requests: PendingRequests, wait_ms_max: int) -> None:
         self._consumers = consumers
         self._node = consumers.node
         self._requests = requests

@@ -16,17 +16,13 @@ for each message would never be blocked. So those that have connected during a b
 beyond it their messages are refused.
 """
 
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node.errors import ResourceError
+from node.session.connection import ClientConnection
 from node.session.interfaces import Output, PauseReading, ResumeReading
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Mapping
-
-    from node.session.connection import ClientConnection
-
 
 LATE_BYTES_MAX: Final = 32 << 20
 """What the clients that connect during one block may publish together: an eighth of the disk's default reserve."""
@@ -70,7 +66,7 @@ class BackPressure:
         self,
         connection_bytes_max: int,
         node_bytes_max: int,
-        connected: "Collection[int]",
+        connected: Collection[int],
         outputs: list[Output],
     ) -> None:
         self._connection_bytes_max = connection_bytes_max
@@ -88,7 +84,7 @@ class BackPressure:
         self.transaction_bytes = 0
         self.paused: dict[int, ClientConnection] = {}
 
-    def charge(self, session: "ClientConnection", size_bytes: int, *, published: int = 0) -> bool:
+    def charge(self, session: ClientConnection, size_bytes: int, *, published: int = 0) -> bool:
         """Count bytes as they arrive. If they are `published` messages, alarms, quotas and the publish rate apply.
 
         False: the messages are refused, nothing is charged, and the session has ended.
@@ -114,7 +110,7 @@ class BackPressure:
             self.stop(session)
         return True
 
-    def release(self, session: "ClientConnection", size_bytes: int) -> None:
+    def release(self, session: ClientConnection, size_bytes: int) -> None:
         """Release bytes of a client that are applied or abandoned."""
         session.pending_bytes -= size_bytes
         self.pending_bytes -= size_bytes
@@ -125,7 +121,7 @@ class BackPressure:
         elif self.paused:
             self.resume(session)
 
-    def charge_transaction(self, session: "ClientConnection", size_bytes: int) -> bool:
+    def charge_transaction(self, session: ClientConnection, size_bytes: int) -> bool:
         """Count bytes that wait for a commit. False: open transactions hold too much.
 
         The node goes on reading the socket. If it stopped, it would never read the commit.
@@ -138,7 +134,7 @@ class BackPressure:
         self.transaction_bytes += size_bytes
         return fits
 
-    def release_transaction(self, session: "ClientConnection", size_bytes: int) -> None:
+    def release_transaction(self, session: ClientConnection, size_bytes: int) -> None:
         session.transaction_bytes -= size_bytes
         self.transaction_bytes -= size_bytes
 
@@ -149,7 +145,7 @@ class BackPressure:
         self.shortage = reason
         self._update_blocks()
 
-    def set_full(self, vhosts: "Mapping[str, int]") -> None:
+    def set_full(self, vhosts: Mapping[str, int]) -> None:
         """Set the vhosts that are at their storage quota, with their quotas in bytes."""
         if vhosts != self._full_vhosts:
             self._full_vhosts = vhosts
@@ -174,19 +170,19 @@ class BackPressure:
         for session in list(self.paused.values()):
             self.resume(session)
 
-    def has_alarm(self, session: "ClientConnection") -> bool:
+    def has_alarm(self, session: ClientConnection) -> bool:
         """Whether this client may not publish now."""
         return self._block_of(session) is not None if self._blocks else False
 
-    def _block_of(self, session: "ClientConnection") -> _Block | None:
+    def _block_of(self, session: ClientConnection) -> _Block | None:
         return self._blocks.get(None) or (None if session.is_internal else self._blocks.get(session.vhost))
 
-    def notify(self, session: "ClientConnection", reason: str) -> None:
+    def notify(self, session: ClientConnection, reason: str) -> None:
         """Notify a client once that it is blocked, if it supports that."""
         if session.conn not in self._notified and session.notify_blocked(reason):
             self._notified[session.conn] = session
 
-    def remove(self, session: "ClientConnection") -> None:
+    def remove(self, session: ClientConnection) -> None:
         """Remove a connection that has ended. If its socket is still open, read on for the closing handshake."""
         was_paused = self.paused.pop(session.conn, None) is not None
         self._notified.pop(session.conn, None)
@@ -194,23 +190,23 @@ class BackPressure:
             session.core.reading_paused = False
             self._outputs.append(ResumeReading(session.conn))
 
-    def is_over(self, session: "ClientConnection") -> bool:
+    def is_over(self, session: ClientConnection) -> bool:
         """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the bound of the node."""
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
         is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
         return self._full or self.has_alarm(session) or is_over_bound or is_paced
 
-    def is_blocked(self, session: "ClientConnection") -> bool:
+    def is_blocked(self, session: ClientConnection) -> bool:
         """Whether the socket of a client is not read, and not just by `pause_for_a_while`."""
         return session.conn in self.paused and not session.pause_count
 
-    def stop(self, session: "ClientConnection") -> None:
+    def stop(self, session: ClientConnection) -> None:
         if session.conn not in self.paused and not session.ended:
             self.paused[session.conn] = session
             session.core.reading_paused = True
             self._outputs.append(PauseReading(session.conn))
 
-    def pause_for_a_while(self, session: "ClientConnection") -> "Callable[[], None]":
+    def pause_for_a_while(self, session: ClientConnection) -> Callable[[], None]:
         """Stop reading the socket of a client, until the returned function is called."""
         session.pause_count += 1
         self.stop(session)
@@ -221,7 +217,7 @@ class BackPressure:
 
         return end_pause
 
-    def resume(self, session: "ClientConnection") -> None:
+    def resume(self, session: ClientConnection) -> None:
         """Read the socket of a client again, unless there is another reason not to."""
         if self.is_over(session) or session.conn in self.awaiting_budget:
             return

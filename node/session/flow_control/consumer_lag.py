@@ -18,18 +18,16 @@ cut the window of a publisher into ever smaller pieces, and each piece costs a r
 
 from collections.abc import Callable, Mapping
 from heapq import heappop, heappush
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from cluster.backoff import Backoff
 from cluster.cluster_time import TICK_MS
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
 from node.rate_limit import TokenBucket
+from node.session.connection import ClientConnection
+from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.bulk_detector import BulkDetector
-
-if TYPE_CHECKING:
-    from node.session.connection import ClientConnection
-    from node.session.flow_control.backpressure import BackPressure
 
 LAG_MS_MIN: Final = 100
 """A queue begins to lag when its consumers need longer than this for the messages that wait."""
@@ -77,7 +75,7 @@ class PacedPublisher(Protocol):
     free_rate: TokenBucket | None
 
     @property
-    def session(self) -> "ClientConnection": ...
+    def session(self) -> ClientConnection: ...
 
 
 class Hold(NamedTuple):
@@ -216,7 +214,7 @@ class LagControl:
 
     __slots__ = ("_by_uid", "_flows", "_pressure", "_tick_ms", "controlled_uids")
 
-    def __init__(self, pressure: "BackPressure", now_ms: int) -> None:
+    def __init__(self, pressure: BackPressure, now_ms: int) -> None:
         self._pressure = pressure
         self.controlled_uids: list[int] = []
         self._by_uid: dict[int, Lag] = {}

@@ -8,19 +8,16 @@ A client that sends half a message and falls silent must not hold up the others.
 closes the connection of a client that has a large reservation and hardly sends.
 """
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final
 
 from node.errors import ResourceError
 from node.limits import NEVER_MS
+from node.session.connection import ClientConnection
+from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.charges import WAITING_MESSAGE
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from node.session.connection import ClientConnection
-    from node.session.flow_control.backpressure import BackPressure
-    from node.session.flow_control.memory_guard import MemoryGuard
-    from node.session.timers import Timers
+from node.session.flow_control.memory_guard import MemoryGuard
+from node.session.timers import Timers
 
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 5_000
@@ -50,10 +47,10 @@ class InputBudget:
     def __init__(
         self,
         bytes_max: int,
-        sessions: "Mapping[int, ClientConnection]",
-        pressure: "BackPressure",
-        timers: "Timers",
-        memory: "MemoryGuard",
+        sessions: Mapping[int, ClientConnection],
+        pressure: BackPressure,
+        timers: Timers,
+        memory: MemoryGuard,
     ) -> None:
         self._bytes_max = bytes_max
         self._sessions = sessions
@@ -66,7 +63,7 @@ class InputBudget:
         self.taken_bytes = 0
         self.waiting = pressure.awaiting_budget
 
-    def reserve(self, session: "ClientConnection", size_bytes: int) -> None:
+    def reserve(self, session: ClientConnection, size_bytes: int) -> None:
         """Reserve `size_bytes` for a client in all. That may be more or less than it had before."""
         if session.conn in self.waiting:
             return  # `_admit_waiting` checks how much the client needs, when its turn comes
@@ -82,7 +79,7 @@ class InputBudget:
             return
         self._set(session, size_bytes)
 
-    def remove(self, session: "ClientConnection") -> None:
+    def remove(self, session: ClientConnection) -> None:
         """Free the reservation of a connection that has ended."""
         self.waiting.pop(session.conn, None)
         self._set(session, 0)
@@ -110,7 +107,7 @@ class InputBudget:
         """How many bytes each connection may take at any time."""
         return self._bytes_max // 4 // max(len(self._sessions), 1)
 
-    def _stalled_holders(self) -> "list[ClientConnection]":
+    def _stalled_holders(self) -> list[ClientConnection]:
         """The clients that have a large reservation and have hardly sent since the last check.
 
         If all clients with a large reservation wait for more, that is a deadlock. Then it is the one that has most.
@@ -127,11 +124,11 @@ class InputBudget:
             return [max(holders, key=lambda session: session.partial_bytes)]
         return [s for s in sending if s.received_bytes < max(SENT_BYTES_MIN, s.partial_bytes // CHECKS_MAX)]
 
-    def _fits(self, session: "ClientConnection", size_bytes: int) -> bool:
+    def _fits(self, session: ClientConnection, size_bytes: int) -> bool:
         taken_bytes = self.taken_bytes - session.partial_bytes + size_bytes
         return taken_bytes <= self._bytes_max - self._bytes_max // 4
 
-    def _set(self, session: "ClientConnection", size_bytes: int) -> None:
+    def _set(self, session: ClientConnection, size_bytes: int) -> None:
         is_less = size_bytes < session.partial_bytes
         if not session.partial_bytes:
             session.received_bytes = size_bytes + SENT_BYTES_MIN  # it has not had a full interval yet
@@ -157,7 +154,7 @@ class InputBudget:
             self._set(session, size_bytes)
             self._pressure.resume(session)
 
-    def _stall_error(self, session: "ClientConnection") -> ResourceError:
+    def _stall_error(self, session: ClientConnection) -> ResourceError:
         return ResourceError(
             f"unfinished messages fill the {self._bytes_max} bytes that this node has for them (memory_bytes_max "
             f"sets it), and this connection holds {session.partial_bytes} and does not go on"

@@ -14,18 +14,16 @@ from collections import deque
 from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from cluster.cluster_time import TICK_MS
 from cluster.membership.failure_detector import REPORT_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.errors import ResourceError
+from node.session.connection import ClientConnection
+from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.charges import Charge, Need
-
-if TYPE_CHECKING:
-    from node.session.connection import ClientConnection
-    from node.session.flow_control.backpressure import BackPressure
-    from node.session.pending_requests import PendingRequests
+from node.session.pending_requests import PendingRequests
 
 UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
 """From a charge until a peer has applied it, measured its memory, and reported that."""
@@ -90,7 +88,7 @@ class _Account:
         self.unmeasured_bytes += size_bytes
         self._ticks[-1] += size_bytes
 
-    def reserve(self, session: "ClientConnection", charge: Charge) -> bool:
+    def reserve(self, session: ClientConnection, charge: Charge) -> bool:
         now_ms, reserve_bytes = session.node.now_ms(), self.room.reserve_bytes
         share = self.held.get(session) or _Share(now_ms)
         if (share.size_bytes + charge.size_bytes) * RESERVE_PARTS > reserve_bytes:
@@ -105,7 +103,7 @@ class _Account:
         self.reserved_bytes += charge.size_bytes
         return True
 
-    def _evict_idle(self, asking: "ClientConnection", bytes_max: int, now_ms: int) -> None:
+    def _evict_idle(self, asking: ClientConnection, bytes_max: int, now_ms: int) -> None:
         for session, share in list(islice(self.held.items(), SEARCHED_MAX)):
             if self.reserved_bytes <= bytes_max:
                 return
@@ -114,7 +112,7 @@ class _Account:
             elif now_ms - share.since_ms >= IDLE_MS:
                 session.fail(ResourceError(f"low on memory: consumers go first; {REMEDY}"))
 
-    def release(self, session: "ClientConnection", size_bytes: int) -> None:
+    def release(self, session: ClientConnection, size_bytes: int) -> None:
         if (share := self.held.get(session)) is not None:
             size_bytes = min(size_bytes, share.size_bytes)
             share.size_bytes -= size_bytes
@@ -135,7 +133,7 @@ class Requester(Protocol):
     """A `Sequencer`, which depends on this module."""
 
     @property
-    def session(self) -> "ClientConnection": ...
+    def session(self) -> ClientConnection: ...
 
     def request(self, group: int, *, has_deadline: bool) -> int: ...
 
@@ -151,7 +149,7 @@ class MemoryGuard:
 
     __slots__ = ("_accounts", "_pressure", "_requests", "is_low_here")
 
-    def __init__(self, pressure: "BackPressure", requests: "PendingRequests") -> None:
+    def __init__(self, pressure: BackPressure, requests: PendingRequests) -> None:
         self._pressure = pressure
         self._requests = requests
         self.is_low_here = False
@@ -172,7 +170,7 @@ class MemoryGuard:
 
     # For the sessions
 
-    def take(self, session: "ClientConnection | None", charge: Charge) -> str:
+    def take(self, session: ClientConnection | None, charge: Charge) -> str:
         """Charge a request that cannot wait. Without a session, the request is an operator's."""
         if charge.need is Need.ESSENTIAL and (session is None or session.is_internal):
             return ""  # the HTTP API must work
@@ -195,7 +193,7 @@ class MemoryGuard:
             yield
         return self.take(script.session, charge)
 
-    def pace(self, session: "ClientConnection", charge: Charge) -> None:
+    def pace(self, session: ClientConnection, charge: Charge) -> None:
         """Charge what a publisher has sent already. If that was too much, its socket is not read for a while."""
         self._account(charge).spend(charge.size_bytes)
         if self._must_wait(charge):
@@ -212,11 +210,11 @@ class MemoryGuard:
         else:
             then()
 
-    def release(self, session: "ClientConnection", charge: Charge) -> None:
+    def release(self, session: ClientConnection, charge: Charge) -> None:
         """The connection has given up what it was charged for."""
         self._account(charge).release(session, charge.size_bytes)
 
-    def remove(self, session: "ClientConnection") -> None:
+    def remove(self, session: ClientConnection) -> None:
         for account in self._accounts.values():
             if (share := account.held.pop(session, None)) is not None:
                 account.reserved_bytes -= share.size_bytes

@@ -6,15 +6,12 @@ bound, only a client that has read everything gets more. Beyond twice the bound,
 nothing for ten seconds is then cut off, and its messages go to others.
 """
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node.limits import NEVER_MS
-from node.session.interfaces import Abort
-
-if TYPE_CHECKING:
-    from node.session.connection import ClientConnection
-    from node.session.interfaces import Output
-    from node.session.timers import Timers
+from node.session.connection import ClientConnection
+from node.session.interfaces import Abort, Output
+from node.session.timers import Timers
 
 UNREAD_BYTES_MAX: Final = 1 << 20
 """A client with more unread bytes than this gets no more deliveries for now."""
@@ -43,9 +40,9 @@ class OutputBudget:
     def __init__(
         self,
         bytes_max: int,
-        stalled: "dict[int, ClientConnection]",
-        outputs: "list[Output]",
-        timers: "Timers",
+        stalled: dict[int, ClientConnection],
+        outputs: list[Output],
+        timers: Timers,
     ) -> None:
         self._bytes_max = bytes_max
         self._stalled = stalled
@@ -64,7 +61,7 @@ class OutputBudget:
         if is_more:
             self._retry_waiting()
 
-    def set(self, session: "ClientConnection", size_bytes: int, now_ms: int) -> None:
+    def set(self, session: ClientConnection, size_bytes: int, now_ms: int) -> None:
         is_less = size_bytes < session.unread_bytes
         if is_less or not session.unread_bytes:
             session.read_ms = now_ms
@@ -85,11 +82,11 @@ class OutputBudget:
         if self._waiting and self.size_bytes <= self._bytes_max:
             self._retry_waiting()
 
-    def remove(self, session: "ClientConnection") -> None:
+    def remove(self, session: ClientConnection) -> None:
         self._waiting.pop(session.conn, None)
         self.set(session, 0, 0)
 
-    def may_send(self, session: "ClientConnection") -> bool:
+    def may_send(self, session: ClientConnection) -> bool:
         """Whether a client may be sent deliveries. If not, it gets into `stalled` as soon as it may."""
         bytes_max = self._bytes_max if session.unread_bytes else 2 * self._bytes_max
         if self.size_bytes + self.built_bytes <= bytes_max:

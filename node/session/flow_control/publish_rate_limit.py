@@ -5,22 +5,18 @@ small chunks, and buffers the rest while a token bucket is in debt. Clients that
 those without a limit cost nothing.
 """
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final
 
 from cluster.cluster_time import TICK_MS
 from node.broker.metadata.accounts.limits import PUBLISH_RATE
 from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
 from node.rate_limit import TokenBucket
-from node.session.connection import Throttle
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from node.session.connection import ClientConnection
-    from node.session.flow_control.backpressure import BackPressure
-    from node.session.interfaces import NodeInterface
-    from node.session.timers import Timers
+from node.session.connection import ClientConnection, Throttle
+from node.session.flow_control.backpressure import BackPressure
+from node.session.interfaces import NodeInterface
+from node.session.timers import Timers
 
 BURST_MS: Final = 1_000
 """A bucket holds the tokens of this time."""
@@ -40,10 +36,10 @@ class Throttles:
 
     def __init__(
         self,
-        node: "NodeInterface",
-        sessions: "Mapping[int, ClientConnection]",
-        pressure: "BackPressure",
-        timers: "Timers",
+        node: NodeInterface,
+        sessions: Mapping[int, ClientConnection],
+        pressure: BackPressure,
+        timers: Timers,
     ) -> None:
         self._node = node
         self._sessions = sessions
@@ -54,7 +50,7 @@ class Throttles:
         self._buffered_bytes = 0
         self.timer_due_ms = NEVER_MS
 
-    def apply_limits(self, session: "ClientConnection") -> None:
+    def apply_limits(self, session: ClientConnection) -> None:
         """Apply the current limits to a client that has entered its vhost. The HTTP API is exempt."""
         if session.is_internal:
             return
@@ -72,7 +68,7 @@ class Throttles:
             if session.vhost and name == (session.user if scope is Scope.USER else session.vhost):
                 self.apply_limits(session)
 
-    def receive(self, session: "ClientConnection", throttle: Throttle, data: bytes) -> None:
+    def receive(self, session: ClientConnection, throttle: Throttle, data: bytes) -> None:
         """Handle bytes of a client that has a throttle, as far as its rate allows. With b"", resume with the buffer."""
         now_ms, at = self._node.now_ms(), 0
         if not session.ended:
@@ -106,14 +102,14 @@ class Throttles:
         if self._waiting:
             self._timers.after(POLL_MS, self)
 
-    def remove(self, session: "ClientConnection") -> None:
+    def remove(self, session: ClientConnection) -> None:
         """Remove a connection that has ended. What still comes from it is handled at once."""
         self._waiting.pop(session.conn, None)
         if session.throttle is not None:
             session.throttle.is_waiting, session.throttle.buckets = False, ()
             self._buffered_bytes -= len(session.throttle.buffered)
 
-    def _may_buffer(self, session: "ClientConnection", size_bytes: int) -> bool:
+    def _may_buffer(self, session: ClientConnection, size_bytes: int) -> bool:
         return not session.ended and self._buffered_bytes + size_bytes <= BUFFERED_BYTES_MAX
 
     def _bucket(self, scope: Scope, name: str) -> TokenBucket | None:

@@ -9,13 +9,9 @@ consumer without a prefetch would be assigned all messages at once. So this node
 The window is not closed to 0, so a client that settles its messages goes on. Nothing that is assigned goes back.
 """
 
-from typing import TYPE_CHECKING
-
 from node.broker.queues import commands
-
-if TYPE_CHECKING:
-    from node.session.delivery.consumer import ClientConsumer, Consumers
-    from node.session.flow_control.backpressure import BackPressure
+from node.session.delivery.consumer import ClientConsumer, Consumers
+from node.session.flow_control.backpressure import BackPressure
 
 SLICES_MAX = 20_000
 """A window is closed when so many slices wait to be sent, and opened again at half as many."""
@@ -28,7 +24,7 @@ class UnlimitedWindows:
 
     __slots__ = ("_consumers", "_narrowed", "_pressure")
 
-    def __init__(self, consumers: "Consumers", pressure: "BackPressure") -> None:
+    def __init__(self, consumers: Consumers, pressure: BackPressure) -> None:
         self._consumers = consumers
         self._pressure = pressure
         self._narrowed: dict[ClientConsumer, None] = {}
@@ -49,8 +45,8 @@ class UnlimitedWindows:
                 self._narrowed[consumer] = None
                 self._resize(consumer, NARROW_WINDOW)
 
-    def _is_unlimited(self, consumer: "ClientConsumer") -> bool:
+    def _is_unlimited(self, consumer: ClientConsumer) -> bool:
         return not consumer.window and consumer.id in self._consumers.by_id
 
-    def _resize(self, consumer: "ClientConsumer", window: int) -> None:
+    def _resize(self, consumer: ClientConsumer, window: int) -> None:
         self._consumers.node.submit(consumer.group, commands.resize(consumer.id, window))

@@ -1,11 +1,7 @@
 """Messages of a burst that become one enqueue command for each of their groups."""
 
-from typing import TYPE_CHECKING
-
 from node.broker.queues import commands
-
-if TYPE_CHECKING:
-    from node.session.publishing.route_cache import RoutePlan
+from node.session.publishing.route_cache import RoutePlan
 
 
 class Bundle:
@@ -13,7 +9,7 @@ class Bundle:
 
     __slots__ = ("count", "dedup_ids", "packed", "packed_bytes", "plan")
 
-    def __init__(self, plan: "RoutePlan") -> None:
+    def __init__(self, plan: RoutePlan) -> None:
         self.plan = plan
         self.dedup_ids: list[bytes] = []  # one for each message, or none
         self.count = 0

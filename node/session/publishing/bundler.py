@@ -8,17 +8,12 @@ Replies mostly go to an empty exclusive queue whose consumer waits without acks.
 so they bypass it (ADR 42).
 """
 
-from typing import TYPE_CHECKING
-
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.session.publishing.bundle import Bundle
+from node.session.publishing.publisher import Publisher
 from node.session.publishing.receipt import Receipt, RefusableReceipt
-from node.session.publishing.route_cache import RETURN_PLAN
-
-if TYPE_CHECKING:
-    from node.session.publishing.publisher import Publisher
-    from node.session.publishing.route_cache import RoutePlan
-    from node.session.publishing.routing import Part
+from node.session.publishing.route_cache import RETURN_PLAN, RoutePlan
+from node.session.publishing.routing import Part
 
 
 class Bundler:
@@ -30,7 +25,7 @@ class Bundler:
 
     __slots__ = ("_bundles", "_lanes", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "next_seq")
 
-    def __init__(self, publisher: "Publisher", first_seq: int) -> None:
+    def __init__(self, publisher: Publisher, first_seq: int) -> None:
         self._publisher = publisher
         self.next_seq = first_seq
         self._bundles: dict[RoutePlan, tuple[Bundle, Receipt]] = {}
@@ -40,7 +35,7 @@ class Bundler:
         self._lanes: dict[object, None] = {}  # of the plans between which no order need be kept
 
     def add(
-        self, plan: "RoutePlan", count: int, packed: bytes, size_bytes: int, dedup_ids: tuple[bytes, ...] = ()
+        self, plan: RoutePlan, count: int, packed: bytes, size_bytes: int, dedup_ids: tuple[bytes, ...] = ()
     ) -> None:
         """Add the next messages of the burst to the bundle of their plan.
 
@@ -67,7 +62,7 @@ class Bundler:
             else:
                 receipt.ranges.append((first_seq, first_seq + count - 1))
 
-    def drop(self, part: "Part") -> None:
+    def drop(self, part: Part) -> None:
         """No queue takes the next messages of the burst: the broker is done with them."""
         publisher = self._publisher
         for traffic in (publisher.traffic, publisher.session.traffic):
@@ -83,7 +78,7 @@ class Bundler:
         for receipt in self._receipts:
             receipt.submit()
 
-    def _try_bypass(self, plan: "RoutePlan", count: int, packed: bytes) -> bool:
+    def _try_bypass(self, plan: RoutePlan, count: int, packed: bytes) -> bool:
         """Write messages straight to their consumer, if their queue would do nothing else. Returns whether it did."""
         publisher = self._publisher
         context = publisher.session.context
@@ -103,7 +98,7 @@ class Bundler:
             self.next_seq += count
         self._publisher.session.release(size_bytes)
 
-    def _begin(self, plan: "RoutePlan") -> tuple[Bundle, Receipt]:
+    def _begin(self, plan: RoutePlan) -> tuple[Bundle, Receipt]:
         if plan.lane is not None:
             if plan.lane not in self._lanes:
                 self._submit_if_overlapping(plan)
@@ -114,7 +109,7 @@ class Bundler:
         receipt.bundles.append(bundle)
         return bundle, receipt
 
-    def _receipt(self, plan: "RoutePlan") -> Receipt:
+    def _receipt(self, plan: RoutePlan) -> Receipt:
         """The receipt of all that go to the same groups; a new one where a reply counts the messages of a bundle."""
         if plan.may_refuse and self.next_seq:
             receipt: Receipt = RefusableReceipt(self._publisher, plan)
@@ -125,7 +120,7 @@ class Bundler:
         self._receipts.append(receipt)
         return receipt
 
-    def _submit_if_overlapping(self, plan: "RoutePlan") -> None:
+    def _submit_if_overlapping(self, plan: RoutePlan) -> None:
         """Submit what there is if another bundle has a queue of this plan: its messages came before."""
         if not self._uids:
             self._uids.update(*[earlier.uids for earlier in self._bundles])

@@ -7,7 +7,7 @@ error texts are RabbitMQ's.
 import math
 import re
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from node.broker.argument_tables import show
 from node.broker.queue_arguments import EXPIRY_MS_MAX
@@ -17,9 +17,11 @@ from node.errors import PreconditionFailed
 from node.limits import COPY_KEYS_MAX
 from node.message.field_types import (
     Byte,
+    FieldValue,
     Long,
     Reader,
     Short,
+    Table,
     Timestamp,
     encode_shortstr,
     encode_value,
@@ -28,11 +30,8 @@ from node.message.field_types import (
 from node.message.properties import DirectiveProperties, decode_directives, decode_header, encode_header
 from node.session import direct_reply
 from node.session.access_control import has_tag
-
-if TYPE_CHECKING:
-    from node.message.field_types import FieldValue, Table
-    from node.session.client import ClientSession
-    from node.session.publishing.publisher import Publisher
+from node.session.client import ClientSession
+from node.session.publishing.publisher import Publisher
 
 CACHED_MAX = 1024
 """Sets of properties whose directives are cached: most publishers use the same for each message."""
@@ -75,7 +74,7 @@ class Directives(NamedTuple):
     error: str = ""
 
 
-def directives_of(session: "ClientSession", header: bytes) -> Directives:
+def directives_of(session: ClientSession, header: bytes) -> Directives:
     """Parse the directives in a content header.
 
     Raises:
@@ -90,7 +89,7 @@ def directives_of(session: "ClientSession", header: bytes) -> Directives:
     return directives
 
 
-def stored_header(publisher: "Publisher", header: bytes) -> bytes:
+def stored_header(publisher: Publisher, header: bytes) -> bytes:
     """The content header that is stored for a message whose properties are rewritten.
 
     BCC is removed, and direct replies get an address.
@@ -127,12 +126,12 @@ def with_negated_delay(header: bytes, delay_ms: int) -> bytes:
     return encode_header(size_bytes, properties)
 
 
-def cc_routing_keys(headers: "Table") -> tuple[str, ...]:
+def cc_routing_keys(headers: Table) -> tuple[str, ...]:
     """The routing keys that a message has beside its own, in CC and BCC. Raises 406 for no list, or a long one."""
     return _routing_keys(headers, "CC") + _routing_keys(headers, "BCC")
 
 
-def _check_impersonator(session: "ClientSession", claimed: str) -> None:
+def _check_impersonator(session: ClientSession, claimed: str) -> None:
     if not has_tag(session, "impersonator"):
         raise PreconditionFailed(
             f"user_id property set to '{claimed}' but authenticated user was '{session.user}'"
@@ -190,7 +189,7 @@ def _erlang_string(text: str) -> str:
     return f"[{','.join(map(str, encoded))}]"
 
 
-def _routing_keys(headers: "Table", name: str) -> tuple[str, ...]:
+def _routing_keys(headers: Table, name: str) -> tuple[str, ...]:
     """The further routing keys in one of the headers CC and BCC: elements that are no text are ignored."""
     if name not in headers:
         return ()
@@ -203,7 +202,7 @@ def _routing_keys(headers: "Table", name: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(keys_in(value)))
 
 
-def _milliseconds(headers: "Table", name: str, value_max: int) -> int:
+def _milliseconds(headers: Table, name: str, value_max: int) -> int:
     """The time in this header: a positive number, also one written as text. Else 0, as for RabbitMQ's plugin."""
     value = headers.get(name, 0)
     if isinstance(value, Timestamp):  # a moment in seconds, which is no duration
@@ -215,7 +214,7 @@ def _milliseconds(headers: "Table", name: str, value_max: int) -> int:
     return max(0, time_ms)
 
 
-def _integer(value: "FieldValue") -> int | None:
+def _integer(value: FieldValue) -> int | None:
     if isinstance(value, bytes):
         value = value.decode("latin-1")
     if isinstance(value, str):
@@ -226,7 +225,7 @@ def _integer(value: "FieldValue") -> int | None:
     return int(value) if isinstance(value, int) and not isinstance(value, bool) else None
 
 
-def _dedup_id(headers: "Table") -> bytes:
+def _dedup_id(headers: Table) -> bytes:
     """The x-dedup-id: text, bytes, or the digits of an integer. Empty for any other value, which RabbitMQ accepts."""
     value = headers.get("x-dedup-id")
     if isinstance(value, int) and not isinstance(value, bool):

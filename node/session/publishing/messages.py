@@ -1,17 +1,13 @@
 """The messages of a published run, one by one. Most runs are never taken apart, because their plan is cached."""
 
 import struct
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable
+from typing import Any
 
 from node.broker.exchanges.routable import random_integer
 from node.message import codec
 from node.message.properties import BasicProperties, decode_header, decode_only_headers
-from node.message.published_run import SPECIAL_FLAG, parse_destination
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from node.message.published_run import PublishedRun
+from node.message.published_run import SPECIAL_FLAG, PublishedRun, parse_destination
 
 _LENGTHS = struct.Struct(">II")
 _FLAGS_BYTES = 1
@@ -32,7 +28,7 @@ class Messages:
         "was_inspected",
     )  # fmt: skip
 
-    def __init__(self, run: "PublishedRun", random_bytes: "Callable[[int], bytes]") -> None:
+    def __init__(self, run: PublishedRun, random_bytes: Callable[[int], bytes]) -> None:
         args, self.left, self._packed = run
         self.destination = parse_destination(args)
         self.is_special = bool(args[-1] & SPECIAL_FLAG)

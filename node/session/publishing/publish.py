@@ -4,20 +4,15 @@ A run whose plan is cached needs nothing but a look-up; `routing.py` finds the p
 what goes the same way, and `receipt.py` confirms it when the groups have it.
 """
 
-from typing import TYPE_CHECKING
-
-from node.message.published_run import exchange_of
+from node.message.published_run import PublishedRun, exchange_of
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
+from node.session.publishing.publisher import Publisher
 from node.session.publishing.routing import route
-
-if TYPE_CHECKING:
-    from node.message.published_run import PublishedRun
-    from node.session.publishing.publisher import Publisher
 
 
 def publish(
-    publisher: "Publisher", runs: "list[PublishedRun]", first_seq: int, *, is_current: bool = False
+    publisher: Publisher, runs: list[PublishedRun], first_seq: int, *, is_current: bool = False
 ) -> int:
     """Route a burst, and submit it to the groups of its queues.
 
@@ -74,7 +69,7 @@ def publish(
     return done
 
 
-def _count(publisher: "Publisher", published: int, first_seq: int) -> None:
+def _count(publisher: Publisher, published: int, first_seq: int) -> None:
     traffic = publisher.traffic
     if not traffic.publish:
         publisher.session.context.counters.publishers += 1

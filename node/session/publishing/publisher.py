@@ -1,16 +1,15 @@
 """What the message path needs to know of a publisher. An AMQP channel is one; other protocols can add theirs."""
 
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from node.rate_limit import TokenBucket
-    from node.session.client import ClientSession
-    from node.session.counters import Traffic
-    from node.session.publishing.bundle import Bundle
+from node.rate_limit import TokenBucket
+from node.session.client import ClientSession
+from node.session.counters import Traffic
+from node.session.publishing.bundle import Bundle
 
 
 class Transaction(Protocol):
-    def keep(self, bundles: "list[Bundle]", size_bytes: int) -> None: ...
+    def keep(self, bundles: list[Bundle], size_bytes: int) -> None: ...
 
 
 class Publisher(Protocol):
@@ -23,11 +22,11 @@ class Publisher(Protocol):
     """
 
     in_flight: int
-    free_rate: "TokenBucket | None"
-    traffic: "Traffic"
+    free_rate: TokenBucket | None
+    traffic: Traffic
 
     @property
-    def session(self) -> "ClientSession":
+    def session(self) -> ClientSession:
         """Its connection, which is charged for what it publishes."""
 
     @property

@@ -1,14 +1,11 @@
 """Confirms messages to their publisher when the groups have answered."""
 
 from collections import deque
-from typing import TYPE_CHECKING
 
 from node.broker.effects import Overflowed
-
-if TYPE_CHECKING:
-    from node.session.publishing.bundle import Bundle
-    from node.session.publishing.publisher import Publisher
-    from node.session.publishing.route_cache import RoutePlan
+from node.session.publishing.bundle import Bundle
+from node.session.publishing.publisher import Publisher
+from node.session.publishing.route_cache import RoutePlan
 
 
 class Receipt:
@@ -27,7 +24,7 @@ class Receipt:
         "_awaited", "_count", "_only", "bundles", "groups", "publisher", "ranges", "session", "size_bytes",
     )  # fmt: skip
 
-    def __init__(self, publisher: "Publisher", plan: "RoutePlan") -> None:
+    def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
         self.publisher = publisher
         self.session = publisher.session
         self.groups = plan.groups
@@ -115,7 +112,7 @@ class RefusableReceipt(Receipt):
 
     __slots__ = ("_refused",)
 
-    def __init__(self, publisher: "Publisher", plan: "RoutePlan") -> None:
+    def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
         super().__init__(publisher, plan)
         self._refused: list[tuple[int, int]] = []
 

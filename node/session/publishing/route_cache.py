@@ -4,18 +4,13 @@ All clients of a user in a vhost share a cache, whose keys are the destinations 
 to the same queues share one plan. So the plans sort the messages of a burst into bundles.
 """
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from copy import copy
-from typing import TYPE_CHECKING
 
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.version import Behaviour
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from node.broker.metadata.records import QueueRecord
-    from node.session.interfaces import NodeInterface
+from node.session.interfaces import NodeInterface
 
 Route = tuple[tuple[int, tuple[int, ...]], ...]
 """(group, uids), with each group once."""
@@ -53,7 +48,7 @@ class RoutePlan:
         "uids",
     )  # fmt: skip
 
-    def __init__(self, route: Route, records: "Sequence[QueueRecord]" = ()) -> None:
+    def __init__(self, route: Route, records: Sequence[QueueRecord] = ()) -> None:
         self.groups = tuple([group for group, _ in route])
         self.targets = tuple([commands.targets(uids) for _, uids in route])
         self.uids = frozenset([uid for _, uids in route for uid in uids])
@@ -176,7 +171,7 @@ class PlanCache:
         if entry is not None and entry.count:
             self._account(entry.exchange, entry.plan.uids, entry.count)
 
-    def to(self, records: "Sequence[QueueRecord]", inboxes: "Sequence[tuple[int, int]]" = ()) -> RoutePlan:
+    def to(self, records: Sequence[QueueRecord], inboxes: Sequence[tuple[int, int]] = ()) -> RoutePlan:
         """The plan for these queues and inboxes; see `Targets`."""
         by_group: dict[int, list[int]] = {}
         for record in records:
@@ -210,7 +205,7 @@ class ExpiringPlanCache(PlanCache):
 
 
 def options_for(
-    node: "NodeInterface", groups: tuple[int, ...], options: commands.MessageOptions
+    node: NodeInterface, groups: tuple[int, ...], options: commands.MessageOptions
 ) -> commands.MessageOptions:
     """The options of messages, without what one of their groups does not know yet during an upgrade."""
     if options.bcc and not all(node.has_version(group, Behaviour.RELEASE_0_4) for group in groups):

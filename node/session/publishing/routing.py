@@ -4,29 +4,25 @@ Single messages are inspected only where a route depends on more than the routin
 the directives of such a message (`directives.py`) are part of its plan.
 """
 
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
 
 from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.records import QueueRecord
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
+from node.message.published_run import PublishedRun
 from node.session import direct_reply
 from node.session.access_control import TopicRights, check_access, check_topic, topic_error, topic_rights
+from node.session.client import ClientSession
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.moving_queues import QueueMoving
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.messages import Messages
-from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, options_for
+from node.session.publishing.publisher import Publisher
+from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, RoutePlan, options_for
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.token_scopes import Identity
-
-if TYPE_CHECKING:
-    from collections.abc import Hashable, Sequence
-
-    from node.broker.metadata.records import QueueRecord
-    from node.message.published_run import PublishedRun
-    from node.session.client import ClientSession
-    from node.session.publishing.publisher import Publisher
-    from node.session.publishing.route_cache import RoutePlan
 
 CACHED_KEYS_SIZE_MAX = 512
 """The plan for keys in CC and BCC is cached only if they are this short together, because they are its cache key."""
@@ -42,7 +38,7 @@ class Part(NamedTuple):
         dedup_ids: of each message, or empty.
     """
 
-    plan: "RoutePlan"
+    plan: RoutePlan
     count: int  # type: ignore[assignment]  # as in a run; tuple.count is not used
     packed: bytes
     size_bytes: int
@@ -50,7 +46,7 @@ class Part(NamedTuple):
 
 
 def route(
-    publisher: "Publisher", run: "PublishedRun", *, is_current: bool
+    publisher: Publisher, run: PublishedRun, *, is_current: bool
 ) -> tuple[list[Part], AmqpError | None]:
     """Route a run whose plan is not cached.
 
@@ -87,7 +83,7 @@ def route(
 
 
 def _parts(
-    publisher: "Publisher", run: "PublishedRun", messages: Messages
+    publisher: Publisher, run: PublishedRun, messages: Messages
 ) -> tuple[list[Part], AmqpError | None]:
     if messages.is_special:
         return _special_parts(publisher, messages)
@@ -113,7 +109,7 @@ def _parts(
         plan, size = following, 0
 
 
-def _special_parts(publisher: "Publisher", messages: Messages) -> tuple[list[Part], AmqpError | None]:
+def _special_parts(publisher: Publisher, messages: Messages) -> tuple[list[Part], AmqpError | None]:
     """Each message is a part: the `Bundler` joins those of one plan."""
     session = publisher.session
     cached = session.plans.known(session.node.metadata.routes_version)
@@ -158,7 +154,7 @@ def _special_parts(publisher: "Publisher", messages: Messages) -> tuple[list[Par
     return parts, None
 
 
-def _keep(session: "ClientSession", key: "Hashable", messages: Messages, plan: "RoutePlan") -> None:
+def _keep(session: ClientSession, key: Hashable, messages: Messages, plan: RoutePlan) -> None:
     exchange, routing_key, _ = messages.destination
     topics, vhost = session.context.topics, session.vhost
     if _confinement(session, messages) is not None:
@@ -167,7 +163,7 @@ def _keep(session: "ClientSession", key: "Hashable", messages: Messages, plan: "
         session.plans.keep(key, exchange, plan)
 
 
-def _confinement(session: "ClientSession", messages: Messages) -> TopicRights | None:
+def _confinement(session: ClientSession, messages: Messages) -> TopicRights | None:
     """The publisher's topic permission, if it has one and the messages may reach MQTT's subscribers."""
     exchange, vhost = messages.destination.exchange, session.vhost
     if exchange != TOPIC_EXCHANGE or not session.context.topics.concerns(vhost, exchange):
@@ -191,7 +187,7 @@ def _are_short(keys: tuple[str, ...]) -> bool:
     return sum(map(len, keys)) + 8 * len(keys) <= CACHED_KEYS_SIZE_MAX
 
 
-def _check_exchange(session: "ClientSession", name: str, routing_key: str) -> None:
+def _check_exchange(session: ClientSession, name: str, routing_key: str) -> None:
     check_access(session, "write", "exchange", name)
     exchange = session.node.metadata.topology.exchange(session.vhost, name)
     if exchange is None:
@@ -202,7 +198,7 @@ def _check_exchange(session: "ClientSession", name: str, routing_key: str) -> No
     check_topic(session, "write", name, routing_key)
 
 
-def _plan_for(session: "ClientSession", messages: Messages, more_keys: tuple[str, ...]) -> "RoutePlan":
+def _plan_for(session: ClientSession, messages: Messages, more_keys: tuple[str, ...]) -> RoutePlan:
     exchange, routing_key, is_mandatory = messages.destination
     metadata = session.node.metadata
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):

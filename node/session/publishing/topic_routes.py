@@ -4,23 +4,19 @@ Their filters are no bindings: they match the true levels of a topic, and they c
 only the cached plans of the topics that the filter matches, and publishers to other exchanges notice nothing.
 """
 
-from collections.abc import Callable, Hashable
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any, Final, NamedTuple
 
 from cluster.types import transient_group_of
+from node.broker.exchanges.routable import RoutableMessage
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import is_reserved, topic_of
 from node.broker.topics.topic_tree import TopicTree
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from node.broker.exchanges.routable import RoutableMessage
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.broker.metadata.records import QueueRecord
-    from node.session.interfaces import NodeInterface
-    from node.session.publishing.route_cache import PlanCache
+from node.session.interfaces import NodeInterface
+from node.session.publishing.route_cache import PlanCache
 
 TOPIC_EXCHANGE: Final = "amq.topic"
 WATCHED_MAX: Final = 65_536
@@ -37,8 +33,8 @@ Filters = dict[str, FilterTrie[int, None]]
 class Targets(NamedTuple):
     """Where a message goes. `inboxes` has the group and the uid for each node whose clean sessions want it."""
 
-    queues: "Sequence[QueueRecord]"
-    inboxes: "Sequence[tuple[int, int]]" = ()
+    queues: Sequence[QueueRecord]
+    inboxes: Sequence[tuple[int, int]] = ()
 
 
 class TopicRoutes:
@@ -58,7 +54,7 @@ class TopicRoutes:
         "_watched_count", "local", "remote", "version",
     )  # fmt: skip
 
-    def __init__(self, node: "NodeInterface", clear_plans: Callable[[], None]) -> None:
+    def __init__(self, node: NodeInterface, clear_plans: Callable[[], None]) -> None:
         self._node = node
         self._clear_plans = clear_plans
         self.local: dict[str, FilterTrie[Any, Subscription]] = {}
@@ -82,7 +78,7 @@ class TopicRoutes:
         )
 
     def route(
-        self, vhost: str, exchange: str, routing_keys: "Sequence[str]", message: "RoutableMessage"
+        self, vhost: str, exchange: str, routing_keys: Sequence[str], message: RoutableMessage
     ) -> Targets:
         """Route an AMQP message. Its first routing key is its topic."""
         topology = self._node.metadata.topology
@@ -93,7 +89,7 @@ class TopicRoutes:
 
     def with_subscribers(
         self,
-        queues: "Sequence[QueueRecord]",
+        queues: Sequence[QueueRecord],
         vhost: str,
         topic: str,
         *,
@@ -140,7 +136,7 @@ class TopicRoutes:
 
     # Cached plans
 
-    def watch(self, vhost: str, topic: str, plans: "PlanCache", key: Hashable) -> bool:
+    def watch(self, vhost: str, topic: str, plans: PlanCache, key: Hashable) -> bool:
         """Evict `key` from `plans` when a filter of the topic changes. False: do not cache it now."""
         if self.is_behind:
             return False

@@ -5,24 +5,22 @@ a `Request`: also where the core has done its part already, because the answers 
 """
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from node.errors import AmqpError
 from node.message.channel_events import ChannelEvent, ChannelHandle
-
-if TYPE_CHECKING:
-    from node.protocols.amqp091.connection.confirms import Confirms
-    from node.protocols.amqp091.connection.unacked import UnackedWindow
-    from node.protocols.amqp091.wire.methods import Method
+from node.protocols.amqp091.connection.confirms import Confirms
+from node.protocols.amqp091.connection.unacked import UnackedWindow
+from node.protocols.amqp091.wire.methods import Method
 
 
 class AmqpHandle(ChannelHandle, Protocol):
     """The session's view of a `Channel`, which documents these members."""
 
-    confirms: "Confirms | None"
-    unacked: "UnackedWindow"
+    confirms: Confirms | None
+    unacked: UnackedWindow
 
-    def send(self, method: "Method") -> None: ...
+    def send(self, method: Method) -> None: ...
     def send_content(self, frames: bytes) -> None: ...
 
 

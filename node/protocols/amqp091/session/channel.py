@@ -2,26 +2,23 @@
 
 import struct
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from node.broker.effects import Slice
 from node.broker.metadata.accounts.permissions import resource_name
 from node.errors import AmqpError
 from node.message.channel_events import ChannelEvent, Request
 from node.message.nesting import decoded_bytes
+from node.protocols.amqp091.connection.connection import Connection
+from node.protocols.amqp091.connection.events import AmqpHandle
 from node.protocols.amqp091.wire import codec
-from node.protocols.amqp091.wire.methods import BasicCancel, BasicPublish, ChannelOpenOk, QueueDelete
+from node.protocols.amqp091.wire.methods import BasicCancel, BasicPublish, ChannelOpenOk, Method, QueueDelete
 from node.session.channels.channel import ClientChannel
+from node.session.client import ClientSession
+from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script
-
-if TYPE_CHECKING:
-    from node.broker.effects import Slice
-    from node.protocols.amqp091.connection.connection import Connection
-    from node.protocols.amqp091.connection.events import AmqpHandle
-    from node.protocols.amqp091.wire.methods import Method
-    from node.session.client import ClientSession
-    from node.session.delivery.consumer import ClientConsumer
 
 UNACKED_RUNS_SCANNED_MAX = 1000
 """Bounds the search for the oldest delivery of each consumer. If a client acks out of order, some may be missed."""
@@ -36,15 +33,15 @@ class AmqpChannel(ClientChannel):
 
     __slots__ = ("_begin", "_connection", "_notices", "_successor", "last_queue", "sent_at")
 
-    wire: "AmqpHandle"
+    wire: AmqpHandle
 
     def __init__(
         self,
-        session: "ClientSession",
-        connection: "Connection",
-        wire: "AmqpHandle",
+        session: ClientSession,
+        connection: Connection,
+        wire: AmqpHandle,
         *,
-        start: Callable[["AmqpChannel", "Method"], None],
+        start: Callable[["AmqpChannel", Method], None],
         begin: Callable[["AmqpChannel"], None],
         on_end: Callable[[ClientChannel], None],
     ) -> None:
@@ -95,12 +92,12 @@ class AmqpChannel(ClientChannel):
         arguments = getattr(event.method, "arguments", None) if type(event) is Request else None
         return EVENT_BYTES + decoded_bytes(arguments) if arguments else EVENT_BYTES
 
-    def answer(self, method: "Method") -> None:
+    def answer(self, method: Method) -> None:
         """Send the answer to the running request, unless that has no-wait."""
         if not getattr(self.method, "no_wait", False):
             self.send(method)
 
-    def send(self, method: "Method") -> None:
+    def send(self, method: Method) -> None:
         """Send a method to the client, unless the client has left the channel."""
         if not self.is_silenced:
             self.wire.send(method)
@@ -140,7 +137,7 @@ class AmqpChannel(ClientChannel):
         return {holder: self.sent_at.of(tag) for holder, tag in oldest.items()}
 
     def write_records(
-        self, data: bytes, offset: int, piece: "Slice", head: bytes, holder: int, *, tail: bytes = b""
+        self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int, *, tail: bytes = b""
     ) -> None:
         """`head` and `tail` are the parts of the method before its delivery tag, and after its routing key."""
         wire, unacked = self.wire, self.wire.unacked
@@ -158,7 +155,7 @@ class AmqpChannel(ClientChannel):
         if now_ms >= self.sent_at.next_ms:
             self.sent_at.note(tag, now_ms, unacked.oldest_tag)
 
-    def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
+    def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         number, tag, frame_max = self.wire.number, self.wire.unacked.skip(count), self._connection.frame_max
         frames, _ = codec.content_frames(packed, 0, count, number, consumer.head, tag, _NEW, b"", frame_max)
         self.wire.send_content(frames)
@@ -173,7 +170,7 @@ class AmqpChannel(ClientChannel):
             self.wire.send_content(frames)
             self.count_output(len(frames))
 
-    def cancelled(self, consumer: "ClientConsumer") -> None:
+    def cancelled(self, consumer: ClientConsumer) -> None:
         """queue.delete-ok must precede the basic.cancel for the client's own consumers, or some clients disconnect."""
         super().cancelled(consumer)
         if self._connection.capabilities.get("consumer_cancel_notify"):

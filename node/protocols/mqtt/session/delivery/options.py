@@ -1,10 +1,9 @@
 """How a message goes to one client: the options of its subscriptions, and what it counts for."""
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
-if TYPE_CHECKING:
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.message import Header
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.protocols.mqtt.message import Header
 
 MESSAGE_BYTES: Final = 64
 """Each message counts for so many bytes more than its topic, properties and payload."""
@@ -19,7 +18,7 @@ class Options(NamedTuple):
     identifier: int | tuple[int, ...] = 0
 
 
-def merged(one: "Subscription | Options", other: "Subscription") -> Options:
+def merged(one: "Subscription | Options", other: Subscription) -> Options:
     """Overlapping filters get one copy, with their highest QoS and all their identifiers (MQTT 5, 3.3.4)."""
     return Options(
         max(one.qos, other.qos),
@@ -34,7 +33,7 @@ def identifiers(identifier: int | tuple[int, ...]) -> tuple[int, ...]:
     return (identifier,) if identifier else ()
 
 
-def size_of(header: "Header", payloads: list[bytes]) -> int:
+def size_of(header: Header, payloads: list[bytes]) -> int:
     """The topic counts for each message: an alias makes it short only on its way in."""
     return sum(map(len, payloads)) + len(payloads) * (
         MESSAGE_BYTES + len(header.topic) + len(header.properties)

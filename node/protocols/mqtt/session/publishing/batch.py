@@ -1,15 +1,13 @@
 """The publishes of one client that take their steps together."""
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node.limits import RUN_BYTES_MAX_DEFAULT
+from node.protocols.mqtt.connection.events import Publish
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.wire.reasons import Reason
-
-if TYPE_CHECKING:
-    from node.protocols.mqtt.connection.events import Publish
-    from node.protocols.mqtt.message import Header
 
 EXACTLY_ONCE: Final = 2
 UNNUMBERED: Final = -1
@@ -27,7 +25,7 @@ class Run:
         reason: set once it is clear that the messages go nowhere.
     """
 
-    header: "Header"
+    header: Header
     payloads: list[bytes]
     packet_ids: list[int]
     size_bytes: int
@@ -51,7 +49,7 @@ class Batch:
         self.count = self.size_bytes = 0
         self.has_qos2 = self.has_retained = False
 
-    def add(self, publish: "Publish") -> None:
+    def add(self, publish: Publish) -> None:
         header, payloads, packet_ids = publish
         run = Run(header, payloads, packet_ids, size_of(header, payloads))
         self.count += len(payloads)

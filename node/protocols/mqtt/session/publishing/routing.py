@@ -1,20 +1,17 @@
 """From the topic of an MQTT message to its plan: AMQP's bindings of `amq.topic`, and the subscribers."""
 
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Callable
+from typing import Any, Final
 
 from node.broker.exchanges.routable import random_integer
+from node.message.properties import BasicProperties
 from node.message.records import read_record
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, record_key_of
+from node.session.context import SessionContext
 from node.session.moving_queues import QueueMoving
+from node.session.publishing.route_cache import CacheEntry, PlanCache, RoutePlan
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from node.message.properties import BasicProperties
-    from node.protocols.mqtt.message import Header
-    from node.session.context import SessionContext
-    from node.session.publishing.route_cache import CacheEntry, PlanCache, RoutePlan
 
 CACHED_TOPIC_SIZE_MAX: Final = 512
 
@@ -24,12 +21,12 @@ class _Routable:
 
     __slots__ = ("_header", "_random_bytes", "was_inspected")
 
-    def __init__(self, header: "Header", random_bytes: "Callable[[int], bytes]") -> None:
+    def __init__(self, header: Header, random_bytes: Callable[[int], bytes]) -> None:
         self._header = header
         self._random_bytes = random_bytes
         self.was_inspected = False
 
-    def properties(self) -> "BasicProperties":
+    def properties(self) -> BasicProperties:
         self.was_inspected = True
         return read_record(pack_records(self._header, [b""]), 0)[0].properties
 
@@ -50,13 +47,13 @@ class Router:
 
     __slots__ = ("_context", "_is_local", "_plans", "_vhost")
 
-    def __init__(self, context: "SessionContext", vhost: str, *, is_local: bool) -> None:
+    def __init__(self, context: SessionContext, vhost: str, *, is_local: bool) -> None:
         self._context = context
         self._vhost = vhost
         self._is_local = is_local
         self._plans: PlanCache = context.shared_plans(vhost, "")
 
-    def plan(self, header: "Header", sender: int = 0) -> "RoutePlan":
+    def plan(self, header: Header, sender: int = 0) -> RoutePlan:
         """`sender` is the publisher's queue if it has a filter with No Local. Raises QueueMoving."""
         context, plans, topic = self._context, self._plans, header.topic
         key = (topic, self._is_local)
@@ -79,10 +76,10 @@ class Router:
             plans.keep(key, TOPIC_EXCHANGE, plan)
         return plan
 
-    def cached(self, topic: str, routes_version: int) -> "CacheEntry | None":
+    def cached(self, topic: str, routes_version: int) -> CacheEntry | None:
         return self._plans.known(routes_version).get((topic, self._is_local))
 
-    def count(self, header: "Header", plan: "RoutePlan", count: int) -> None:
+    def count(self, header: Header, plan: RoutePlan, count: int) -> None:
         """Count published messages for the exchange and the queues."""
         entry = self.cached(header.topic, self._context.node.metadata.routes_version)
         if entry is not None and entry.plan is plan:

@@ -7,17 +7,15 @@ every message from a peer that lacks its table. So a peer that has just started 
 
 import json
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster.types import transient_group_of
+from node.broker.effects import Announced
 from node.broker.queues.commands.internal import announce
 from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.pages import pages
+from node.session.context import SessionContext
 from node.session.pending_requests import Runner, Script
-
-if TYPE_CHECKING:
-    from node.broker.effects import Announced
-    from node.session.context import SessionContext
 
 PAGE_FILTERS_MAX: Final = 2_000
 PAGE_SIZE_MAX: Final = 256 << 10
@@ -71,7 +69,7 @@ class Interest:
         has_changes: `send` is due.
     """
 
-    def __init__(self, context: "SessionContext") -> None:
+    def __init__(self, context: SessionContext) -> None:
         self._node = context.node
         self._requests = context.requests
         self._topics = context.topics
@@ -170,7 +168,7 @@ class Interest:
 
     # Receiving
 
-    def receive(self, effect: "Announced") -> None:
+    def receive(self, effect: Announced) -> None:
         peer, announcement, topics = effect.origin, Announcement(*json.loads(effect.payload)), self._topics
         topics.expect(announcement.revision)
         if announcement.is_first:

@@ -1,19 +1,15 @@
 """Ends the queues that nobody uses: of a shared subscription without members, or of a session that has ended."""
 
-from typing import TYPE_CHECKING
-
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.session.context import SessionContext
 from node.session.pending_requests import Runner, Script
-
-if TYPE_CHECKING:
-    from node.session.context import SessionContext
 
 
 class QueueExpiry:
     """A kept session is a member also without a connection. Only current metadata can tell that there is none."""
 
-    def __init__(self, context: "SessionContext") -> None:
+    def __init__(self, context: SessionContext) -> None:
         self._context = context
         self._suspects: dict[int, None] = {}
 
