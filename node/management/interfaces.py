@@ -189,6 +189,14 @@ class Metric:
     samples: list[tuple[dict[str, str], float]]
     histogram_ms: Histogram | None = None
 
+    @classmethod
+    def counter(cls, name: str, text: str, value: int) -> "Metric":
+        return cls(name, text, "counter", [({}, float(value))])
+
+    @classmethod
+    def gauge(cls, name: str, text: str, value: int) -> "Metric":
+        return cls(name, text, "gauge", [({}, float(value))])
+
 
 class StatusSource(Protocol):
     """A node's view of itself."""

@@ -7,7 +7,7 @@ from node.management import recovery
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
 from node.management.metrics.endpoints import Scrape, Scrapes
-from node.management.stats import mqtt
+from node.management.protocol_stats import PROTOCOL_STATS
 
 
 def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
@@ -16,4 +16,5 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
     queries.serve(MessageSearch, partial(answer_search, core))
     queries.serve(Scrape, Scrapes(managed.status, managed).answer)
     recovery.serve(queries, core, wake)
-    mqtt.serve(queries, core, managed.stats.local.name_of)
+    for protocol in PROTOCOL_STATS:
+        protocol.serve(queries, core, managed.stats.local.name_of)

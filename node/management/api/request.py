@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from enum import Enum
-from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
@@ -17,14 +16,11 @@ from node.core import NodeCore
 from node.limits import HANDSHAKE_TIMEOUT_MS, REQUEST_TIMEOUT_MS
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient
-from node.management.api.internal_mqtt_client import InternalMqttClient
 from node.management.api.parsing.models import Model
 from node.management.backups import Backups
 from node.management.interfaces import AdminInterface, Caller, StatusSource, UnansweredError
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
-from node.protocols.mqtt.session.service import MqttService
-from node.protocols.mqtt.session.session import MqttSession
 
 M = TypeVar("M", bound=Model)
 NO_JSON = object()
@@ -171,21 +167,6 @@ class ApiRequest:
                     await client.open(self.caller.name, self.password, vhost)
                 yield client
                 await client.close_connection()
-        except TimeoutError:
-            raise UnansweredError("no quorum responded; the change may still be applied") from None
-        finally:
-            client.abort()
-
-    @asynccontextmanager
-    async def mqtt(self, vhost: str) -> AsyncIterator[InternalMqttClient]:
-        """Like `amqp`, for MQTT. It needs no listener."""
-        client = InternalMqttClient(
-            self.node.accept(partial(MqttSession, service=self.node.core.service(MqttService))), self.host
-        )
-        try:
-            async with asyncio.timeout(AMQP_TIMEOUT_S):
-                await client.open(self.caller.name, self.password, vhost)
-                yield client
         except TimeoutError:
             raise UnansweredError("no quorum responded; the change may still be applied") from None
         finally:

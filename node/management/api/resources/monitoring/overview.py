@@ -10,6 +10,7 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.config.cluster import display_name
 from node.management.api.resources.topology.queues import count_vhost, lengths_keys, show_unreachable
+from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import churn_rates, message_stats
 from node.management.stats.queue_reader import add_lengths, count_shards
@@ -54,10 +55,10 @@ class Overview(Resource, path="overview"):
             ],
             "message_stats": stats,
             "churn_rates": churn_rates(traffic.churn),
-            "mqtt_enabled": request.metadata.mqtt.shard_count > 0
-            or any("mqtt" in each.protocol for each in request.node.ports),
-            **await _totals(request, traffic),
         }
+        for protocol in PROTOCOL_STATS:
+            overview |= protocol.overview(request.node.core, [each.protocol for each in request.node.ports])
+        overview |= await _totals(request, traffic)
         if request.has_tag(Tag.MONITORING):
             overview |= {
                 "node": status.node,

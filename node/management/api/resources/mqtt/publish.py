@@ -10,6 +10,7 @@ from node.management.api.parsing.models import Count, Flag, Model, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.get_publish import read_payload
+from node.management.api.resources.mqtt.internal_client import connected
 from node.management.api.resources.mqtt.paging import check_text
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX, check_topic, decode_name
@@ -37,7 +38,7 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         vhost, body = request.vhost, request.body(MqttPublishBody)
         header, payload = _header(body), read_payload(body.payload, body.payload_encoding)
         await request.require(Behaviour.RELEASE_0_4)
-        async with request.mqtt(vhost) as client:
+        async with connected(request, vhost) as client:
             return {"routed": await client.publish(header, payload)}
 
 

@@ -25,7 +25,7 @@ from node.management.api.resources.connections import NO_ACCESS
 from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of, read_page
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.interfaces import UnansweredError
-from node.management.stats.mqtt import FILTERS_MAX, SessionConnections, SessionFilters, SessionQuery
+from node.management.mqtt.queries import FILTERS_MAX, SessionConnections, SessionFilters, SessionQuery
 from node.protocols.mqtt.session.service import MqttService
 from node.session.access_control import access_error
 from node.session.client import Row

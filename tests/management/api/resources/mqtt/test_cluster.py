@@ -7,8 +7,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.management.api.resources.mqtt import retained, sessions
-from node.management.metrics.core import _mqtt
-from node.management.stats import mqtt
+from node.management.mqtt import figures, queries
 from node.protocols.mqtt.session.service import MqttService
 from tests.management.api.client import ApiDriver
 from tests.management.api.simulated import apis_of
@@ -55,7 +54,7 @@ def test_lists_are_empty_before_the_first_client(api: ApiDriver) -> None:
 
 def test_pages_merge_all_home_shards(fleet: Fleet, api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sessions, "FIRST_ROWS", 1)
-    for module, name in ((sessions, "SHARD_ROWS_MAX"), (sessions, "FILTERS_MAX"), (mqtt, "FILTERS_MAX")):
+    for module, name in ((sessions, "SHARD_ROWS_MAX"), (sessions, "FILTERS_MAX"), (queries, "FILTERS_MAX")):
         monkeypatch.setattr(module, name, 2)
     names = [f"d{number:02}" for number in range(14)]
     for number, name in reversed(list(enumerate(names))):
@@ -96,7 +95,7 @@ def test_kept_session_without_a_connection(fleet: Fleet, api: ApiDriver) -> None
     ]
     assert shown["expires_at_ms"] > 0
     totals: dict[tuple[str, ...], float] = {}
-    for metric in [each for core in fleet.cores.values() for each in _mqtt(core)]:
+    for metric in [each for core in fleet.cores.values() for each in figures.metrics(core)]:
         for labels, value in metric.samples:
             key = (metric.name.removeprefix("mqtt_"), *labels.values())
             totals[key] = totals.get(key, 0) + value

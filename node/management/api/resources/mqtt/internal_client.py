@@ -1,13 +1,19 @@
 """An in-process client of MQTT 5, through which the HTTP API publishes. It logs in like any other client."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, Final
 from urllib.parse import quote
 
 from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed
 from node.management.api.internal_transport import InternalTransport
+from node.management.api.request import AMQP_TIMEOUT_S, ApiRequest
+from node.management.interfaces import UnansweredError
 from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.session import MqttSession
 from node.protocols.mqtt.wire import properties
 from node.protocols.mqtt.wire.fields import Reader, encode_binary, encode_varint, read_varint
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType
@@ -95,3 +101,20 @@ class InternalMqttClient(InternalTransport):
 
     def _on_abort(self) -> None:
         self._inbox.put_nowait(None)
+
+
+@asynccontextmanager
+async def connected(request: ApiRequest, vhost: str) -> AsyncIterator[InternalMqttClient]:
+    """Like `ApiRequest.amqp`, for MQTT. It needs no listener."""
+    client = InternalMqttClient(
+        request.node.accept(partial(MqttSession, service=request.node.core.service(MqttService))),
+        request.host,
+    )
+    try:
+        async with asyncio.timeout(AMQP_TIMEOUT_S):
+            await client.open(request.caller.name, request.password, vhost)
+            yield client
+    except TimeoutError:
+        raise UnansweredError("no quorum responded; the change may still be applied") from None
+    finally:
+        client.abort()

@@ -1,0 +1,71 @@
+"""The metrics of MQTT, and its field of the overview."""
+
+from cluster.types import METADATA_GROUP
+from node.broker.queues.mqtt.state import MqttState
+from node.core import NodeCore
+from node.management.interfaces import Metric
+from node.protocols.mqtt.session.client import PROTOCOLS
+from node.protocols.mqtt.session.service import MqttService
+
+
+def overview(core: NodeCore, ports: list[str]) -> dict[str, object]:
+    return {"mqtt_enabled": core.metadata.mqtt.shard_count > 0 or any("mqtt" in name for name in ports)}
+
+
+def metrics(core: NodeCore) -> list[Metric]:
+    """What shards hold is reported by their leaders, so the sum over all nodes is that of the cluster."""
+    service, handles = core.service(MqttService), core.host.handles
+    counters = service.counters
+    led = [machine.state_of(MqttState).counts() for gid, machine in core.shards.items() if handles[gid].leads]
+    connected = sum([each.connected for each in led])
+    protocols = [web + name for web in ("", "Web ") for name in PROTOCOLS.values()]
+    kept = core.metadata.mqtt.subscription_count if handles[METADATA_GROUP].leads else 0
+    return [
+        Metric(
+            "mqtt_connections",
+            "MQTT clients of this node, by protocol.",
+            "gauge",
+            [({"protocol": name}, counters.connections[name]) for name in protocols],
+        ),
+        Metric(
+            "mqtt_sessions",
+            "MQTT sessions in the shards that this node leads, by state: connected or disconnected.",
+            "gauge",
+            [
+                ({"state": "connected"}, connected),
+                ({"state": "disconnected"}, sum([each.sessions for each in led]) - connected),
+            ],
+        ),
+        Metric(
+            "mqtt_subscriptions",
+            "Topic filters, by session: clean (of this node's clients) or kept (all, at the leader of the metadata).",
+            "gauge",
+            [({"session": "clean"}, service.subscription_count), ({"session": "kept"}, kept)],
+        ),
+        Metric.gauge(
+            "mqtt_retained_messages",
+            "Retained messages in the shards that this node leads.",
+            sum([each.retained for each in led]),
+        ),
+        Metric.gauge(
+            "mqtt_retained_bytes",
+            "Size of the retained messages in the shards that this node leads.",
+            sum([each.retained_bytes for each in led]),
+        ),
+        Metric.gauge(
+            "mqtt_backlog_bytes", "Messages that wait for this node's clean sessions.", counters.backlog_bytes
+        ),
+        Metric.counter(
+            "mqtt_messages_dropped",
+            "Messages that found a backlog full at QoS 0, or exceeded a client's packet size.",
+            counters.dropped,
+        ),
+        Metric.counter(
+            "mqtt_retained_refused",
+            "Retained messages that were not stored, because their vhost was at a limit.",
+            counters.retained_refused,
+        ),
+        Metric.counter(
+            "mqtt_wills_sent", "Wills that this node has sent, as the leader of their shard.", counters.wills
+        ),
+    ]

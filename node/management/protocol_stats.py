@@ -1,0 +1,25 @@
+"""The table of what client protocols add to the figures of a node. Their resources register themselves."""
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from node.core import NodeCore
+from node.management.interfaces import Metric
+from node.management.mqtt import figures, queries
+from node.management.queries import Queries
+
+
+class ProtocolStats(NamedTuple):
+    """A protocol needs a row only for what it has beyond connections and consumers.
+
+    Args:
+        overview: its fields of `/api/overview`, given the protocols of the open ports.
+        serve: connects its queries to their handlers, given the names of connections.
+    """
+
+    metrics: Callable[[NodeCore], list[Metric]]
+    overview: Callable[[NodeCore, list[str]], dict[str, object]]
+    serve: Callable[[Queries, NodeCore, Callable[[int], str]], None]
+
+
+PROTOCOL_STATS: Final = (ProtocolStats(figures.metrics, figures.overview, queries.serve),)
