@@ -86,11 +86,8 @@ class ClientSession(ClientConnection):
         """Send a heartbeat that is due, and check the timeouts."""
 
     @property
-    def handshake(self) -> Handshake:
-        raise NotImplementedError
-
-    def counted(self, vhost: str, refusal: object) -> None:
-        raise NotImplementedError
+    @abstractmethod
+    def handshake(self) -> Handshake: ...
 
     @abstractmethod
     def close(self, error: "AmqpError", timeout_ms: int) -> None:

@@ -9,19 +9,18 @@ from typing import TYPE_CHECKING, Any
 from node.broker.events import ACTOR, Event, pid, table_terms
 from node.config.addresses import Address
 from node.limits import NAME_BYTES_MAX
-from node.session.client import Handshake as Handshake  # noqa: PLC0414
 from node.session.interfaces import BAD_CREDENTIALS
 
 if TYPE_CHECKING:
     from node.session.client import ClientSession
 
 
-def login_checked(session: "ClientSession", handshake: Handshake, rejection: str | None = None) -> None:
+def login_checked(session: "ClientSession", rejection: str | None = None) -> None:
     """user.authentication.success, or .failure with the logged reason `rejection`."""
     if not emits_events(session):
         return
     user = session.user[:NAME_BYTES_MAX]
-    headers = _socket(session, handshake) | {
+    headers = _socket(session) | {
         "name": user,
         "connection_name": connection_name(session),
         "connection_type": "network",
@@ -33,13 +32,13 @@ def login_checked(session: "ClientSession", handshake: Handshake, rejection: str
     session.context.events.publish(Event(key, headers))
 
 
-def connection_created(session: "ClientSession", handshake: Handshake) -> None:
+def connection_created(session: "ClientSession") -> None:
     if not emits_events(session):
         return
-    local = session.local
+    local, handshake = session.local, session.handshake
     headers = {
-        **_connection(session, handshake),
-        **_socket(session, handshake),
+        **_connection(session),
+        **_socket(session),
         "type": "network",
         "port": local.address.port,
         "ssl_protocol": local.tls_version.lower(),
@@ -52,9 +51,9 @@ def connection_created(session: "ClientSession", handshake: Handshake) -> None:
     publish(session, "connection.created", headers)
 
 
-def connection_closed(session: "ClientSession", handshake: Handshake) -> None:
+def connection_closed(session: "ClientSession") -> None:
     if emits_events(session):
-        publish(session, "connection.closed", _connection(session, handshake))
+        publish(session, "connection.closed", _connection(session))
 
 
 def emits_events(session: "ClientSession") -> bool:
@@ -71,7 +70,8 @@ def connection_name(session: "ClientSession") -> str:
     return f"{session.peer} -> {session.local.address}"
 
 
-def _socket(session: "ClientSession", handshake: Handshake) -> dict[str, Any]:
+def _socket(session: "ClientSession") -> dict[str, Any]:
+    handshake = session.handshake
     host, _, port = session.peer.rpartition(":")
     peer = Address(host.strip("[]"), int(port) if port.isdigit() else 0)
     return {
@@ -95,8 +95,8 @@ def _address_term(host: str) -> str:
     return f"{{{','.join(map(str, numbers))}}}"
 
 
-def _connection(session: "ClientSession", handshake: Handshake) -> dict[str, Any]:
-    properties, node_name = handshake.client_properties, session.node.node_name
+def _connection(session: "ClientSession") -> dict[str, Any]:
+    properties, node_name = session.handshake.client_properties, session.node.node_name
     name = properties.get("connection_name")
     return {
         "name": connection_name(session),

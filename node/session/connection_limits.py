@@ -17,34 +17,6 @@ if TYPE_CHECKING:
     from node.session.client import ClientSession
 
 
-class PendingAdmission:
-    """Waits until the metadata has counted a connection, or refused it."""
-
-    __slots__ = ("_vhost", "session")
-
-    def __init__(self, session: "ClientSession", vhost: str) -> None:
-        self.session = session
-        self._vhost = vhost
-
-    def answered(self, value: object) -> None:
-        self.session.counted(self._vhost, value)
-
-    def expired(self) -> None:
-        """There is no deadline: a client waits for its vhost as long as there is no majority."""
-        raise AssertionError
-
-    def abandoned(self) -> None:
-        """Nothing to do: the connection is being closed."""
-
-
-def count(session: "ClientSession", vhost: str) -> None:
-    submit(
-        session,
-        session.requests.issue(PendingAdmission(session, vhost), METADATA_GROUP, has_deadline=False),
-        vhost,
-    )
-
-
 def is_counted(session: "ClientSession", vhost: str) -> bool:
     return not session.is_internal and session.node.metadata.limits.counts_connections(session.user, vhost)
 

@@ -50,31 +50,26 @@ def authenticate(
         raise refuse(session, answer)
     session.user, session.grant = answer
     _check_loopback(session)  # a token names its user only now
-    client_events.login_checked(session, session.handshake)
+    client_events.login_checked(session)
 
 
 def refuse(session: ClientSession, reason: str) -> LoginFailed:
     """Report a failed login to the log and as an event. Returns the error to raise."""
     session.context.outputs.append(LoginRefused(session.conn, session.user, reason))
-    client_events.login_checked(session, session.handshake, reason)
+    client_events.login_checked(session, reason)
     return LoginFailed(reason)
 
 
 def admit(script: AnyRunner, session: ClientSession, vhost: str) -> Script:
     """Raise NotAllowed if the user may not enter the vhost, or a connection limit is reached."""
-    yield from await_current(script, session)
-    check_vhost(session, vhost)
+    yield from _await_current(script, session)
+    _check_vhost(session, vhost)
     if connection_limits.is_counted(session, vhost):
         # No deadline: a client waits for its vhost as long as there is no majority.
         connection_limits.submit(session, script.request(METADATA_GROUP, has_deadline=False), vhost)
         if isinstance(error := (yield from _wait(script, session)), AmqpError):
             raise error
-        check_vhost(session, vhost)  # access may have been revoked meanwhile
-
-
-def check_vhost(session: ClientSession, vhost: str) -> None:
-    if error := vhost_error(session, vhost):
-        raise error
+        _check_vhost(session, vhost)  # access may have been revoked meanwhile
 
 
 def enter(session: ClientSession, vhost: str) -> None:
@@ -83,7 +78,7 @@ def enter(session: ClientSession, vhost: str) -> None:
     session.vhost = vhost
     session.traffic = context.counters.vhost(vhost)
     context.counters.churn.connection_created += 1
-    client_events.connection_created(session, session.handshake)
+    client_events.connection_created(session)
     context.throttles.apply_limits(session)
 
 
@@ -105,7 +100,7 @@ def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script
     session.reset_plans()
 
 
-def await_current(script: AnyRunner, session: ClientSession) -> Script:
+def _await_current(script: AnyRunner, session: ClientSession) -> Script:
     """Wait until the metadata of this node is current; see metadata_sync.py."""
     if not session.context.metadata_sync.need():
         session.context.metadata_sync.wait(session, lambda: script.answered(None))
@@ -116,7 +111,7 @@ def _check(
     script: AnyRunner, session: ClientSession, credentials: Credentials
 ) -> Generator[None, Any, Identity | str]:
     """Ask the shell. Returns who the client is, or why it is refused."""
-    yield from await_current(script, session)
+    yield from _await_current(script, session)
     session.context.outputs.append(CheckLogin(session.conn, *credentials, session.peer.rpartition(":")[0]))
     answer: Identity | str = yield from _wait(script, session)
     return answer
@@ -127,6 +122,11 @@ def _wait(script: AnyRunner, session: ClientSession) -> Generator[None, Any, Any
     value = yield
     session.waiting_login = None
     return value
+
+
+def _check_vhost(session: ClientSession, vhost: str) -> None:
+    if error := vhost_error(session, vhost):
+        raise error
 
 
 def _check_loopback(session: ClientSession) -> None:

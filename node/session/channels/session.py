@@ -240,7 +240,7 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
 
     def end(self) -> None:
         if not self.ended and self.vhost:
-            client_events.connection_closed(self, self.handshake)
+            client_events.connection_closed(self)
         super().end()
 
     def _leave(self, *, is_clean: bool) -> None:

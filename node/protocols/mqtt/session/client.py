@@ -8,7 +8,7 @@ from node.errors import AmqpError, InternalError, ResourceError
 from node.protocols.mqtt.connection.connection import Connection
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.client import ClientSession
+from node.session.client import ClientSession, Handshake
 from node.session.flow_control import charges
 from node.session.interfaces import Fault, LoginRefused, RequestRefused
 from node.session.sequencer import Script, Sequencer
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from node.session.context import SessionContext
 
 PROTOCOLS: Final = {3: "MQTT 3-1", 4: "MQTT 3-1-1", 5: "MQTT 5-0"}
+_VERSION_TERMS: Final = {3: "{3,1,0}", 4: "{3,1,1}", 5: "{5,0}"}
 
 
 class MqttClient(ClientSession):
@@ -70,8 +71,14 @@ class MqttClient(ClientSession):
         return "Web " * self.is_websocket + PROTOCOLS[self.mqtt.version]
 
     @property
-    def mechanism(self) -> str:
-        return "EXTERNAL" if self.service.options.logs_in_by_certificate and self.certified_user else "PLAIN"
+    def handshake(self) -> Handshake:
+        family = "Web MQTT" if self.is_websocket else "MQTT"
+        return Handshake(
+            f"{{'{family}',{_VERSION_TERMS[self.mqtt.version]}}}",
+            "EXTERNAL" if self.service.options.logs_in_by_certificate and self.certified_user else "PLAIN",
+            {"client_id": self.client_id},
+            self.mqtt.keep_alive_s,
+        )
 
     @property
     @abstractmethod

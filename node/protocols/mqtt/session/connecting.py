@@ -14,15 +14,14 @@ from node.broker.queues.mqtt.pages import decode_sessions
 from node.broker.version import Behaviour
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.records import pack_will
-from node.protocols.mqtt.session import login
 from node.protocols.mqtt.session.client import MqttClient
-from node.protocols.mqtt.session.events import handshake_of
+from node.protocols.mqtt.session.login import check_vhost, log_in
 from node.protocols.mqtt.session.ownership import may_replace
 from node.protocols.mqtt.session.permissions import publish_error
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import client_events
+from node.session import login
 from node.session.flow_control import charges
 from node.session.pending_requests import Runner, Script
 
@@ -42,11 +41,9 @@ def take_session(session: MqttClient, packet: "Connect") -> "Generator[None, Any
     session.expiry_s = min(packet.session_expiry_s, service.options.session_expiry_s_max)
     size_bytes = _size_of(packet)
     login_bytes = size_bytes + len(packet.user or "") + len(packet.password or b"")
-    if refusal := session.context.memory.take(session, charges.LOGIN.plus(login_bytes)):
-        raise Refusal(Reason.SERVER_BUSY, refusal)  # it may not wait: it holds all this already
-    vhost = yield from login.log_in(session, packet)
+    vhost = yield from log_in(session, packet, charges.LOGIN.plus(login_bytes))
     yield from _await_shards(session, vhost)
-    login.check_vhost(session, vhost)
+    check_vhost(session, vhost)
     if packet.will is not None and (error := publish_error(session, vhost, packet.will.header.topic)):
         raise Refusal(Reason.NOT_AUTHORIZED, f"its will: {error}")
     if packet.will is not None and (yield from _would_retain_more(session, vhost, packet.will)):
@@ -61,7 +58,9 @@ def take_session(session: MqttClient, packet: "Connect") -> "Generator[None, Any
         text = f"the session of client id {session.client_id[:100]!r} is another user's: choose another id"
         raise Refusal(Reason.NOT_AUTHORIZED, text)
     assert isinstance(opened, SessionOpened), opened
-    _enter(session, vhost)
+    login.enter(session, vhost)
+    service.counters.connections[session.protocol] += 1
+    check_vhost(session, vhost)  # the user or the vhost may have been deleted meanwhile
     session.is_kept = opened.is_present or session.expiry_s > 0
     if session.is_kept and not opened.is_present:
         yield from _admit_kept(session)
@@ -163,17 +162,6 @@ def _open_session(
         end_connection(session, 0)
     else:
         session.script.answered(reply)
-
-
-def _enter(session: MqttClient, vhost: str) -> None:
-    context = session.context
-    session.vhost = vhost
-    session.traffic = context.counters.vhost(vhost)
-    context.counters.churn.connection_created += 1
-    session.service.counters.connections[session.protocol] += 1
-    client_events.connection_created(session, handshake_of(session))
-    context.throttles.apply_limits(session)
-    login.check_vhost(session, vhost)  # the user or the vhost may have been deleted meanwhile
 
 
 def end_connection(session: MqttClient, first_unsent: int) -> None:

@@ -1,18 +1,18 @@
-"""Who a client is, and which vhost it enters. The rules are those of RabbitMQ."""
+"""The credentials and the vhost that a CONNECT means, by RabbitMQ's rules, and the words for a refused login."""
 
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
-from node.errors import AmqpError
+from node.errors import AmqpError, ResourceError
 from node.protocols.mqtt.session.client import MqttClient
-from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import client_events, connection_limits
+from node.session import login
 from node.session.access_control import vhost_error
-from node.session.interfaces import NOT_LOOPBACK, CheckLogin
-from node.session.token_scopes import TryLater, is_token
+from node.session.flow_control.charges import Charge
+from node.session.login import Credentials
+from node.session.token_scopes import TryLater
 
 if TYPE_CHECKING:
     from node.protocols.mqtt.connection.events import Connect
@@ -22,46 +22,25 @@ VHOSTS_BY_CERTIFICATE: Final = "mqtt_default_vhosts"
 """The names of global parameters."""
 
 
-class Credentials(NamedTuple):
-    """`vhost` is the one that the user name has chosen, or None."""
-
-    mechanism: str
-    user: str
-    password: str
-    vhost: str | None = None
-
-
-def log_in(session: MqttClient, connect: "Connect") -> Generator[None, Any, str]:
-    """Check the credentials, the access to the vhost and the connection limits. Returns the vhost."""
+def log_in(session: MqttClient, connect: "Connect", charge: Charge) -> Generator[None, Any, str]:
+    """Returns the vhost, to which the client is admitted."""
+    credentials, vhost = _credentials(session, connect)
     try:
-        credentials = _credentials(session, connect)
-        yield from _authenticate(session, credentials)
-    except Refusal as refusal:
-        client_events.login_checked(session, handshake_of(session), refusal.text)
-        raise
-    client_events.login_checked(session, handshake_of(session))
-    vhost = _default_vhost(session, credentials) if credentials.vhost is None else credentials.vhost
-    check_vhost(session, vhost)
-    if not session.is_internal and session.node.metadata.limits.counts_connections(session.user, vhost):
-        connection_limits.count(session, vhost)
-        if isinstance(error := (yield), AmqpError):
-            raise Refusal(Reason.QUOTA_EXCEEDED, error.text)
+        yield from login.authenticate(session.script, session, credentials, charge)
+    except ResourceError as error:
+        raise Refusal(Reason.SERVER_BUSY, error.text) from None
+    except login.LoginFailed as error:
+        reason = Reason.SERVER_BUSY if isinstance(error.text, TryLater) else Reason.BAD_USER_NAME_OR_PASSWORD
+        raise Refusal(reason, error.text, is_in_log=True) from None
+    if vhost is None:
+        vhost = _default_vhost(session, credentials)
+    try:
+        yield from login.admit(session.script, session, vhost)
+    except AmqpError as error:
+        error.drop_traceback()
+        check_vhost(session, vhost)
+        raise Refusal(Reason.QUOTA_EXCEEDED, error.text) from None
     return vhost
-
-
-def _authenticate(session: MqttClient, credentials: Credentials) -> Generator[None, Any, None]:
-    context = session.context
-    session.user = credentials.user
-    if not (context.options.takes_tokens and is_token(credentials.password)):
-        _check_loopback(session)
-    check = CheckLogin(session.conn, *credentials[:3], session.peer.rpartition(":")[0])
-    context.metadata_sync.wait(session, lambda: context.outputs.append(check))
-    answer = yield
-    if isinstance(answer, str):
-        is_unchecked = isinstance(answer, TryLater)
-        raise Refusal(Reason.SERVER_BUSY if is_unchecked else Reason.BAD_USER_NAME_OR_PASSWORD, answer)
-    session.user, session.grant = answer
-    _check_loopback(session)  # a token names its user only now
 
 
 def check_vhost(session: MqttClient, vhost: str) -> None:
@@ -70,26 +49,23 @@ def check_vhost(session: MqttClient, vhost: str) -> None:
         raise Refusal(Reason.NOT_AUTHORIZED if exists else Reason.BAD_USER_NAME_OR_PASSWORD, error.text)
 
 
-def _credentials(session: MqttClient, connect: "Connect") -> Credentials:
+def _credentials(session: MqttClient, connect: "Connect") -> tuple[Credentials, str | None]:
+    """With the vhost that the user name has chosen, if any."""
     options = session.service.options
     if options.logs_in_by_certificate and session.certified_user:
-        return Credentials("EXTERNAL", session.certified_user, "")
+        return Credentials("EXTERNAL", session.certified_user, ""), None
     if not (connect.user or connect.password):
         if options.anonymous_login is None:
-            raise Refusal(
-                Reason.NOT_AUTHORIZED, "anonymous clients are not allowed: give a user name and a password"
+            error = login.refuse(
+                session, "anonymous clients are not allowed: give a user name and a password"
             )
-        return Credentials("PLAIN", *options.anonymous_login)
+            raise Refusal(Reason.NOT_AUTHORIZED, error.text, is_in_log=True)
+        return Credentials("PLAIN", *options.anonymous_login), None
     vhost, colon, user = (connect.user or "").rpartition(":")
     if session.is_internal:  # the HTTP API has users and vhosts whose names no CONNECT could carry
         vhost, user = unquote(vhost, errors="surrogateescape"), unquote(user, errors="surrogateescape")
     password = (connect.password or b"").decode("utf-8", "surrogateescape")
-    return Credentials("PLAIN", user, password, vhost if colon else None)
-
-
-def _check_loopback(session: MqttClient) -> None:
-    if session.user in session.context.options.loopback_users and not session.is_loopback:
-        raise Refusal(Reason.BAD_USER_NAME_OR_PASSWORD, NOT_LOOPBACK)
+    return Credentials("PLAIN", user, password), vhost if colon else None
 
 
 def _default_vhost(session: MqttClient, credentials: Credentials) -> str:

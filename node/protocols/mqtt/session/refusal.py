@@ -18,20 +18,17 @@ _ROUTINE: Final = _TEMPORARY - {Reason.SERVER_BUSY}
 
 
 class Refusal(AmqpError):
-    """It is an `AmqpError`, because that is how a script refuses its request."""
+    """It is an `AmqpError`, because that is how a script refuses its request. `is_in_log`: already."""
 
-    def __init__(self, reason: Reason, text: str) -> None:
+    def __init__(self, reason: Reason, text: str, *, is_in_log: bool = False) -> None:
         super().__init__(text)
         self.reason = reason
+        self.is_logged = not is_in_log and reason not in _ROUTINE
 
     @property
     def is_temporary(self) -> bool:
         """It is no answer to CONNECT: some clients give up after a refusing CONNACK, but retry after a close."""
         return self.reason in _TEMPORARY
-
-    @property
-    def is_logged(self) -> bool:
-        return self.reason not in _ROUTINE
 
     @property
     def public_text(self) -> str:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import SessionOpened
-from node.broker.metadata import changes
 from node.errors import AmqpError
 from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import (
@@ -25,7 +24,6 @@ from node.protocols.mqtt.session import connecting, stats
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.delivery.outbound import Outbound
-from node.protocols.mqtt.session.events import handshake_of
 from node.protocols.mqtt.session.publishing.batch import Batch
 from node.protocols.mqtt.session.publishing.publisher import Publishing
 from node.protocols.mqtt.session.refusal import Refusal
@@ -45,7 +43,6 @@ if TYPE_CHECKING:
     from node.broker.metadata.mqtt.subscriptions import Subscription
     from node.session.client import Kind, Row
     from node.session.context import SessionContext
-    from node.session.token_scopes import Identity
 
 
 class Task(NamedTuple):
@@ -281,17 +278,6 @@ class MqttSession(MqttClient):
         if self.grant is not None:
             self.context.timers.at(self.grant.ends_s * 1000, self)
 
-    def login_result(self, answer: "Identity | str") -> None:
-        if not self.ended:
-            self.script.answered(answer)
-
-    def enter(self, vhost: str) -> None:
-        raise AssertionError(vhost)  # CONNECT has named the vhost, and its script goes on by itself
-
-    def counted(self, _vhost: str, refusal: object) -> None:
-        if not self.ended:
-            self.script.answered(refusal)
-
     # The end
 
     def close(self, error: AmqpError, timeout_ms: int) -> None:
@@ -307,7 +293,7 @@ class MqttSession(MqttClient):
 
     def end(self) -> None:
         if not self.ended and self.vhost:
-            client_events.connection_closed(self, handshake_of(self))
+            client_events.connection_closed(self)
             self.service.counters.connections[self.protocol] -= 1
         super().end()
 
@@ -334,8 +320,7 @@ class MqttSession(MqttClient):
         if subscriptions is not None:
             subscriptions.close()
         if self.may_own:
-            self.may_own = False
-            self.node.submit(METADATA_GROUP, changes.close_session(0, self.id))
+            self.close_in_metadata()
         self._break_cycles()
 
     def _break_cycles(self) -> None:
