@@ -18,11 +18,19 @@ from dataclasses import dataclass, field
 
 from cluster.interfaces import LogStore, RepairPending
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
+from cluster.token_bucket import UNLIMITED, TokenBucket
 from cluster.types import Entry, SnapshotMeta
 
+BURST_MS = 100
+"""Unused time counts towards the rate up to this much. It exceeds a tick, after which a transfer looks again."""
 PART_BYTES_MAX = 128 * 1024
 """The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""
 PARTS_IN_FLIGHT_MAX = 2
+
+
+def rate_limit(bytes_per_s_max: int) -> TokenBucket:
+    """0: no limit. A part of any size may pass, and nothing more should until time has repaid its debt."""
+    return TokenBucket(bytes_per_s_max or UNLIMITED, BURST_MS)
 
 
 def part_bytes(part: SnapshotPart) -> int:

@@ -13,8 +13,7 @@ from cluster.cluster_time import Clock
 from cluster.interfaces import DamagedRow, GroupWrite, LogStore
 from cluster.raft import catch_up_throttle
 from cluster.raft.rpc import InstallSnapshot
-from cluster.repair.rate_limit import RateLimit
-from cluster.repair.snapshot import SnapshotReceiver, part_bytes
+from cluster.repair.snapshot import SnapshotReceiver, part_bytes, rate_limit
 from cluster.replication.checkpoint import is_state
 from cluster.replication.envelope import (
     PeerProtocolError,
@@ -60,7 +59,8 @@ class SnapshotReceivers:
         self._groups = groups
         self._store = store
         self._clock = clock
-        self._limit = RateLimit(bytes_per_s_max)
+        self._limit = rate_limit(bytes_per_s_max)
+        self.received_bytes = 0  # of all snapshots, since this process began
         self._messenger = messenger
         self._write = write
         self._receivers: dict[int, SnapshotReceiver] = {}
@@ -74,11 +74,6 @@ class SnapshotReceivers:
     def follow(self, roster: Roster) -> None:
         """A recovery may have replaced entries that were committed, so no transfer resumes after one."""
         self._can_resume = roster.generation == 0
-
-    @property
-    def received_bytes(self) -> int:
-        """Of all snapshots, since this process began."""
-        return self._limit.total_bytes
 
     @property
     def is_busy(self) -> bool:
@@ -122,7 +117,9 @@ class SnapshotReceivers:
             group.throttle.back_off()
             self._messenger.send(node, reply._replace(ok=False))
             return
-        self._limit.charge(part_bytes(part), self._clock.now_ms, is_exempt=receiver.is_follow_up)
+        self.received_bytes += (size_bytes := part_bytes(part))
+        if not receiver.is_follow_up:
+            self._limit.take(size_bytes, self._clock.now_ms)
         has_written = self._write_entries(group, receiver)
         self._unwritten.append(_Answer(receiver, reply, None if has_written else 0))
         if receiver.complete:
@@ -172,7 +169,7 @@ class SnapshotReceivers:
         while self._unwritten and (self._unwritten[0].turn or 0) <= durable_turn:
             self._throttled.append(self._unwritten.popleft())
         now_ms = self._clock.now_ms
-        is_exceeded = self._limit.is_exceeded(now_ms)
+        is_exceeded = not self._limit.has_refilled(0, now_ms)
         answers, self._throttled = self._throttled, []
         for answer in answers:
             if is_exceeded and self._can_wait(answer):

@@ -12,8 +12,7 @@ from dataclasses import dataclass
 from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
 from cluster.raft import damaged_entries
-from cluster.repair.rate_limit import RateLimit
-from cluster.repair.snapshot import SnapshotSender, part_bytes
+from cluster.repair.snapshot import SnapshotSender, part_bytes, rate_limit
 from cluster.replication.envelope import SnapshotAccept, SnapshotOffer, SnapshotPartReply
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
@@ -52,7 +51,8 @@ class SnapshotSenders:
         self._groups = groups
         self._store = store
         self._clock = clock
-        self._limit = RateLimit(bytes_per_s_max)
+        self._limit = rate_limit(bytes_per_s_max)
+        self.sent_bytes = 0  # of all snapshots, since this process began
         self._entry = entry
         self._messenger = messenger
         self._senders: dict[Key, SnapshotSender] = {}
@@ -61,11 +61,6 @@ class SnapshotSenders:
         self._begun = 0
         messenger.on(SnapshotAccept, self._receive_accept)
         messenger.on(SnapshotPartReply, self._receive_reply)
-
-    @property
-    def sent_bytes(self) -> int:
-        """Of all snapshots, since this process began."""
-        return self._limit.total_bytes
 
     @property
     def is_busy(self) -> bool:
@@ -97,14 +92,16 @@ class SnapshotSenders:
 
     def send(self) -> None:
         now_ms = self._clock.now_ms
-        is_exceeded = self._limit.is_exceeded(now_ms)
+        is_exceeded = not self._limit.has_refilled(0, now_ms)
         for sender in self._senders.values():
             if is_exceeded and not sender.is_follow_up:
                 if sender.has_begun and sender.received == sender.sent:
                     sender.moved_at_ms = now_ms  # it waits for this node alone
                 continue
             for part in sender.next_parts():
-                self._limit.charge(part_bytes(part), now_ms, is_exempt=sender.is_follow_up)
+                self.sent_bytes += (size_bytes := part_bytes(part))
+                if not sender.is_follow_up:
+                    self._limit.take(size_bytes, now_ms)
                 self._messenger.send(sender.peer, part)
             if sender.lacks_entry:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)

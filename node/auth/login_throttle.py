@@ -1,8 +1,8 @@
 """Rate limit for failed logins. It slows down whoever guesses a user's password, and nobody else."""
 
+from cluster.token_bucket import TokenBucket
 from node.broker.metadata.records import NAME_SIZE_MAX
 from node.limits import HANDSHAKE_TIMEOUT_MS
-from node.rate_limit import TokenBucket
 
 BURST_COUNT = 10
 """So many wrong passwords in a row are checked at once: people mistype, and programs start with an old setting."""

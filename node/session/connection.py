@@ -6,8 +6,8 @@ Those parts live in the `SessionContext`, on which `ClientSession` depends. They
 from abc import ABC, abstractmethod
 from typing import Protocol
 
+from cluster.token_bucket import TokenBucket
 from node.errors import AmqpError
-from node.rate_limit import TokenBucket
 from node.session.flow_control.bulk_detector import BulkDetector
 from node.session.interfaces import NodeInterface
 

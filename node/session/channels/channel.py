@@ -8,6 +8,7 @@ from abc import abstractmethod
 from collections.abc import Callable
 from typing import Any
 
+from cluster.token_bucket import TokenBucket
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Slice
 from node.broker.queues import commands
@@ -23,7 +24,6 @@ from node.message.channel_events import (
     Settle,
 )
 from node.message.published_run import PublishedRun
-from node.rate_limit import TokenBucket
 from node.session.channels.events import consumer_deleted
 from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit

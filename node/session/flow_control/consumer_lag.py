@@ -22,9 +22,9 @@ from typing import Final, NamedTuple, Protocol
 
 from cluster.backoff import Backoff
 from cluster.cluster_time import TICK_MS
+from cluster.token_bucket import TokenBucket
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
-from node.rate_limit import TokenBucket
 from node.session.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.bulk_detector import BulkDetector

@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from cluster.cluster_time import TICK_MS
+from cluster.token_bucket import TokenBucket
 from node.broker.metadata.accounts.limits import PUBLISH_RATE
 from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
-from node.rate_limit import TokenBucket
 from node.session.connection import ClientConnection, Throttle
 from node.session.flow_control.backpressure import BackPressure
 from node.session.interfaces import NodeInterface

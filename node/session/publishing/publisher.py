@@ -2,7 +2,7 @@
 
 from typing import Protocol
 
-from node.rate_limit import TokenBucket
+from cluster.token_bucket import TokenBucket
 from node.session.client import ClientSession
 from node.session.counters import Traffic
 from node.session.publishing.bundle import Bundle

@@ -32,10 +32,10 @@ from node.session.moving_queues import QueueMoving
 from node.session.publishing.bundler import Bundler
 
 if TYPE_CHECKING:
+    from cluster.token_bucket import TokenBucket
     from node.protocols.mqtt.connection.events import Publish
     from node.protocols.mqtt.message import Header
     from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
-    from node.rate_limit import TokenBucket
     from node.session.pending_requests import Runner, Script
     from node.session.publishing.route_cache import RoutePlan
 

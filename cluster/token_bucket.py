@@ -1,6 +1,7 @@
-"""The token bucket behind the publish rate limit, the login throttle and the back-pressure of lagging queues."""
+"""The token bucket behind every rate limit: of publishes, of logins, and of the bytes of snapshots."""
 
-from node.limits import NEVER_MS
+UNLIMITED = 1 << 62
+"""As a rate, or as a debt."""
 
 
 class TokenBucket:
@@ -15,9 +16,9 @@ class TokenBucket:
     def __init__(self, per_s: int, burst_ms: int) -> None:
         self.per_s = per_s
         self._burst_ms = burst_ms
-        self._zero_us = -NEVER_MS
+        self._zero_us = -UNLIMITED
 
-    def take(self, count: int, now_ms: int, debt_ms_max: int = NEVER_MS) -> int:
+    def take(self, count: int, now_ms: int, debt_ms_max: int = UNLIMITED) -> int:
         """Take tokens, and return in how many ms the debt is repaid; 0: there is none. Debt over the cap is waived."""
         zero_us = max(self._zero_us, (now_ms - self._burst_ms) * 1000) + count * 1_000_000 // self.per_s
         self._zero_us = min(zero_us, (now_ms + debt_ms_max) * 1000)

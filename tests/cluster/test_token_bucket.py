@@ -1,6 +1,6 @@
 """The token bucket."""
 
-from node.rate_limit import TokenBucket
+from cluster.token_bucket import TokenBucket
 
 
 def test_new_bucket_is_full_and_then_runs_into_debt() -> None:
