@@ -10,6 +10,7 @@ import tomllib
 from collections import Counter
 from collections.abc import Iterator
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 from typing import NamedTuple
 
@@ -107,12 +108,13 @@ class Outline(NamedTuple):
     function_lines: dict[str, int]  # by line and name
     definitions: dict[str, int]  # the line of each; a class with keywords registers itself, and is left out
     docstring_starts: set[int]
+    imports: list[str]  # each with the name that it takes, wherever it stands
 
 
 @cache
 def outline(file: Path) -> Outline:
     tree = ast.parse(file.read_text())
-    found = Outline((ast.get_docstring(tree) or "") if tree.body else None, {}, {}, set())
+    found = Outline((ast.get_docstring(tree) or "") if tree.body else None, {}, {}, set(), [])
     for item in statements(tree):
         if isinstance(item, ast.FunctionDef | ast.AsyncFunctionDef):
             body = item.body[1:] if ast.get_docstring(item, clean=False) is not None else item.body
@@ -120,6 +122,10 @@ def outline(file: Path) -> Outline:
             found.function_lines[f"{item.lineno} {item.name}"] = lines
         elif isinstance(item, ast.Expr) and isinstance(item.value, ast.Constant):
             found.docstring_starts.add(item.value.lineno)
+        elif isinstance(item, ast.ImportFrom):
+            found.imports.extend(f"{item.module}.{alias.name}" for alias in item.names)
+        elif isinstance(item, ast.Import):
+            found.imports.extend(alias.name for alias in item.names)
     for item in tree.body:
         if isinstance(item, ast.FunctionDef | ast.ClassDef) and not getattr(item, "keywords", []):
             found.definitions[item.name] = item.lineno
@@ -176,6 +182,20 @@ def test_no_path_leads_out_of_the_repository() -> None:
         if not (folder := (file.parent / match[1]).resolve()).is_relative_to(ROOT)
         or not any(folder.glob(f"{match[2]}*"))
     ] == []
+
+
+def test_imports_form_no_circle() -> None:
+    """Those for types and those in functions count: the modules of a circle can only be read together."""
+    files = {
+        name(file).removesuffix(".py").removesuffix("/__init__").replace("/", "."): file
+        for file in sources(*PRODUCT)
+    }
+    graph = {
+        module: {each if each in files else each.rpartition(".")[0] for each in outline(file).imports}
+        - {module}
+        for module, file in files.items()
+    }
+    TopologicalSorter(graph).prepare()  # raises with the modules of a circle
 
 
 def test_proto_holds_no_python() -> None:
