@@ -17,8 +17,8 @@ class Rejection(Enum):
     EXCLUSIVE_USE = "exclusive use"  # attach: another consumer is exclusive, or this one cannot be
     DUPLICATE = "duplicate"  # attach or get: another consumer has this id
     MOVED = "moved"  # probe, delete or dead letter: the queue has left for another shard
-    TAKEN_OVER = "taken over"  # the sender no longer owns the MQTT session
-    OTHER_USER = "other user"  # open_session: the MQTT session to resume is another user's
+    TAKEN_OVER = "taken over"  # the sender no longer owns the stored session
+    OTHER_USER = "other user"  # open_session: the stored session to resume is another user's
     PRECEDED = "preceded"  # attach `in_turn`: the queue's consumers belong to one session of another node
 
 
@@ -67,7 +67,7 @@ class Reply(NamedTuple):
     Args:
         value: None: the command is done, or the queue is empty (get). A `Rejection`: it changed nothing. delete_queue
             and purge: the number of messages. get: a `GetResult`. enqueue: the number of queues that do not exist, or
-            `Overflowed`. probe: a `QueueState`. The commands of MQTT name their own.
+            `Overflowed`. probe: a `QueueState`. The commands of other parts name their own.
     """
 
     request_id: int
@@ -222,14 +222,14 @@ class Rope:
 
 
 class TakenOver(NamedTuple):
-    """A connection of this node has lost its MQTT session, to another connection or because it `is_deleted`."""
+    """A connection of this node has lost its stored session, to another connection or because it `is_deleted`."""
 
     connection: int
     is_deleted: bool = False
 
 
 class Inbound(NamedTuple):
-    """Messages for the clean MQTT sessions of this node: `count` packed records in `data`, the first at `offset`."""
+    """Messages for the inbox of this node: `count` packed records in `data`, the first at `offset`."""
 
     vhost: int
     data: bytes

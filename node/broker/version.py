@@ -22,7 +22,7 @@ class Behaviour(IntEnum):
     runs are ready. Arguments, headers and permission patterns are accepted as in RabbitMQ 4.2. Shards and the metadata
     keep the state of a second protocol, and transient groups have an inbox."""
     RELEASE_0_5 = 19
-    """A connection ends another user's MQTT session only if it names that session. A consumer can wait for the
+    """A connection ends another user's stored session only if it names that session. A consumer can wait for the
     node of its predecessor."""
 
 

@@ -61,7 +61,7 @@ class ChangeKind(IntEnum):
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
     CLEAR_PARAMETER = 35
-    JOIN_MQTT = 40
+    JOIN_SUBSCRIBERS = 40
     SUBSCRIBE = 41
     DECLARE_SHARE = 42
 
@@ -97,7 +97,7 @@ FIELDS: dict[int, str] = {
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
     ChangeKind.CLEAR_PARAMETER: "Qsss",
-    ChangeKind.JOIN_MQTT: "QQ",
+    ChangeKind.JOIN_SUBSCRIBERS: "QQ",
     ChangeKind.SUBSCRIBE: "QssQQQxsxs",
     ChangeKind.DECLARE_SHARE: "QssQx",
 }

@@ -6,7 +6,7 @@ it. A handler raises a client's mistake as an AMQP error, which becomes the valu
 A new cluster starts with the vhost `/` and the user guest (password guest, all permissions).
 """
 
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Any
 
 from cluster.replication.state_machine import LiveEntries, Meta, Row
@@ -15,20 +15,9 @@ from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
 from node.broker.metadata.effects import QueueEnd, RowsChanged, UserChanged, VhostDeleted
-from node.broker.metadata.mqtt.handlers import MqttCommands
-from node.broker.metadata.mqtt.state import Mqtt
+from node.broker.metadata.parts import MetadataParts
 from node.broker.metadata.records import Owner, Scope
 from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowKind, decode_rows
-from node.broker.metadata.state.accounts import Accounts
-from node.broker.metadata.state.context import MetadataContext, MetadataPart
-from node.broker.metadata.state.limits import ResourceLimits
-from node.broker.metadata.state.moves import Moves
-from node.broker.metadata.state.parameters import Parameters
-from node.broker.metadata.state.policies import Policies
-from node.broker.metadata.state.topology import Topology
-from node.broker.metadata.state.topology_commands import TopologyCommands
-from node.broker.metadata.state.uid_gaps import UidGaps
-from node.broker.metadata.state.vhosts import Vhosts
 from node.broker.version import NEWEST
 from node.errors import AmqpError
 
@@ -48,11 +37,8 @@ _BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 """These may create the first binding of the event exchange, which is itself an event."""
 
 
-class MetadataMachine:
+class MetadataMachine(MetadataParts):
     """One node's replica of the metadata. Dispatches commands to its parts, and handles those that span several.
-
-    Readers query the parts: `vhosts`, `topology`, `accounts`, `limits`, `policies`, `parameters`, `mqtt`. A part
-    keeps its identity across a restore.
 
     Args:
         local_node: whose sessions get replies. It has no influence on the state.
@@ -63,68 +49,18 @@ class MetadataMachine:
     relayed: Container[int] = ()  # every node has a replica
 
     def __init__(self, local_node: int) -> None:
+        super().__init__()
         self._local_node = local_node
         self.is_needed = False
         """Whether a local session routes by this replica. Not replicated."""
-        self._context = context = MetadataContext()
-        self.vhosts = Vhosts(context)
-        self.topology = Topology(context)
-        self.accounts = Accounts(context)
-        self.limits = ResourceLimits(context, self.accounts)
-        self.policies = Policies(context)
-        self.parameters = Parameters(context)
-        self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
-        self.mqtt = Mqtt(context, self.topology)
-        self.moves = Moves(context, self.topology, is_bound=self.mqtt.is_session_queue)
-        self._parts: tuple[MetadataPart, ...] = (
-            self.vhosts,
-            self.topology,
-            self.accounts,
-            self.limits,
-            self.policies,
-            self.parameters,
-            self.uid_gaps,
-            self.moves,
-            self.mqtt,
-        )
-        self._handlers = self._make_handlers()
-        self._create_defaults()
-
-    def _make_handlers(self) -> dict[int, Callable[..., Any]]:
-        topology = TopologyCommands(self._context, self.topology, self.limits)
-        return {
-            ChangeKind.DECLARE_EXCHANGE: topology.apply_declare_exchange,
-            ChangeKind.DELETE_EXCHANGE: topology.apply_delete_exchange,
-            ChangeKind.BIND_QUEUE: topology.apply_bind_queue,
-            ChangeKind.UNBIND_QUEUE: topology.apply_unbind_queue,
-            ChangeKind.BIND_EXCHANGE: topology.apply_bind_exchange,
-            ChangeKind.UNBIND_EXCHANGE: topology.apply_unbind_exchange,
-            ChangeKind.DECLARE_QUEUE: topology.apply_declare_queue,
-            ChangeKind.CHANGE_QUEUE: topology.apply_change_queue,
-            ChangeKind.DELETE_QUEUE: topology.apply_delete_queue,
+        self._handlers = {
+            kind: handler for part in self._parts for kind, handler in part.handlers().items()
+        } | {
             ChangeKind.CLOSE_SESSION: self._close_session,
-            ChangeKind.ADD_VHOST: self.vhosts.apply_add,
-            ChangeKind.SET_VHOST_METADATA: self.vhosts.apply_set_metadata,
             ChangeKind.DELETE_VHOST: self._delete_vhost,
-            ChangeKind.ADD_USER: self.accounts.apply_add_user,
             ChangeKind.DELETE_USER: self._delete_user,
-            ChangeKind.SET_PERMISSIONS: self.accounts.apply_set_permissions,
-            ChangeKind.CLEAR_PERMISSIONS: self.accounts.apply_clear_permissions,
-            ChangeKind.SET_TOPIC_PERMISSION: self.accounts.apply_set_topic_permission,
-            ChangeKind.CLEAR_TOPIC_PERMISSIONS: self.accounts.apply_clear_topic_permissions,
-            ChangeKind.SET_LIMITS: self.limits.apply_set,
-            ChangeKind.COUNT_CONNECTION: self.limits.apply_count_connection,
-            ChangeKind.SKIP_UIDS: self.uid_gaps.apply_skip,
-            ChangeKind.ADOPT_QUEUE: self.uid_gaps.apply_adopt_queue,
-            ChangeKind.BEGIN_MOVE: self.moves.apply_begin,
-            ChangeKind.SWITCH_MOVE: self.moves.apply_switch,
-            ChangeKind.END_MOVE: self.moves.apply_end,
-            ChangeKind.SET_POLICY: self.policies.apply_set,
-            ChangeKind.CLEAR_POLICY: self.policies.apply_clear,
-            ChangeKind.SET_PARAMETER: self.parameters.apply_set,
-            ChangeKind.CLEAR_PARAMETER: self.parameters.apply_clear,
-            **MqttCommands(self._context, self.topology, self.limits, self.mqtt).handlers,
         }
+        self._create_defaults()
 
     @property
     def routes_version(self) -> int:

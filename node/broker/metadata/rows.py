@@ -48,9 +48,9 @@ class RowKind(IntEnum):
     MOVE = 14
     POLICY = 32
     PARAMETER = 33
-    MQTT_SHARDS = 40
-    MQTT_NODE = 41
-    MQTT_QUEUE = 42
+    HOME_SHARDS = 40
+    SUBSCRIBER_NODE = 41
+    SUBSCRIBER_QUEUE = 42
     SUBSCRIPTION = 43
 
 
@@ -131,9 +131,9 @@ FIELDS: dict[int, str] = {
     RowKind.MOVE: "QQQQ",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
-    RowKind.MQTT_SHARDS: "Q",
-    RowKind.MQTT_NODE: "Q",
-    RowKind.MQTT_QUEUE: "QsQQ",
+    RowKind.HOME_SHARDS: "Q",
+    RowKind.SUBSCRIBER_NODE: "Q",
+    RowKind.SUBSCRIBER_QUEUE: "QsQQ",
     RowKind.SUBSCRIPTION: "QsQ",
 }
 """The fields of each kind of row, in the letters of `changes.FIELDS`."""

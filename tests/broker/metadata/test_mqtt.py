@@ -111,7 +111,7 @@ def test_a_share_routes_through_its_own_queue_and_counts_its_kept_members(driver
     mqtt = driver.machine.mqtt
     member = driver.one(subscribe("c", "$share/g/a/#"))
     driver.run(subscribe("d", "$share/g/a/#"), subscribe("d", "$share/g/a/#", options=Subscription(0)))
-    assert (mqtt.kept_members("/", "$share/g/a/#"), mqtt.has_filters("/")) == (2, False)
+    assert (mqtt.kept_members("/", "$share/g/a/#"), mqtt.matching("/", "a/b")) == (2, [])
     imported = driver.queue("mqtt-share-g/a/#")
     assert driver.run(share("$share/g/a/#"), share("$share/g/a/#")) == [imported, imported]
     assert driver.effects[:-2] == [SubscriptionsChanged("/", ("a/#",))]

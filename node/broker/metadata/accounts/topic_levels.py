@@ -1,4 +1,4 @@
-"""Reads the pattern of a topic permission by the levels of an MQTT topic.
+"""Reads the pattern of a topic permission by the levels of a topic name.
 
 Patterns are written for routing keys, where a dot stands both for the slash between two levels and for a dot within a
 level. A *level key* keeps the two apart: it has dots between the levels, and `INNER_DOT` within one. Two rules say

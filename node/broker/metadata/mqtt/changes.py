@@ -17,7 +17,7 @@ def join_mqtt(request_id: int, shard_count: int) -> Parts:
 
     The cluster's first join fixes the shard count. A node that has joined already gets the same uid again.
     """
-    return command(ChangeKind.JOIN_MQTT, request_id, shard_count)
+    return command(ChangeKind.JOIN_SUBSCRIBERS, request_id, shard_count)
 
 
 def subscribe(

@@ -2,8 +2,6 @@
 
 # ruff: noqa: PLR0917 - every handler takes `meta` and the fields of its command, in order
 
-from collections.abc import Callable
-
 from cluster.replication.state_machine import Meta
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
@@ -15,7 +13,7 @@ from node.broker.metadata.mqtt.state import Mqtt
 from node.broker.metadata.mqtt.subscriptions import Subscription, session_queue_name, share_queue_name
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import QueueRecord, Scope
-from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.topology import Topology
 from node.broker.queue_arguments import settings_of
@@ -24,7 +22,7 @@ from node.broker.version import Behaviour
 from node.errors import PreconditionFailed, ResourceLocked
 
 
-class MqttCommands:
+class MqttCommands(MetadataPart):
     """Validates each command, and then changes `Mqtt` and the `Topology`. Each that succeeds raises the revision."""
 
     def __init__(
@@ -34,8 +32,10 @@ class MqttCommands:
         self._topology = topology
         self._limits = limits
         self._mqtt = mqtt
-        self.handlers: dict[int, Callable[..., object]] = {
-            ChangeKind.JOIN_MQTT: self.apply_join,
+
+    def handlers(self) -> Handlers:
+        return {
+            ChangeKind.JOIN_SUBSCRIBERS: self.apply_join,
             ChangeKind.SUBSCRIBE: self.apply_subscribe,
             ChangeKind.DECLARE_SHARE: self.apply_declare_share,
         }

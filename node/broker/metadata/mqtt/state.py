@@ -23,7 +23,7 @@ class Mqtt(MetadataPart):
         nodes: the uid of each node's join, until its epoch ends.
     """
 
-    ROW_KINDS = (RowKind.MQTT_SHARDS, RowKind.MQTT_NODE, RowKind.MQTT_QUEUE, RowKind.SUBSCRIPTION)
+    ROW_KINDS = (RowKind.HOME_SHARDS, RowKind.SUBSCRIBER_NODE, RowKind.SUBSCRIBER_QUEUE, RowKind.SUBSCRIPTION)
 
     def __init__(self, context: MetadataContext, topology: Topology) -> None:
         self._context = context
@@ -56,10 +56,6 @@ class Mqtt(MetadataPart):
         """The filters of all queues."""
         return len(self._filter_rows)
 
-    def has_filters(self, vhost: str) -> bool:
-        """Whether `matching` can find anything in the vhost."""
-        return vhost in self._tries
-
     def matching(self, vhost: str, topic: str) -> list[Mapping[int, Subscription]]:
         """For each filter that matches, its subscriptions by queue uid. They are valid until the next command."""
         trie = self._tries.get(vhost)
@@ -73,15 +69,15 @@ class Mqtt(MetadataPart):
 
     def put_shard_count(self, uid: int, shard_count: int) -> None:
         self.shard_count = shard_count
-        self._context.rows.put(RowKind.MQTT_SHARDS, uid, (shard_count,))
+        self._context.rows.put(RowKind.HOME_SHARDS, uid, (shard_count,))
 
     def put_node(self, uid: int, node: int) -> None:
         self.nodes[node] = uid
-        self._context.rows.put(RowKind.MQTT_NODE, uid, (node,))
+        self._context.rows.put(RowKind.SUBSCRIBER_NODE, uid, (node,))
 
     def drop_node(self, node: int) -> None:
         if node in self.nodes:
-            self._context.rows.drop(RowKind.MQTT_NODE, self.nodes.pop(node))
+            self._context.rows.drop(RowKind.SUBSCRIBER_NODE, self.nodes.pop(node))
 
     def put_queue(
         self, uid: int, queue_uid: int, client_id: str, session: int, generation: int = 0
@@ -96,7 +92,7 @@ class Mqtt(MetadataPart):
     def put_generation(self, queue: MqttQueue, generation: int) -> None:
         queue.generation = generation
         row = (queue.uid, queue.client_id, queue.session, generation)
-        self._context.rows.put(RowKind.MQTT_QUEUE, self._queue_rows[queue.uid], row)
+        self._context.rows.put(RowKind.SUBSCRIBER_QUEUE, self._queue_rows[queue.uid], row)
 
     def change_filters(
         self, meta: Meta, queue: MqttQueue, added: Mapping[str, Subscription], removed: Iterable[str]
@@ -116,11 +112,11 @@ class Mqtt(MetadataPart):
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         match kind:
-            case RowKind.MQTT_SHARDS:
+            case RowKind.HOME_SHARDS:
                 self.put_shard_count(uid, *fields)
-            case RowKind.MQTT_NODE:
+            case RowKind.SUBSCRIBER_NODE:
                 self.put_node(uid, *fields)
-            case RowKind.MQTT_QUEUE:
+            case RowKind.SUBSCRIBER_QUEUE:
                 self.put_queue(uid, *fields)
             case RowKind.SUBSCRIPTION:
                 queue_uid, topic_filter, bits = fields
@@ -141,7 +137,7 @@ class Mqtt(MetadataPart):
             filters = list(queue.filters)
             for topic_filter in filters:
                 self._drop_filter(queue, topic_filter)
-            self._context.rows.drop(RowKind.MQTT_QUEUE, self._queue_rows.pop(uid))
+            self._context.rows.drop(RowKind.SUBSCRIBER_QUEUE, self._queue_rows.pop(uid))
             self._announce(queue, filters)
 
     def _put_filter(self, uid: int, queue: MqttQueue, topic_filter: str, subscription: Subscription) -> None:

@@ -15,10 +15,17 @@ from node.broker.metadata.accounts.permissions import (
     vhost_access_error,
 )
 from node.broker.metadata.accounts.topic_patterns import allows_key
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.effects import UserChanged
 from node.broker.metadata.records import Permission, TopicPermission, UserRecord
 from node.broker.metadata.rows import PermissionRow, RowKind, TopicPermissionRow
-from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size, split_tags
+from node.broker.metadata.state.context import (
+    Handlers,
+    MetadataContext,
+    MetadataPart,
+    check_name_size,
+    split_tags,
+)
 from node.errors import AccessRefused, NotAllowed, NotFound
 
 
@@ -128,6 +135,15 @@ class Accounts(MetadataPart):
         return record
 
     # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {
+            ChangeKind.ADD_USER: self.apply_add_user,
+            ChangeKind.SET_PERMISSIONS: self.apply_set_permissions,
+            ChangeKind.CLEAR_PERMISSIONS: self.apply_clear_permissions,
+            ChangeKind.SET_TOPIC_PERMISSION: self.apply_set_topic_permission,
+            ChangeKind.CLEAR_TOPIC_PERMISSIONS: self.apply_clear_topic_permissions,
+        }
 
     def apply_add_user(self, meta: Meta, name: str, salt: bytes, password_hash: bytes, tags: str) -> None:
         check_name_size("user", name)

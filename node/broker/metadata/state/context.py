@@ -1,5 +1,6 @@
 """What all parts of the metadata share."""
 
+from collections.abc import Callable
 from typing import Any, ClassVar
 
 from cluster.replication.state_machine import Meta
@@ -8,6 +9,9 @@ from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, MetadataRows, R
 from node.broker.metadata.vhost import Version, Vhost
 from node.broker.version import NEWEST
 from node.errors import NotFound, PreconditionFailed
+
+Handlers = dict[int, Callable[..., Any]]
+"""By the kind of their command. Each takes `meta` and the fields after the request id, and returns the reply."""
 
 
 class MetadataContext:
@@ -41,15 +45,18 @@ class MetadataContext:
 
 
 class MetadataPart:
-    """What the machine asks of each part. `ROW_KINDS` are the rows that it restores."""
+    """What the machine asks of each part, which overrides what it needs. `ROW_KINDS` are the rows that it restores."""
 
-    ROW_KINDS: ClassVar[tuple[RowKind, ...]]
+    ROW_KINDS: ClassVar[tuple[RowKind, ...]] = ()
+
+    def handlers(self) -> Handlers:
+        return {}
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         raise NotImplementedError
 
     def clear(self) -> None:
-        raise NotImplementedError
+        """Forget all, before a restore."""
 
     def drop_node(self, node: int) -> None:
         """End all that the clients of a node have here, because its process has ended."""

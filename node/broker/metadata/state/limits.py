@@ -6,11 +6,12 @@ from typing import Any
 from cluster.replication.state_machine import Meta
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.accounts.limits import CONNECTIONS, STORED_BYTES, check_connection_limit
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.effects import LimitsChanged
 from node.broker.metadata.records import Limits, Owner, Scope
 from node.broker.metadata.rows import ConnectionRow, LimitsRow, RowKind
 from node.broker.metadata.state.accounts import Accounts
-from node.broker.metadata.state.context import MetadataContext, MetadataPart
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 
 
 class ResourceLimits(MetadataPart):
@@ -44,6 +45,12 @@ class ResourceLimits(MetadataPart):
         )
 
     # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {
+            ChangeKind.SET_LIMITS: self.apply_set,
+            ChangeKind.COUNT_CONNECTION: self.apply_count_connection,
+        }
 
     def apply_set(self, meta: Meta, of_user: bool, name: str, table: bytes) -> None:
         context, scope = self._context, Scope.USER if of_user else Scope.VHOST

@@ -5,9 +5,10 @@ from dataclasses import replace
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.records import NO_MOVE, Move, Phase
 from node.broker.metadata.rows import RowKind
-from node.broker.metadata.state.context import MetadataContext, MetadataPart
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
@@ -35,6 +36,13 @@ class Moves(MetadataPart):
         return self._last.get(uid, NO_MOVE)
 
     # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {
+            ChangeKind.BEGIN_MOVE: self.apply_begin,
+            ChangeKind.SWITCH_MOVE: self.apply_switch,
+            ChangeKind.END_MOVE: self.apply_end,
+        }
 
     def apply_begin(self, meta: Meta, uid: int, source: int, target: int) -> bool:
         record = self._topology.queue_by_uid(uid)

@@ -5,9 +5,10 @@
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.rows import RowKind
-from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.errors import NotFound, PreconditionFailed
 
 PARAMETERS_MAX = 10_000
@@ -32,6 +33,9 @@ class Parameters(MetadataPart):
         return self._parameters.get((vhost, component, name))
 
     # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {ChangeKind.SET_PARAMETER: self.apply_set, ChangeKind.CLEAR_PARAMETER: self.apply_clear}
 
     def apply_set(self, meta: Meta, vhost: str, component: str, name: str, text: str) -> bool:
         if vhost:

@@ -10,11 +10,11 @@ failing that from the reconciler of their leader.
 from typing import Any
 
 from cluster.replication.state_machine import Meta
-from node.broker.metadata.changes import PRIORITY_BIAS
+from node.broker.metadata.changes import PRIORITY_BIAS, ChangeKind
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.rows import RowKind
-from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.broker.regex.automaton import decode_automaton
 from node.errors import NotFound, PreconditionFailed
 
@@ -38,6 +38,9 @@ class Policies(MetadataPart):
         return self._policies.get(vhost, {}).get((is_operator, name))
 
     # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {ChangeKind.SET_POLICY: self.apply_set, ChangeKind.CLEAR_POLICY: self.apply_clear}
 
     def apply_set(
         self,

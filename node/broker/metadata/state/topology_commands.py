@@ -10,6 +10,7 @@ from node.broker.argument_tables import decode_table, encode_table
 from node.broker.events import EVENT_EXCHANGE, NO_DESTINATION, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.declare_checks import (
     changed_online,
     check_alternate,
@@ -25,7 +26,7 @@ from node.broker.metadata.effects import ExchangeDeclared, QueueDeclared, QueueE
 from node.broker.metadata.graph import ExchangeNode, QueueNode
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, Owner, QueueRecord, Scope
-from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.limits import ResourceLimits
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.vhost import Vhost
@@ -34,13 +35,26 @@ from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotFound, PreconditionFailed
 
 
-class TopologyCommands:
+class TopologyCommands(MetadataPart):
     """Validates each command by AMQP's rules, with RabbitMQ's error texts, and then changes the `Topology`."""
 
     def __init__(self, context: MetadataContext, topology: Topology, limits: ResourceLimits) -> None:
         self._context = context
         self._topology = topology
         self._limits = limits
+
+    def handlers(self) -> Handlers:
+        return {
+            ChangeKind.DECLARE_EXCHANGE: self.apply_declare_exchange,
+            ChangeKind.DELETE_EXCHANGE: self.apply_delete_exchange,
+            ChangeKind.BIND_QUEUE: self.apply_bind_queue,
+            ChangeKind.UNBIND_QUEUE: self.apply_unbind_queue,
+            ChangeKind.BIND_EXCHANGE: self.apply_bind_exchange,
+            ChangeKind.UNBIND_EXCHANGE: self.apply_unbind_exchange,
+            ChangeKind.DECLARE_QUEUE: self.apply_declare_queue,
+            ChangeKind.CHANGE_QUEUE: self.apply_change_queue,
+            ChangeKind.DELETE_QUEUE: self.apply_delete_queue,
+        }
 
     # exchanges
 

@@ -8,11 +8,12 @@ adopted into a vhost of its own, since its name and its vhost are not known. Ado
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import RECOVERED_VHOST, QueueRecord
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.accounts import Accounts
-from node.broker.metadata.state.context import MetadataContext, MetadataPart
+from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.state.vhosts import Vhosts
 from node.broker.queue_arguments import settings_of
@@ -44,6 +45,9 @@ class UidGaps(MetadataPart):
         return next((first for first, last in self._gaps.items() if first <= uid <= last), None)
 
     # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {ChangeKind.SKIP_UIDS: self.apply_skip, ChangeKind.ADOPT_QUEUE: self.apply_adopt_queue}
 
     def apply_skip(self, meta: Meta) -> None:
         first = self._context.last_uid + 1

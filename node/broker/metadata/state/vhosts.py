@@ -3,9 +3,16 @@
 from typing import Any
 
 from cluster.replication.state_machine import Meta
+from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.records import VhostMetadata
 from node.broker.metadata.rows import RowKind, VhostMetadataRow
-from node.broker.metadata.state.context import MetadataContext, MetadataPart, check_name_size, split_tags
+from node.broker.metadata.state.context import (
+    Handlers,
+    MetadataContext,
+    MetadataPart,
+    check_name_size,
+    split_tags,
+)
 from node.broker.metadata.vhost import Vhost
 
 _NO_METADATA = VhostMetadata()
@@ -36,6 +43,9 @@ class Vhosts(MetadataPart):
         return row.metadata if row is not None else _NO_METADATA
 
     # -- for the machine
+
+    def handlers(self) -> Handlers:
+        return {ChangeKind.ADD_VHOST: self.apply_add, ChangeKind.SET_VHOST_METADATA: self.apply_set_metadata}
 
     def apply_add(self, meta: Meta, name: str) -> None:
         check_name_size("vhost", name)

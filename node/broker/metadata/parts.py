@@ -1,0 +1,46 @@
+"""The table of the parts of the metadata. A new part adds its folder, and its lines here."""
+
+from node.broker.metadata.mqtt.handlers import MqttCommands
+from node.broker.metadata.mqtt.state import Mqtt
+from node.broker.metadata.state.accounts import Accounts
+from node.broker.metadata.state.context import MetadataContext, MetadataPart
+from node.broker.metadata.state.limits import ResourceLimits
+from node.broker.metadata.state.moves import Moves
+from node.broker.metadata.state.parameters import Parameters
+from node.broker.metadata.state.policies import Policies
+from node.broker.metadata.state.topology import Topology
+from node.broker.metadata.state.topology_commands import TopologyCommands
+from node.broker.metadata.state.uid_gaps import UidGaps
+from node.broker.metadata.state.vhosts import Vhosts
+
+
+class MetadataParts:
+    """Readers query the parts by these attributes. A part keeps its identity across a restore.
+
+    The machine calls the parts in the order of `_parts`, which is therefore the order of their events.
+    """
+
+    def __init__(self) -> None:
+        self._context = context = MetadataContext()
+        self.vhosts = Vhosts(context)
+        self.topology = Topology(context)
+        self.accounts = Accounts(context)
+        self.limits = ResourceLimits(context, self.accounts)
+        self.policies = Policies(context)
+        self.parameters = Parameters(context)
+        self.uid_gaps = UidGaps(context, self.vhosts, self.topology, self.accounts)
+        self.mqtt = Mqtt(context, self.topology)
+        self.moves = Moves(context, self.topology, is_bound=self.mqtt.is_session_queue)
+        self._parts: tuple[MetadataPart, ...] = (
+            self.vhosts,
+            self.topology,
+            self.accounts,
+            self.limits,
+            self.policies,
+            self.parameters,
+            self.uid_gaps,
+            self.moves,
+            self.mqtt,
+            TopologyCommands(context, self.topology, self.limits),
+            MqttCommands(context, self.topology, self.limits, self.mqtt),
+        )
