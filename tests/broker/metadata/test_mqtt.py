@@ -145,7 +145,7 @@ def test_a_vhost_takes_its_filters_along_and_comes_back_with_another_uid(driver)
     assert restored(as_rows(driver.machine)).vhosts.name_of(uid) == "v"
     driver.run(changes.delete_vhost(1, "v"))
     assert SubscriptionsChanged("v", ("a",)) in driver.effects
-    assert (vhosts.uid_of("v"), vhosts.name_of(uid), driver.machine.mqtt.queue_count) == (0, None, 0)
+    assert (vhosts.uid_of("v"), vhosts.name_of(uid), list(driver.machine.mqtt.queues())) == (0, None, [])
     driver.run(changes.add_vhost(1, "v"))
     assert vhosts.uid_of("v") > uid
 

@@ -48,10 +48,6 @@ class Mqtt(MetadataPart):
         return iter(list(self._queues.values()))
 
     @property
-    def queue_count(self) -> int:
-        return len(self._queues)
-
-    @property
     def subscription_count(self) -> int:
         """The filters of all queues."""
         return len(self._filter_rows)
