@@ -32,14 +32,16 @@ class MqttLeader(Service):
         self._metadata = metadata
         self._shards = shards
         self._service = service
-        self._wills = WillSender(service)
+        self._wills: dict[int, WillSender] = {}  # by shard
         self._sweep: Iterator[MqttQueue] | None = None
         self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
         self._unused_before: dict[int, None] = {}
 
     def lead(self, group: int) -> None:
         if group in self._shards:
-            self._wills.send(group, self._shards[group].state_of(MqttState).due_wills())
+            if group not in self._wills:
+                self._wills[group] = WillSender(self._service, group)
+            self._wills[group].send(self._shards[group].state_of(MqttState).due_wills())
 
     def start_pass(self) -> None:
         """Drop the state of deleted vhosts and, if the last sweep has ended, begin the next."""

@@ -1,12 +1,11 @@
 """Forwards dead letters from a queue's outbox to their targets. Moved messages go this way too, and are never dropped.
 
-The leader of the source queue's group does this. It reads the dead letters from the queue machine, routes them by
-its own metadata, and submits them with their sequence numbers to the groups of the targets. When all of these have
-them, it submits `dead_letters_done` to the source. After a change of leader, or when a stream restarts, it resends
-all that the outbox still has. The targets deduplicate by the numbers, so each dead letter arrives once.
+The leader of the source queue's group reads the dead letters from the queue machine, and routes them by its own
+metadata. An `OutboxSender` for each queue sees that they arrive once.
 """
 
-from collections import deque
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.interfaces import LostEntry, RepairPending
@@ -23,7 +22,9 @@ from node.limits import NAME_BYTES_MAX
 from node.message import codec
 from node.message.field_types import Long
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
-from node.session.publishing.route_cache import PlanCache, RoutePlan, options_for
+from node.session.outbox_sender import BatchScript, OutboxSender, Outcome
+from node.session.pending_requests import NoReply, Runner, Script
+from node.session.publishing.route_cache import PlanCache, RoutePlan
 from node.session.publishing.topic_routes import Targets
 
 if TYPE_CHECKING:
@@ -92,76 +93,21 @@ class Prepared(NamedTuple):
 
 
 class DeadLetterBatch:
-    """Consecutive dead letters with the same route and options. It is the `Waiter` for the replies of their groups."""
-
-    session = None
+    """Consecutive dead letters with the same route. `options` are priority, time to live and BCC keys."""
 
     def __init__(
-        self,
-        forwarder: "DeadLetterForwarder",
-        first: int,
-        plan: RoutePlan,
-        options: tuple[int, int, bytes] = (0, -1, b""),
-        *,
-        is_moved: bool = False,
+        self, first: int, plan: RoutePlan, options: tuple[int, int, bytes], *, is_moved: bool
     ) -> None:
-        """`options` are priority, time to live and BCC keys."""
-        self.forwarder = forwarder
-        self.first = self.last = first
+        self.first = first
         self.plan = plan
         self.options = options
         self.is_moved = is_moved
         self.packed: list[bytes] = []
         self.size_bytes = 0
-        self.awaited = 0
-        self.is_refused = False
-        self.is_abandoned = False  # True: it is resent, so replies do not matter
 
     def add(self, packed: bytes, properties_bytes: int) -> None:
-        self.last = self.first + len(self.packed)
         self.packed.append(packed)
         self.size_bytes += len(packed) + (PROPERTIES_WEIGHT - 1) * properties_bytes
-
-    def answered(self, value: object) -> None:
-        """Count the reply of a group: it has stored the batch, or one of its queues is full."""
-        if value is Rejection.MOVED:
-            self.abandoned()
-            return
-        self.awaited -= 1
-        # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
-        self.is_refused = self.is_refused or isinstance(value, Overflowed) or (self.is_moved and bool(value))
-        if not self.awaited and not self.is_abandoned:
-            self.forwarder.settle()
-
-    def expired(self) -> None:
-        """Never called, because dead letters have no deadline."""
-        raise AssertionError
-
-    def abandoned(self) -> None:
-        """Resend everything, because the stream to a group has restarted."""
-        if not self.is_abandoned:
-            self.forwarder.restart()
-
-
-class MetadataWait:
-    """Waits for a read barrier before unroutable dead letters are dropped: their binding may not be here yet."""
-
-    session = None
-
-    def __init__(self, forwarder: "DeadLetterForwarder", last: int) -> None:
-        self._forwarder = forwarder
-        self._last = last
-
-    def answered(self, _value: object) -> None:
-        self._forwarder.on_barrier(self._last)
-
-    def expired(self) -> None:
-        """Never called: there is no deadline, because a slow cluster is no reason to drop a message."""
-        raise AssertionError
-
-    def abandoned(self) -> None:
-        """Let the forwarder request another barrier."""
-        self._forwarder.on_barrier(0)
 
 
 class DeadLetterForwarder:
@@ -171,35 +117,26 @@ class DeadLetterForwarder:
         self._context = context
         self._group = group
         self._uid = uid
-        self._sent = 0  # number of the newest dead letter that was sent
-        self._in_flight: deque[DeadLetterBatch] = deque()
-        self._in_flight_bytes = 0
+        self.sender = OutboxSender(context, uid, self._report, RETRY_MS)
         self._current = 0  # the metadata here is as new as the dead letters up to this number
-        self._awaits_barrier = False  # True: a `MetadataWait` waits
-        self._retry_ms = 0
+        self._awaits_barrier = False
         self._plans = PlanCache()
         self._version = -1
         self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
 
-    def restart(self) -> None:
-        """Abandon the batches in flight. They are resent, and the targets deduplicate them."""
-        for batch in self._in_flight:
-            batch.is_abandoned = True
-        self._in_flight.clear()
-        self._in_flight_bytes = self._sent = 0
-        self._cache.clear()  # the creation of a target may be lost with them, and only `_prepare` repeats it
-
     def forward(self, outbox: "Outbox") -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
-        node = self._context.node
-        if node.now_ms() < self._retry_ms:
+        sender = self.sender
+        if sender.is_paused:
             return
-        record = node.metadata.topology.queue_by_uid(self._uid)
+        if not sender.sent:
+            self._cache.clear()  # the creation of a target may be lost with a batch, and only `_prepare` repeats it
+        record = self._context.node.metadata.topology.queue_by_uid(self._uid)
         low = 0
         for first, dead_letter in outbox:
             low = low or first
             last = first + dead_letter.run[3] - 1
-            if last <= self._sent:
+            if last <= sender.sent:
                 continue
             if (
                 record is None
@@ -209,7 +146,7 @@ class DeadLetterForwarder:
                 # Either the queue or its dead letter exchange is gone, and the group will soon drop the messages.
                 # Or the exchange, or the queue's move to this group, will soon be in this node's metadata.
                 return
-            if not self._send(record, dead_letter, max(first, self._sent + 1), first, low):
+            if not self._send(record, dead_letter, max(first, sender.sent + 1), first, low):
                 return
 
     def _send(
@@ -222,9 +159,8 @@ class DeadLetterForwarder:
         except RepairPending:
             return False  # the next tick tries again
         except LostEntry:
-            lost = DeadLetterBatch(self, number, RoutePlan(()))
-            lost.last = first + count - 1
-            self._submit(lost, low)
+            lost = DeadLetterBatch(number, RoutePlan(()), (0, -1, b""), is_moved=False)
+            self.sender.send(partial(self._enqueue, lost, low), last=first + count - 1)
             return True
         start, _ = commands.enqueue_layout(data, command_offset)
         arrival = Arrival(
@@ -249,34 +185,35 @@ class DeadLetterForwarder:
                 break
             if batch is None or batch.plan is not plan or batch.options != options:
                 self._submit(batch, low)
-                batch = DeadLetterBatch(self, number, plan, options, is_moved=dead_letter.target > 0)
+                batch = DeadLetterBatch(number, plan, options, is_moved=dead_letter.target > 0)
             batch.add(packed, len(prepared.properties) + len(prepared.bcc))
             number += 1
         self._submit(batch, low)
         return more
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
-        return self._in_flight_bytes + (batch.size_bytes if batch is not None else 0) >= IN_FLIGHT_BYTES_MAX
+        return (
+            self.sender.in_flight_bytes + (batch.size_bytes if batch is not None else 0)
+            >= IN_FLIGHT_BYTES_MAX
+        )
 
     def _may_drop(self, record: "QueueRecord", dead_letter: "DeadLetter", number: int, last: int) -> bool:
         """Whether to give up on the unroutable dead letter `number` now. If not, it is retried later."""
-        node = self._context.node
         if record.settings.keeps_dead_letters and not dead_letter.target:
-            self._retry_ms = node.now_ms() + RETRY_MS
+            self.sender.pause()
             return False
         if number > self._current and not self._awaits_barrier:
-            # A binding that was made on another node may not be in this node's metadata yet.
-            self._awaits_barrier = True
-            request_id = self._context.requests.issue(
-                MetadataWait(self, last), METADATA_GROUP, has_deadline=False
-            )
-            node.barrier(request_id)
+            self._context.requests.run(self._await_metadata, last)
         return number <= self._current
 
-    def on_barrier(self, last: int) -> None:
-        """Record that the metadata is as new as the dead letters up to `last`. 0: the barrier has failed."""
+    def _await_metadata(self, runner: Runner, last: int) -> Script:
+        """A binding made on another node may not be here yet. No deadline: slowness is no reason to drop a message."""
+        self._awaits_barrier = True
+        self._context.node.barrier(runner.request(METADATA_GROUP))
+        with suppress(NoReply):
+            yield
+            self._current = max(self._current, last)
         self._awaits_barrier = False
-        self._current = max(self._current, last)
 
     def _prepared(
         self, record: "QueueRecord", dead_letter: "DeadLetter", data: bytes, offset: int, arrival: Arrival
@@ -371,41 +308,26 @@ class DeadLetterForwarder:
         )
 
     def _submit(self, batch: DeadLetterBatch | None, low: int) -> None:
-        if batch is None:
-            return
-        self._in_flight.append(batch)
-        self._in_flight_bytes += batch.size_bytes
-        self._sent = batch.last
-        plan = batch.plan
-        batch.awaited = len(plan.groups)
-        priority, ttl_ms, bcc = batch.options
-        message_options = MessageOptions(
-            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc
-        )
-        message_options = options_for(self._context.node, plan.groups, message_options)
-        count = len(batch.packed)
-        for group, targets in zip(plan.groups, plan.targets, strict=True):
-            request_id = self._context.requests.issue(batch, group, has_deadline=False)
-            command = commands.enqueue_with(request_id, targets, count, batch.packed, message_options)
-            self._context.node.submit(group, command)
-        batch.packed = []
-        if not plan.groups:
-            self.settle()
+        if batch is not None:
+            last = batch.first + len(batch.packed) - 1
+            self.sender.send(partial(self._enqueue, batch, low), last=last, size_bytes=batch.size_bytes)
 
-    def settle(self) -> None:
-        """Submit to the source queue which dead letters have arrived, in order."""
-        last = 0
-        while self._in_flight and not self._in_flight[0].awaited:
-            batch = self._in_flight[0]
-            if batch.is_refused and (batch.is_moved or self._is_at_least_once()):
-                self.restart()
-                self._retry_ms = self._context.node.now_ms() + RETRY_MS
-                break
-            last = batch.last
-            self._in_flight_bytes -= batch.size_bytes
-            self._in_flight.popleft()
-        if last:
-            self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
+    def _enqueue(self, batch: DeadLetterBatch, low: int, runner: Runner) -> BatchScript:
+        priority, ttl_ms, bcc = batch.options
+        options = MessageOptions(priority, ttl_ms, source_low=low, source_seq=batch.first, bcc=bcc)
+        awaited = self.sender.enqueue(runner, batch.plan, batch.packed, options)
+        batch.packed, is_refused = [], False
+        for _ in range(awaited):
+            reply = yield
+            if reply is Rejection.MOVED:
+                return Outcome.INTERRUPTED
+            # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
+            is_refused = is_refused or isinstance(reply, Overflowed) or (batch.is_moved and bool(reply))
+        is_kept = is_refused and (batch.is_moved or self._is_at_least_once())
+        return Outcome.REFUSED if is_kept else Outcome.ARRIVED
+
+    def _report(self, last: int) -> None:
+        self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
     def _is_at_least_once(self) -> bool:
         record = self._context.node.metadata.topology.queue_by_uid(self._uid)
@@ -434,7 +356,7 @@ class DeadLetterForwarders:
     def leave(self, group: int) -> None:
         """Drop the forwarders of a group: another node leads it now, or its outboxes are empty."""
         for forwarder in self._by_group.pop(group, {}).values():
-            forwarder.restart()
+            forwarder.sender.restart()
 
     @property
     def groups(self) -> list[int]:

@@ -1,10 +1,8 @@
-"""Sends the wills that are due in a shard. Its leader does this.
-
-A will has a number in its shard. The retained store, each queue and each inbox take a number once. So a new leader
-sends again whatever is not marked as done, and a leader that was deposed may finish what it has begun.
-"""
+"""Sends the wills that are due in a shard, by an `OutboxSender`. The retained store too takes each number once."""
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cluster.types import METADATA_GROUP
@@ -18,6 +16,8 @@ from node.protocols.mqtt.session.retained import store_command
 from node.session.access_control import publish_error, reserved_error
 from node.session.interfaces import RequestRefused
 from node.session.moving_queues import QueueMoving
+from node.session.outbox_sender import BatchScript, OutboxSender, Outcome
+from node.session.pending_requests import NoReply, Runner, Script
 from node.session.token_scopes import Identity
 
 if TYPE_CHECKING:
@@ -41,44 +41,58 @@ class _Will(NamedTuple):
     payload: bytes
 
 
-class _Batch:
-    """Some wills on their way, and the waiter for all their replies. Each step waits for the replies of the last."""
+class WillSender:
+    """The wills of one shard. One batch is in flight at a time: the retained store knows only the last number."""
 
-    session = None
-
-    def __init__(self, service: "MqttService", shard: int, due: "list[DueWill]") -> None:
+    def __init__(self, service: "MqttService", shard: int) -> None:
         self._service = service
         self._shard = shard
-        self._awaited = 0
-        self._has_failed = False
-        self._steps = self._send(due)
-        self.retry_ms: int | None = None  # set when the batch has ended
-        self._step()
+        self._sender = OutboxSender(service.context, SHARD_SOURCE | shard, self._report, RETRY_MS)
 
-    def _send(self, due: "list[DueWill]") -> Iterator[None]:
+    def send(self, due: "Iterable[DueWill]") -> None:
+        if self._sender.sent or self._sender.is_paused:
+            return
+        if wills := next(pages(due, lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX), None):
+            self._sender.send(partial(self._publish, wills), last=wills[-1].number)
+
+    def _publish(self, due: "list[DueWill]", runner: Runner) -> BatchScript:
+        """A full queue refuses a will as it would any message. One that has moved gets it again."""
         service, node = self._service, self._service.node
-        node.barrier(self._request(METADATA_GROUP))
-        yield
-        wills = list(self._decoded(due))
-        if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills):
-            self._has_failed = True
+        with suppress(NoReply):
+            node.barrier(runner.request(METADATA_GROUP))
             yield
-        for will in wills:
-            if will.header.retain:
+            wills = list(self._decoded(due))
+            if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills):
+                return Outcome.REFUSED
+            retained = [will for will in wills if will.header.retain]
+            for will in retained:
                 shard, source = service.shard_of(will.vhost), (self._shard, will.number)
                 node.submit(
-                    shard, store_command(service, self._request(shard), will.vhost, [will[2:]], source)
+                    shard, store_command(service, runner.request(shard), will.vhost, [will[2:]], source)
                 )
-        yield
-        for will in wills:
-            self._route(will, due[0].number)
-        yield
-        service.counters.wills += len(wills)
-        node.submit(
-            self._shard,
-            mqtt_commands.wills_done(due[-1].number) + commands.sync_point(self._request(self._shard)),
-        )
-        yield
+            for _ in retained:
+                yield
+            awaited = [self._route(runner, will, due[0].number) for will in wills]
+            has_moved = None in awaited
+            for _ in range(sum(filter(None, awaited))):
+                has_moved |= (yield) is Rejection.MOVED
+            if not has_moved:
+                service.counters.wills += len(wills)
+                return Outcome.ARRIVED
+        return Outcome.REFUSED
+
+    def _report(self, last: int) -> None:
+        self._service.context.requests.run(self._mark_done, last)
+
+    def _mark_done(self, runner: Runner, last: int) -> Script:
+        """The next batch begins when the shard has applied this, or will never do so."""
+        done = mqtt_commands.wills_done(last) + commands.sync_point(runner.request(self._shard))
+        self._service.node.submit(self._shard, done)
+        try:
+            yield
+        except NoReply:
+            self._sender.pause()
+        self._sender.restart()
 
     def _decoded(self, due: "list[DueWill]") -> Iterator[_Will]:
         node = self._service.node
@@ -98,65 +112,15 @@ class _Batch:
                 published_ms = node.cluster_ms() if header.expiry_s >= 0 else 0
                 yield _Will(number, vhost, header._replace(published_ms=published_ms), payload)
 
-    def _route(self, will: _Will, low: int) -> None:
+    def _route(self, runner: Runner, will: _Will, low: int) -> int | None:
+        """Return how many replies will come. None: one of its queues is moving."""
         header, router = will.header, Router(self._service.context, will.vhost, is_local=True)
         try:
             plan = router.plan(header)
         except QueueMoving:
-            self._has_failed = True
-            return
+            return None
         router.count(header, plan, 1)
         options = commands.MessageOptions(
-            ttl_ms=max(header.expiry_s * 1000, -1),
-            source_uid=SHARD_SOURCE | self._shard,
-            source_low=low,
-            source_seq=will.number,
+            ttl_ms=max(header.expiry_s * 1000, -1), source_low=low, source_seq=will.number
         )
-        packed = [pack_records(header, [will.payload])]
-        for group, targets in zip(plan.groups, plan.targets, strict=True):
-            self._service.node.submit(
-                group, commands.enqueue_with(self._request(group), targets, 1, packed, options)
-            )
-
-    def _request(self, group: int) -> int:
-        self._awaited += 1
-        return self._service.context.requests.issue(self, group, has_deadline=False)
-
-    def _step(self) -> None:
-        while not self._awaited and self.retry_ms is None:
-            if self._has_failed:
-                self.abandoned()
-            elif next(self._steps, StopIteration) is StopIteration:
-                self.retry_ms = 0
-
-    def answered(self, value: object) -> None:
-        """A full queue has refused the will as it would any message. One that has moved gets it again."""
-        self._has_failed = self._has_failed or value is Rejection.MOVED
-        self._awaited -= 1
-        self._step()
-
-    def expired(self) -> None:
-        raise AssertionError  # there is no deadline
-
-    def abandoned(self) -> None:
-        self.retry_ms = self._service.node.now_ms() + RETRY_MS
-        self._steps = iter(())  # they refer to this batch, and would keep its wills in memory
-
-
-def _size_of(will: "DueWill") -> int:
-    return len(will.record)
-
-
-class WillSender:
-    """Has one batch in flight for each shard."""
-
-    def __init__(self, service: "MqttService") -> None:
-        self._service = service
-        self._batches: dict[int, _Batch] = {}
-
-    def send(self, shard: int, due: "Iterable[DueWill]") -> None:
-        last = self._batches.get(shard)
-        if last is not None and (last.retry_ms is None or self._service.node.now_ms() < last.retry_ms):
-            return
-        if wills := next(pages(due, _size_of, BATCH_WILLS_MAX, BATCH_BYTES_MAX), None):
-            self._batches[shard] = _Batch(self._service, shard, wills)
+        return self._sender.enqueue(runner, plan, [pack_records(header, [will.payload])], options)

@@ -1,0 +1,126 @@
+"""Sends the messages of a numbered outbox to other groups, exactly once. The leader of the outbox's group does this.
+
+An outbox is replicated state, and numbers its messages without gaps. Each message travels with its source, its number
+and the lowest number that the outbox still has. A target takes a number once (`SequenceWindow`), and forgets it only
+below that mark, never by age. So a new leader sends again all that the outbox has, and a deposed one may finish what
+it has begun, however late.
+
+Invariant: a number is reported as arrived only when all targets have answered for it and for all numbers before it.
+"""
+
+from collections import deque
+from collections.abc import Callable, Generator, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Any
+
+from node.broker.queues import commands
+from node.session.context import SessionContext
+from node.session.pending_requests import NoReply, Runner, Script
+from node.session.publishing.route_cache import RoutePlan, options_for
+
+
+class Outcome(Enum):
+    """How a batch has ended. Unless it has arrived, all that is in flight is sent again."""
+
+    ARRIVED = auto()
+    REFUSED = auto()  # again after a pause, once the batches before it have ended
+    INTERRUPTED = auto()  # again at once
+
+
+BatchScript = Generator[None, Any, Outcome]
+"""Brings one batch to its targets. If it lets a `NoReply` pass, the batch is interrupted."""
+
+
+@dataclass(slots=True)
+class _Batch:
+    last: int
+    size_bytes: int
+    outcome: Outcome | None = None
+
+
+class OutboxSender:
+    """The batches of one outbox that are in flight. Its user reads the outbox, routes, and bounds the batches.
+
+    Args:
+        source: by which the targets know the outbox.
+        report: gets the number up to which all has arrived, and submits the command that removes that from the outbox.
+        pause_ms: after a refusal.
+
+    Attributes:
+        sent: the newest number that was sent. 0: begin with the first that the outbox has.
+    """
+
+    def __init__(
+        self, context: SessionContext, source: int, report: Callable[[int], None], pause_ms: int
+    ) -> None:
+        self._context = context
+        self._source = source
+        self._report = report
+        self._pause_ms = pause_ms
+        self._resume_ms = 0
+        self._in_flight: deque[_Batch] = deque()
+        self.in_flight_bytes = self.sent = 0
+
+    @property
+    def is_paused(self) -> bool:
+        return self._context.node.now_ms() < self._resume_ms
+
+    def pause(self) -> None:
+        self._resume_ms = self._context.node.now_ms() + self._pause_ms
+
+    def restart(self) -> None:
+        """Give up the batches in flight. Their replies no longer matter."""
+        for batch in self._in_flight:
+            batch.outcome = Outcome.INTERRUPTED
+        self._in_flight.clear()
+        self.in_flight_bytes = self.sent = 0
+
+    def send(self, script: Callable[[Runner], BatchScript], *, last: int, size_bytes: int = 0) -> None:
+        """Start the batch that has the numbers after `sent`, up to `last`."""
+        batch = _Batch(last, size_bytes)
+        self._in_flight.append(batch)
+        self.in_flight_bytes += size_bytes
+        self.sent = last
+        self._context.requests.run(self._run, batch, script)
+
+    def enqueue(
+        self,
+        runner: Runner,
+        plan: RoutePlan,
+        packed: Sequence[bytes],
+        options: commands.MessageOptions,
+    ) -> int:
+        """Submit messages whose `options` have their first number and the mark. Returns how many replies will come."""
+        node = self._context.node
+        options = options_for(node, plan.groups, options._replace(source_uid=self._source))
+        for group, targets in zip(plan.groups, plan.targets, strict=True):
+            node.submit(
+                group, commands.enqueue_with(runner.request(group), targets, len(packed), packed, options)
+            )
+        return len(plan.groups)
+
+    def _run(self, runner: Runner, batch: _Batch, script: Callable[[Runner], BatchScript]) -> Script:
+        try:
+            outcome = yield from script(runner)
+        except NoReply:
+            outcome = Outcome.INTERRUPTED
+        if batch.outcome is not None:  # it was given up
+            return
+        batch.outcome = outcome
+        if outcome is Outcome.INTERRUPTED:
+            self.restart()
+        else:
+            self._settle()
+
+    def _settle(self) -> None:
+        last = 0
+        while self._in_flight and self._in_flight[0].outcome is Outcome.ARRIVED:
+            batch = self._in_flight.popleft()
+            last = batch.last
+            self.in_flight_bytes -= batch.size_bytes
+        if self._in_flight and self._in_flight[0].outcome is Outcome.REFUSED:
+            self.restart()
+            self.pause()
+        if last:
+            self._report(last)
