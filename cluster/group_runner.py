@@ -5,7 +5,7 @@ All that a node does for each group and turn is here and in `Group.collect`. Onl
 
 from collections.abc import Container
 
-from cluster.cluster_time import Clock
+from cluster.cluster_time import TICK_MS, Clock
 from cluster.health_monitor import HealthMonitor
 from cluster.membership.stall_detector import PAUSE_MS_MAX
 from cluster.open_turn import OpenTurn, Waiting
@@ -14,12 +14,16 @@ from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import Expect, Health
-from cluster.replication.group import Group, Handle
+from cluster.replication.group import IDLE_TICKS, Group, Handle
 from cluster.replication.relay import Relay
 from cluster.replication.turn import GroupOutput
 
 RESEND_MS = 1_000
 """If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
+# The effects for a gateway are kept for the session grace and `RESEND_MS`, rounded down to whole `IDLE_TICKS`.
+assert IDLE_TICKS * TICK_MS <= RESEND_MS, (
+    "a gateway that is silent within its grace finds its effects in the outbox"
+)
 STATUS_REPORTS = 4
 """A gateway knows no leader if it has had no status for so many periods of the health reports."""
 
