@@ -2,6 +2,8 @@
 
 A protocol runs `authenticate`, `admit` and `enter` in this order, in one script or in several, and words what they
 raise. A script that waits here ends with its session.
+
+The shell verifies the password or token (node/auth/authenticator.py), because that takes threads and the network.
 """
 
 from collections.abc import Generator
