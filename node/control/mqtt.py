@@ -6,19 +6,16 @@ die before it has changed the other.
 
 from collections.abc import Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from cluster.host import Host
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.mqtt.subscriptions import MqttQueue
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
 from node.protocols.mqtt.session.publishing.wills import WillSender
 from node.protocols.mqtt.session.service import MqttService
 from node.session.service import Service
-
-if TYPE_CHECKING:
-    from node.broker.metadata.mqtt.subscriptions import MqttQueue
 
 SWEPT_MAX = 100
 """Queues that one tick looks at."""
@@ -66,7 +63,7 @@ class MqttLeader(Service):
             if record is not None and record.group in self._shards and self._host.handles[record.group].leads:
                 self._check(queue, record.group)
 
-    def _check(self, queue: "MqttQueue", gid: int) -> None:
+    def _check(self, queue: MqttQueue, gid: int) -> None:
         """A session that this replica has not applied yet has a higher uid than all that it has."""
         machine = self._shards[gid]
         if not machine.has_queue(queue.uid) or machine.counts(queue.uid)[2]:

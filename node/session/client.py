@@ -5,24 +5,20 @@ The frontend knows clients only as `ClientSession`. A protocol needs a protocol 
 """
 
 from abc import abstractmethod
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from collections.abc import Iterable
+from typing import Any, Literal, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.errors import AmqpError, InternalError
 from node.limits import NEVER_MS
+from node.message.field_types import Table
 from node.session.connection import ClientConnection, ProtocolCore
+from node.session.context import SessionContext
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.interfaces import NO_SOCKET, Fault
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from node.errors import AmqpError, InternalError
-    from node.message.field_types import Table
-    from node.session.context import SessionContext
-    from node.session.pending_requests import Waiter
-    from node.session.token_scopes import Grant, Identity
-
+from node.session.pending_requests import Waiter
+from node.session.token_scopes import Grant, Identity
 
 Row = dict[str, Any]
 """The stats of one entity as JSON values, under the field names of RabbitMQ's management API."""
@@ -34,7 +30,7 @@ class Handshake(NamedTuple):
 
     protocol: str
     mechanism: str
-    client_properties: "Table"
+    client_properties: Table
     timeout_s: int
     frame_max: int = 0
     channel_max: int = 0
@@ -62,7 +58,7 @@ class ClientSession(ClientConnection):
     )  # fmt: skip
 
     def __init__(
-        self, context: "SessionContext", conn: int, *, peer: str, is_loopback: bool, core: ProtocolCore
+        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolCore
     ) -> None:
         super().__init__(context.node, conn, peer, core, context.options.output_bytes_max)
         self.context = context
@@ -90,7 +86,7 @@ class ClientSession(ClientConnection):
     def handshake(self) -> Handshake: ...
 
     @abstractmethod
-    def close(self, error: "AmqpError", timeout_ms: int) -> None:
+    def close(self, error: AmqpError, timeout_ms: int) -> None:
         """Like `fail`, but the client learns of it only when the groups have released what it held, or after a timeout.
 
         Otherwise it could consume through another node first, and get later messages before those that return.
@@ -114,12 +110,12 @@ class ClientSession(ClientConnection):
 
     # What all protocols share
 
-    def login_result(self, answer: "Identity | str") -> None:
+    def login_result(self, answer: Identity | str) -> None:
         """Resume the login, if the client is still there; see `Frontend.login_result`."""
         if self.waiting_login is not None:
             self.waiting_login.answered(answer)
 
-    def report_fault(self, error: "InternalError") -> None:
+    def report_fault(self, error: InternalError) -> None:
         error.add_note(f"client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
         self.context.outputs.append(Fault(self.conn, error))
 

@@ -4,18 +4,16 @@ The internal clients of the HTTP API cause none.
 """
 
 from ipaddress import IPv4Address, ip_address
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from node.broker.events import ACTOR, Event, pid, table_terms
 from node.config.addresses import Address
 from node.limits import NAME_BYTES_MAX
+from node.session.client import ClientSession
 from node.session.interfaces import BAD_CREDENTIALS
 
-if TYPE_CHECKING:
-    from node.session.client import ClientSession
 
-
-def login_checked(session: "ClientSession", rejection: str | None = None) -> None:
+def login_checked(session: ClientSession, rejection: str | None = None) -> None:
     """user.authentication.success, or .failure with the logged reason `rejection`."""
     if not emits_events(session):
         return
@@ -32,7 +30,7 @@ def login_checked(session: "ClientSession", rejection: str | None = None) -> Non
     session.context.events.publish(Event(key, headers))
 
 
-def connection_created(session: "ClientSession") -> None:
+def connection_created(session: ClientSession) -> None:
     if not emits_events(session):
         return
     local, handshake = session.local, session.handshake
@@ -51,26 +49,26 @@ def connection_created(session: "ClientSession") -> None:
     publish(session, "connection.created", headers)
 
 
-def connection_closed(session: "ClientSession") -> None:
+def connection_closed(session: ClientSession) -> None:
     if emits_events(session):
         publish(session, "connection.closed", _connection(session))
 
 
-def emits_events(session: "ClientSession") -> bool:
+def emits_events(session: ClientSession) -> bool:
     return session.node.metadata.topology.has_event_bindings and not session.is_internal
 
 
-def publish(session: "ClientSession", routing_key: str, headers: dict[str, Any]) -> None:
+def publish(session: ClientSession, routing_key: str, headers: dict[str, Any]) -> None:
     session.context.events.publish(
         Event(routing_key, {**headers, "vhost": session.vhost, ACTOR: session.user})
     )
 
 
-def connection_name(session: "ClientSession") -> str:
+def connection_name(session: ClientSession) -> str:
     return f"{session.peer} -> {session.local.address}"
 
 
-def _socket(session: "ClientSession") -> dict[str, Any]:
+def _socket(session: ClientSession) -> dict[str, Any]:
     handshake = session.handshake
     host, _, port = session.peer.rpartition(":")
     peer = Address(host.strip("[]"), int(port) if port.isdigit() else 0)
@@ -95,7 +93,7 @@ def _address_term(host: str) -> str:
     return f"{{{','.join(map(str, numbers))}}}"
 
 
-def _connection(session: "ClientSession") -> dict[str, Any]:
+def _connection(session: ClientSession) -> dict[str, Any]:
     properties, node_name = session.handshake.client_properties, session.node.node_name
     name = properties.get("connection_name")
     return {

@@ -7,21 +7,18 @@ The HTTP API's internal clients do not count, so that operators can still work a
 """
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.records import Owner
-
-if TYPE_CHECKING:
-    from node.session.client import ClientSession
+from node.session.client import ClientSession
 
 
-def is_counted(session: "ClientSession", vhost: str) -> bool:
+def is_counted(session: ClientSession, vhost: str) -> bool:
     return not session.is_internal and session.node.metadata.limits.counts_connections(session.user, vhost)
 
 
-def submit(session: "ClientSession", request_id: int, vhost: str) -> None:
+def submit(session: ClientSession, request_id: int, vhost: str) -> None:
     """The reply is an error if a limit is reached. A connection that is in its vhost already counts anyway."""
     session.may_own = True  # its session must be closed in the metadata group
     is_open = bool(session.vhost)
@@ -30,7 +27,7 @@ def submit(session: "ClientSession", request_id: int, vhost: str) -> None:
     )
 
 
-def count_open(sessions: "Iterable[ClientSession]") -> None:
+def count_open(sessions: Iterable[ClientSession]) -> None:
     """A limit has changed: count also those connections that were open before there was one."""
     for session in sessions:
         limits, owner = session.node.metadata.limits, Owner(session.node.node_id, session.id)

@@ -34,7 +34,8 @@ from node.session.lookup import (
     query_state,
     rejection_error,
 )
-from node.session.sequencer import Script, Sequencer
+from node.session.pending_requests import Script
+from node.session.sequencer import Sequencer
 
 SERVER_NAME_PREFIX = "amq.gen-"
 

@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 from node.errors import AmqpError
 from node.session.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.pending_requests import Script as Script  # noqa: PLC0414
+from node.session.pending_requests import Script
 
 Event = TypeVar("Event")
 

@@ -1,26 +1,24 @@
 """An MQTT client as the parts of its session see it. They depend on this base class, and `MqttSession` on them."""
 
 from abc import abstractmethod
-from typing import TYPE_CHECKING, Any, Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from node.broker.effects import Rejection
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.errors import AmqpError, InternalError, ResourceError
 from node.protocols.mqtt.connection.connection import Connection
+from node.protocols.mqtt.session.delivery.fan_out import Subscriber
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
+from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.client import ClientSession, Handshake
+from node.session.connection import Flushable
+from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.interfaces import Fault, LoginRefused, RequestRefused
-from node.session.sequencer import Script, Sequencer
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.session.delivery.fan_out import Subscriber
-    from node.protocols.mqtt.session.service import MqttService
-    from node.session.connection import Flushable
-    from node.session.context import SessionContext
+from node.session.pending_requests import Script
+from node.session.sequencer import Sequencer
 
 PROTOCOLS: Final = {3: "MQTT 3-1", 4: "MQTT 3-1-1", 5: "MQTT 5-0"}
 _VERSION_TERMS: Final = {3: "{3,1,0}", 4: "{3,1,1}", 5: "{5,0}"}
@@ -47,12 +45,12 @@ class MqttClient(ClientSession):
 
     def __init__(
         self,
-        context: "SessionContext",
+        context: SessionContext,
         conn: int,
         *,
         peer: str,
         is_loopback: bool,
-        service: "MqttService",
+        service: MqttService,
         certified_user: str | None = None,
         is_websocket: bool = False,
     ) -> None:
@@ -82,7 +80,7 @@ class MqttClient(ClientSession):
 
     @property
     @abstractmethod
-    def filters(self) -> "Mapping[str, Subscription]":
+    def filters(self) -> Mapping[str, Subscription]:
         """All of the session, the shared ones too."""
 
     @property
@@ -92,7 +90,7 @@ class MqttClient(ClientSession):
 
     @property
     @abstractmethod
-    def backlog(self) -> "Subscriber":
+    def backlog(self) -> Subscriber:
         """Where those of a clean session wait."""
 
     @abstractmethod
@@ -115,7 +113,7 @@ class MqttClient(ClientSession):
             return False
         return not self.ended
 
-    def stall(self, waiting: "Flushable") -> None:
+    def stall(self, waiting: Flushable) -> None:
         """Flush again when the client has read its output, or in the next turn if only this one's budget is spent."""
         self.stalled[self.id] = waiting
         if self.writable and self.budget_bytes <= 0:

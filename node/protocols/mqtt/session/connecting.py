@@ -4,7 +4,8 @@ One command there makes this connection the owner of the session, stores its wil
 owner, on whichever node that is.
 """
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Generator
+from typing import Any, Final
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
@@ -13,6 +14,7 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_sessions
 from node.broker.version import Behaviour
 from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.protocols.mqtt.connection.events import Connect, Will
 from node.protocols.mqtt.records import pack_will
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.login import check_vhost, log_in
@@ -25,17 +27,11 @@ from node.session import login
 from node.session.flow_control import charges
 from node.session.pending_requests import Runner, Script
 
-if TYPE_CHECKING:
-    from collections.abc import Generator
-    from typing import Any
-
-    from node.protocols.mqtt.connection.events import Connect, Will
-
 ASSIGNED_ID_BYTES: Final = 12
 NOT_UPGRADED: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
 
 
-def take_session(session: MqttClient, packet: "Connect") -> "Generator[None, Any, SessionOpened]":
+def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, SessionOpened]:
     node, service = session.node, session.service
     session.client_id = packet.client_id or f"warren-{node.random_bytes(ASSIGNED_ID_BYTES).hex()}"
     session.expiry_s = min(packet.session_expiry_s, service.options.session_expiry_s_max)
@@ -67,7 +63,7 @@ def take_session(session: MqttClient, packet: "Connect") -> "Generator[None, Any
     return opened
 
 
-def await_will(session: MqttClient) -> "Script":
+def await_will(session: MqttClient) -> Script:
     """The will of the last owner must come before what the client publishes now."""
     uid = session.node.metadata.vhosts.uid_of(session.vhost)
     session.node.submit(
@@ -76,14 +72,14 @@ def await_will(session: MqttClient) -> "Script":
     yield
 
 
-def _size_of(packet: "Connect") -> int:
+def _size_of(packet: Connect) -> int:
     """What the home shard keeps of it."""
     will = packet.will
     will_bytes = len(will.header.topic) + len(will.header.properties) + len(will.payload) if will else 0
     return len(packet.client_id) + will_bytes
 
 
-def _would_retain_more(session: MqttClient, vhost: str, will: "Will") -> "Generator[None, Any, bool]":
+def _would_retain_more(session: MqttClient, vhost: str, will: Will) -> Generator[None, Any, bool]:
     """Whether the will would add a retained topic during a memory alarm. That outlasts the session's reserve."""
     if not (will.header.retain and will.payload and session.context.pressure.is_low_on_memory):
         return False
@@ -95,14 +91,14 @@ def _would_retain_more(session: MqttClient, vhost: str, will: "Will") -> "Genera
     return True
 
 
-def _admit_kept(session: MqttClient) -> "Script":
+def _admit_kept(session: MqttClient) -> Script:
     """Only the home shard knows that a session is new. If it is refused, it ends with its connection."""
     expiry_s, session.expiry_s, session.has_will = session.expiry_s, 0, False
     yield from session.admit(charges.KEPT_SESSION)
     session.expiry_s, session.has_will = expiry_s, True
 
 
-def _await_shards(session: MqttClient, vhost: str) -> "Script":
+def _await_shards(session: MqttClient, vhost: str) -> Script:
     """A cluster that has just started needs a moment to commit its version."""
     service, node = session.service, session.node
     deadline_ms = node.now_ms() + HANDSHAKE_TIMEOUT_MS
@@ -118,7 +114,7 @@ def _await_shards(session: MqttClient, vhost: str) -> "Script":
     session.home = service.shard_of(vhost, session.client_id)
 
 
-def _replace_session(session: MqttClient, vhost: str, packet: "Connect") -> "Generator[None, Any, object]":
+def _replace_session(session: MqttClient, vhost: str, packet: Connect) -> Generator[None, Any, object]:
     """Another user has the client id. Returns the reply to a second attempt, or the same refusal."""
     node = session.node
     uid = node.metadata.vhosts.uid_of(vhost)
@@ -135,9 +131,7 @@ def _replace_session(session: MqttClient, vhost: str, packet: "Connect") -> "Gen
     return (yield)
 
 
-def _open_session(
-    runner: Runner, session: MqttClient, vhost: str, packet: "Connect", replaces: int
-) -> Script:
+def _open_session(runner: Runner, session: MqttClient, vhost: str, packet: Connect, replaces: int) -> Script:
     """A script of its own, which resumes the client's: if the client is gone by then, its session must still close."""
     will, session.has_will = packet.will, True
     stored_user = session.user if session.grant is None else None

@@ -1,10 +1,11 @@
 """The credentials and the vhost that a CONNECT means, by RabbitMQ's rules, and the words for a refused login."""
 
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import unquote
 
 from node.errors import AmqpError, ResourceError
+from node.protocols.mqtt.connection.events import Connect
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
@@ -14,15 +15,12 @@ from node.session.flow_control.charges import Charge
 from node.session.login import Credentials
 from node.session.token_scopes import TryLater
 
-if TYPE_CHECKING:
-    from node.protocols.mqtt.connection.events import Connect
-
 VHOSTS_BY_PORT: Final = "mqtt_port_to_vhost_mapping"
 VHOSTS_BY_CERTIFICATE: Final = "mqtt_default_vhosts"
 """The names of global parameters."""
 
 
-def log_in(session: MqttClient, connect: "Connect", charge: Charge) -> Generator[None, Any, str]:
+def log_in(session: MqttClient, connect: Connect, charge: Charge) -> Generator[None, Any, str]:
     """Returns the vhost, to which the client is admitted."""
     credentials, vhost = _credentials(session, connect)
     try:
@@ -49,7 +47,7 @@ def check_vhost(session: MqttClient, vhost: str) -> None:
         raise Refusal(Reason.NOT_AUTHORIZED if exists else Reason.BAD_USER_NAME_OR_PASSWORD, error.text)
 
 
-def _credentials(session: MqttClient, connect: "Connect") -> tuple[Credentials, str | None]:
+def _credentials(session: MqttClient, connect: Connect) -> tuple[Credentials, str | None]:
     """With the vhost that the user name has chosen, if any."""
     options = session.service.options
     if options.logs_in_by_certificate and session.certified_user:

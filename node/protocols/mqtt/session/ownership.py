@@ -1,18 +1,14 @@
 """A session is its user's. This says when the connection of another user may end it, and have its client id."""
 
-from typing import TYPE_CHECKING
-
 from node.broker.metadata.mqtt.subscriptions import session_queue_name
+from node.broker.queues.mqtt.pages import SessionInfo
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.permissions import queue_error
 from node.session.access_control import has_tag
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
-if TYPE_CHECKING:
-    from node.broker.queues.mqtt.pages import SessionInfo
 
-
-def may_replace(session: MqttClient, vhost: str, old: "SessionInfo", *, clean_start: bool) -> bool:
+def may_replace(session: MqttClient, vhost: str, old: SessionInfo, *, clean_start: bool) -> bool:
     """Who may delete it over HTTP may do so by Clean Start. And a user who cannot use its session locks nobody out.
 
     The metadata must be current.

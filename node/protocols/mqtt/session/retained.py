@@ -5,25 +5,22 @@ are read. So a new subscriber gets the newest value of each topic in one of thes
 """
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_retained_page
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_records
 from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
-
-if TYPE_CHECKING:
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.service import MqttService
+from node.protocols.mqtt.session.service import MqttService
 
 
 def store_command(
-    service: "MqttService",
+    service: MqttService,
     request_id: int,
     vhost: str,
-    messages: "Sequence[tuple[Header, bytes]]",
+    messages: Sequence[tuple[Header, bytes]],
     will: tuple[int, int] = (0, 0),
 ) -> Parts:
     """An empty payload deletes. `will` is the shard and the number of a will, which is stored once."""
@@ -59,9 +56,7 @@ class Replay:
         "_filters", "_options", "_position", "_service", "_vhost", "is_waiting", "shard", "size_bytes",
     )  # fmt: skip
 
-    def __init__(
-        self, service: "MqttService", vhost: str, wanted: "Sequence[tuple[str, Subscription]]"
-    ) -> None:
+    def __init__(self, service: MqttService, vhost: str, wanted: Sequence[tuple[str, Subscription]]) -> None:
         self._service = service
         self._vhost = service.node.metadata.vhosts.uid_of(vhost)
         self._filters = [topic_filter for topic_filter, _ in wanted]
@@ -87,7 +82,7 @@ class Replay:
             lambda own: mqtt_commands.read_retained(own, self._vhost, self._filters, position),
         )
 
-    def take(self, page: object) -> "Iterator[tuple[Header, list[bytes], Options]]":
+    def take(self, page: object) -> Iterator[tuple[Header, list[bytes], Options]]:
         assert isinstance(page, bytes), page
         runs, self._position = decode_retained_page(page)
         return (

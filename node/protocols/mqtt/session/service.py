@@ -2,12 +2,14 @@
 
 import zlib
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.effects import Announced, Inbound, TakenOver
 from node.broker.metadata.mqtt import changes as mqtt_changes
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.version import Behaviour
+from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
@@ -15,13 +17,9 @@ from node.protocols.mqtt.session.retained_reads import RetainedReads
 from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.subscribing.queue_expiry import QueueExpiry
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session.frontend import Frontend
 from node.session.pending_requests import Runner, Script
 from node.session.service import Service
-
-if TYPE_CHECKING:
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.options import MqttOptions
-    from node.session.frontend import Frontend
 
 SESSION_DELETED: Final = "an operator has deleted the session"
 
@@ -36,7 +34,7 @@ class SessionOwner(Protocol):
     def protocol(self) -> str: ...
 
     @property
-    def filters(self) -> "Mapping[str, Subscription]": ...
+    def filters(self) -> Mapping[str, Subscription]: ...
 
     def leave(self, refusal: Refusal) -> None: ...
 
@@ -49,7 +47,7 @@ class MqttService(Service):
         subscription_count: of the clean sessions of this node.
     """
 
-    def __init__(self, options: "MqttOptions", frontend: "Frontend") -> None:
+    def __init__(self, options: MqttOptions, frontend: Frontend) -> None:
         self.options = options
         self.context = context = frontend.context
         self.node = context.node

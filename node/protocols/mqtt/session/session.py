@@ -4,11 +4,12 @@ CONNECT, PUBLISH, SUBSCRIBE and UNSUBSCRIBE run as scripts, one after the other.
 """
 
 import weakref
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import SessionOpened
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.errors import AmqpError
 from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import (
@@ -33,16 +34,12 @@ from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session import client_events
+from node.session.client import Kind, Row
+from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.sequencer import Script, Sequencer
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.session.client import Kind, Row
-    from node.session.context import SessionContext
+from node.session.pending_requests import Script
+from node.session.sequencer import Sequencer
 
 
 class Task(NamedTuple):
@@ -90,7 +87,7 @@ class MqttSession(MqttClient):
 
     script: Requests
 
-    def __init__(self, context: "SessionContext", conn: int, **arguments: Any) -> None:
+    def __init__(self, context: SessionContext, conn: int, **arguments: Any) -> None:
         """The arguments are those of `MqttClient`."""
         super().__init__(context, conn, **arguments)
         self.script = Requests(self)
@@ -120,7 +117,7 @@ class MqttSession(MqttClient):
         return self._subscriptions
 
     @property
-    def filters(self) -> "Mapping[str, Subscription]":
+    def filters(self) -> Mapping[str, Subscription]:
         return self._subscriptions.filters if self._subscriptions is not None else {}
 
     @property
@@ -345,5 +342,5 @@ class MqttSession(MqttClient):
         is_known = group in (METADATA_GROUP, self.home)
         return is_known or (self._subscriptions is not None and self._subscriptions.is_known_to(group))
 
-    def rows(self, kind: "Kind") -> "Iterable[Row]":
+    def rows(self, kind: Kind) -> Iterable[Row]:
         return stats.rows(self, self._subscriptions, kind)

@@ -1,25 +1,22 @@
 """The stats of an MQTT connection and its consumers: JSON values with RabbitMQ's field names."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from node.protocols.mqtt.session.client import MqttClient
+from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.session.channels.holder import ConsumerOptions
+from node.session.client import Kind, Row
 from node.session.stats import connection_row, consumer_row
 
-if TYPE_CHECKING:
-    from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
-    from node.session.client import Kind, Row
 
-
-def rows(session: MqttClient, subscriptions: "Subscriptions | None", kind: "Kind") -> "Iterator[Row]":
+def rows(session: MqttClient, subscriptions: Subscriptions | None, kind: Kind) -> Iterator[Row]:
     if kind == "connections":
         yield _connection(session, subscriptions)
     elif kind == "consumers" and subscriptions is not None:
         yield from _consumers(session, subscriptions)
 
 
-def _connection(session: MqttClient, subscriptions: "Subscriptions | None") -> "Row":
+def _connection(session: MqttClient, subscriptions: Subscriptions | None) -> Row:
     return connection_row(session, session.protocol, 0, is_closing=session.mqtt.closing) | {
         "client_id": session.client_id,
         "clean_session": not session.is_kept,
@@ -27,7 +24,7 @@ def _connection(session: MqttClient, subscriptions: "Subscriptions | None") -> "
     }
 
 
-def _consumers(session: MqttClient, subscriptions: "Subscriptions") -> "Iterator[Row]":
+def _consumers(session: MqttClient, subscriptions: Subscriptions) -> Iterator[Row]:
     for consumer in list(subscriptions.consumers()):
         row = consumer_row(session, consumer, consumer.queue, ConsumerOptions({}))
         yield row | {"prefetch_count": min(consumer.window, subscriptions.outbound.window)}

@@ -5,28 +5,26 @@ client takes them, and live messages wait behind them. So an older value never f
 """
 
 from collections import deque
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.options import Options, size_of
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Runner, Script
-
-if TYPE_CHECKING:
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.delivery.outbound import Outbound
 
 CROWDED_BYTES_MAX: Final = 256 << 10
 """The limit of one backlog while all of them together exceed the node's budget."""
 
 
 class _Waiting(NamedTuple):
-    header: "Header"
+    header: Header
     payloads: list[bytes]
     size_bytes: int
-    options: "Subscription | Options"
+    options: Subscription | Options
 
 
 class Backlog:
@@ -34,7 +32,7 @@ class Backlog:
 
     __slots__ = ("_items", "_outbound", "session", "size_bytes")
 
-    def __init__(self, outbound: "Outbound") -> None:
+    def __init__(self, outbound: Outbound) -> None:
         self._outbound = outbound
         self.session = outbound.session
         self._items: deque[_Waiting | Replay] | None = None
@@ -45,7 +43,7 @@ class Backlog:
         return sum([len(item.payloads) for item in self._items or () if isinstance(item, _Waiting)])
 
     def send(
-        self, header: "Header", payloads: list[bytes], size_bytes: int, options: "Subscription | Options"
+        self, header: Header, payloads: list[bytes], size_bytes: int, options: Subscription | Options
     ) -> None:
         """Send messages now, or when it is their turn. A full backlog drops QoS 0; other messages end the session."""
         session, outbound = self.session, self._outbound

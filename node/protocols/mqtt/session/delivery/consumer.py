@@ -1,25 +1,22 @@
 """Deliveries from a queue: what kept sessions and shared subscriptions have in common."""
 
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
 from cluster.interfaces import RepairPending
+from node.broker.effects import Slice
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.metadata.records import QueueRecord
 from node.errors import InternalError
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
+from node.protocols.mqtt.session.delivery.options import Options
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access_control import vhost_error
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from node.broker.effects import Slice
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.broker.metadata.records import QueueRecord
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.delivery.options import Options
-    from node.protocols.mqtt.session.delivery.outbound import Outbound
 
 CONSUMER_TAG: Final = "mqtt"
 
@@ -35,8 +32,8 @@ class QueueConsumer(ClientConsumer, ABC):
 
     def __init__(
         self,
-        outbound: "Outbound",
-        queue: "QueueRecord",
+        outbound: Outbound,
+        queue: QueueRecord,
         window: int,
         on_cancel: "Callable[[QueueConsumer], None]",
     ) -> None:
@@ -54,7 +51,7 @@ class QueueConsumer(ClientConsumer, ABC):
 
     # As a consumer
 
-    def deliver(self, slices: "list[Slice]", *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
+    def deliver(self, slices: list[Slice], *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
         self.read_ahead.add(slices)
         self.flush()
 
@@ -84,7 +81,7 @@ class QueueConsumer(ClientConsumer, ABC):
     def sent(self, consumer: int, count: int) -> None:
         """`Outbound` has counted them."""
 
-    def write(self, _consumer: ClientConsumer, piece: "Slice") -> None:
+    def write(self, _consumer: ClientConsumer, piece: Slice) -> None:
         session = self.session
         self._check_ids(piece)
         messages, readable = self._read(piece), self._outbound.readable
@@ -113,7 +110,7 @@ class QueueConsumer(ClientConsumer, ABC):
                 self.ack(first, last)
             first = last + 1
 
-    def _read(self, piece: "Slice") -> "list[tuple[Header, list[bytes]]]":
+    def _read(self, piece: Slice) -> list[tuple[Header, list[bytes]]]:
         """The messages of a slice. Those of one item go with the same options."""
         session = self.session
         try:
@@ -125,9 +122,9 @@ class QueueConsumer(ClientConsumer, ABC):
 
     def _write_with_ids(
         self,
-        header: "Header",
+        header: Header,
         payloads: list[bytes],
-        options: "Subscription | Options",
+        options: Subscription | Options,
         first: int,
         *,
         is_dup: bool,
@@ -157,15 +154,15 @@ class QueueConsumer(ClientConsumer, ABC):
 
     @abstractmethod
     def _options(
-        self, header: "Header", payloads: list[bytes], index: int, first_id: int
-    ) -> "Subscription | Options | None":
+        self, header: Header, payloads: list[bytes], index: int, first_id: int
+    ) -> Subscription | Options | None:
         """None: drop the messages. `index` is that of their log entry."""
 
     @abstractmethod
     def _withhold(self, topic: str, first: int, last: int) -> None:
         """Dispose of deliveries that the client may not read."""
 
-    def _check_ids(self, piece: "Slice") -> None:
+    def _check_ids(self, piece: Slice) -> None:
         """Raises RepairPending, to be called again after a tick, if a packet id of the slice is in use."""
 
     def _packet_ids(self, _first: int, count: int) -> list[int]:

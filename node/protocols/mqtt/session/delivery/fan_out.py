@@ -6,18 +6,16 @@ spread over several turns, and later messages wait behind it.
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
+from node.broker.effects import Inbound
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
+from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.options import Options, merged, size_of
-
-if TYPE_CHECKING:
-    from node.broker.effects import Inbound
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.counters import MqttCounters
-    from node.session.client import ClientSession
-    from node.session.context import SessionContext
+from node.session.client import ClientSession
+from node.session.context import SessionContext
 
 TURN_RUNS_MAX: Final = 16_000
 """Runs that are handed to subscribers in one turn."""
@@ -33,10 +31,10 @@ class Subscriber(Protocol):
     """The backlog of a clean session."""
 
     @property
-    def session(self) -> "ClientSession": ...
+    def session(self) -> ClientSession: ...
 
     def send(
-        self, header: "Header", payloads: list[bytes], size_bytes: int, options: "Subscription | Options"
+        self, header: Header, payloads: list[bytes], size_bytes: int, options: Subscription | Options
     ) -> None: ...
 
 
@@ -44,10 +42,10 @@ Subscribers = Iterable[tuple[Subscriber, "Subscription | Options"]]
 
 
 class _Pending(NamedTuple):
-    header: "Header"
+    header: Header
     payloads: list[bytes]
     size_bytes: int
-    sender: "ClientSession | None"
+    sender: ClientSession | None
     steps: Iterator[Subscribers]
 
 
@@ -56,14 +54,14 @@ class FanOut:
 
     __slots__ = ("_context", "_counters", "_pending_bytes", "pending", "sent")
 
-    def __init__(self, context: "SessionContext", counters: "MqttCounters") -> None:
+    def __init__(self, context: SessionContext, counters: MqttCounters) -> None:
         self._context = context
         self._counters = counters
         self.pending: deque[_Pending] = deque()
         self._pending_bytes = 0
         self.sent = 0
 
-    def receive(self, effect: "Inbound") -> None:
+    def receive(self, effect: Inbound) -> None:
         """Deliver what has come to this node's inbox."""
         vhost = self._context.node.metadata.vhosts.name_of(effect.vhost)
         if vhost is not None and vhost in self._context.topics.local:
@@ -73,10 +71,10 @@ class FanOut:
     def deliver(
         self,
         vhost: str,
-        header: "Header",
+        header: Header,
         payloads: list[bytes],
         size_bytes: int,
-        sender: "ClientSession | None",
+        sender: ClientSession | None,
     ) -> bool:
         """Returns whether the topic has a subscriber here."""
         filters = self._context.topics.local.get(vhost)
@@ -98,7 +96,7 @@ class FanOut:
             self.pending.append(_Pending(header, payloads, size_bytes, sender, steps))
         return True
 
-    def _steps(self, vhost: str, topic: str, sender: "ClientSession | None") -> Iterator[Subscribers]:
+    def _steps(self, vhost: str, topic: str, sender: ClientSession | None) -> Iterator[Subscribers]:
         """Lists the subscribers only in the message's turn: the list may be far larger than the message."""
         filters = self._context.topics.local.get(vhost)
         matched = filters.matching(topic) if filters is not None else []
@@ -125,7 +123,7 @@ class FanOut:
 
 
 def _one_copy_each(
-    matched: "Sequence[Mapping[Subscriber, Subscription]]", sender: "ClientSession | None"
+    matched: "Sequence[Mapping[Subscriber, Subscription]]", sender: ClientSession | None
 ) -> "Mapping[Subscriber, Subscription | Options]":
     subscribers: dict[Subscriber, Subscription | Options] = {}
     for each in matched:
@@ -138,10 +136,10 @@ def _one_copy_each(
 
 def _send(
     subscribers: Subscribers,
-    header: "Header",
+    header: Header,
     payloads: list[bytes],
     size_bytes: int,
-    sender: "ClientSession | None",
+    sender: ClientSession | None,
 ) -> None:
     for subscriber, options in subscribers:
         if not (options.no_local and subscriber.session is sender):

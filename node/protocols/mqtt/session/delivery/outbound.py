@@ -7,23 +7,21 @@ message again whose id the client has forgotten.
 
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.protocols.mqtt.connection.events import Acks
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access_control import ReadableTopics
+from node.session.delivery.consumer import ClientConsumer
 from node.session.pending_requests import Runner, Script
-
-if TYPE_CHECKING:
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.connection.events import Acks
-    from node.protocols.mqtt.message import Header
-    from node.session.delivery.consumer import ClientConsumer
 
 WINDOW_MAX: Final = 2_048
 """Deliveries in flight, whatever the client offers. Telegraf holds 1,000 before it acknowledges any."""
@@ -82,10 +80,10 @@ class Outbound:
 
     def write(
         self,
-        header: "Header",
+        header: Header,
         payloads: list[bytes],
         packet_ids: Sequence[int],
-        options: "Subscription | Options",
+        options: Subscription | Options,
         *,
         is_dup: bool = False,
     ) -> None:
@@ -121,7 +119,7 @@ class Outbound:
         self.stages.update(dict.fromkeys(released, Stage.PUBCOMP))
         self.session.mqtt.send_acks(PacketType.PUBREL, released)
 
-    def acknowledged(self, acks: "Acks") -> None:
+    def acknowledged(self, acks: Acks) -> None:
         """Take PUBACK, PUBREC or PUBCOMP. Raises a `Refusal` if the delivery waits for another of them."""
         kind, stages = acks.kind, self.stages
         expected = Stage.PUBACK if kind is PacketType.PUBACK else Stage[kind.name]

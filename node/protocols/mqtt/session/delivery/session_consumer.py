@@ -7,22 +7,17 @@ of each delivery in flight is pinned in the home shard.
 
 import zlib
 from bisect import bisect_left
-from typing import TYPE_CHECKING
+from collections.abc import Callable
 
 from cluster.interfaces import LostEntry, RepairPending
+from node.broker.effects import Slice
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.metadata.records import QueueRecord
 from node.broker.topics.filter_trie import FilterTrie
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, merged
-from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, derived_ids
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from node.broker.effects import Slice
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.broker.metadata.records import QueueRecord
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.delivery.outbound import Outbound
+from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
 
 
 class SessionConsumer(QueueConsumer):
@@ -43,7 +38,7 @@ class SessionConsumer(QueueConsumer):
     _repeats_ids = True
 
     def __init__(
-        self, outbound: "Outbound", queue: "QueueRecord", on_cancel: "Callable[[QueueConsumer], None]"
+        self, outbound: Outbound, queue: QueueRecord, on_cancel: Callable[[QueueConsumer], None]
     ) -> None:
         super().__init__(outbound, queue, WINDOW_MAX, on_cancel)
         self.first_new_id = 0
@@ -95,15 +90,15 @@ class SessionConsumer(QueueConsumer):
         if self._reads[-1:] != (read_after,):
             self._reads += (read_after,)
 
-    def _read(self, piece: "Slice") -> "list[tuple[Header, list[bytes]]]":
+    def _read(self, piece: Slice) -> list[tuple[Header, list[bytes]]]:
         messages = super()._read(piece)
         if self.pinned_qos and piece.first_id < self.first_new_id:  # each may have a QoS of its own
             return [(header, [payload]) for header, payloads in messages for payload in payloads]
         return messages
 
     def _options(
-        self, header: "Header", payloads: list[bytes], index: int, first_id: int
-    ) -> "Subscription | Options | None":
+        self, header: Header, payloads: list[bytes], index: int, first_id: int
+    ) -> Subscription | Options | None:
         if header.replay_id >= 0:
             if self._is_overtaken(header.topic, payloads, index):
                 return None
@@ -112,7 +107,7 @@ class SessionConsumer(QueueConsumer):
         options, qos = self._present_options(header), self.pinned_qos.get(first_id)
         return options if qos is None else options._replace(qos=qos)
 
-    def _present_options(self, header: "Header") -> "Subscription | Options":
+    def _present_options(self, header: Header) -> Subscription | Options:
         if header.replay_id >= 0:
             return Options(header.qos, retain_as_published=True, identifier=header.replay_id)
         if header.share_uid:
@@ -125,7 +120,7 @@ class SessionConsumer(QueueConsumer):
         # It has outlasted its filter, or come by a binding. A client may not implement more than it has asked for.
         return Options(1 if self.removed_qos < 0 else self.removed_qos)
 
-    def _options_of_share(self, uid: int) -> "Subscription | Options":
+    def _options_of_share(self, uid: int) -> Subscription | Options:
         """Only a delivery at QoS 2 is handed over from a shared subscription."""
         queue, filters = self.session.node.metadata.mqtt.queue(uid), self.session.filters
         shares = [filters[share] for share in (queue.filters if queue else ()) if share in filters]
@@ -151,7 +146,7 @@ class SessionConsumer(QueueConsumer):
             self.session.log(f"its session drops a message of topic {topic[:100]!r}, which it may not read")
         self.ack(first, last)
 
-    def _check_ids(self, piece: "Slice") -> None:
+    def _check_ids(self, piece: Slice) -> None:
         stages = self._outbound.stages
         if stages and not stages.keys().isdisjoint(derived_ids(piece.first_id, piece.count)):
             raise RepairPending

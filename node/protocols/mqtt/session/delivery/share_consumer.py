@@ -1,24 +1,21 @@
 """Deliveries from the queue of a shared subscription."""
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable
+from typing import Final
 
 from cluster.types import METADATA_GROUP
+from node.broker.effects import Slice
+from node.broker.metadata.mqtt.subscriptions import Subscription
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.mqtt.commands import hand_over
 from node.broker.topics.names import is_reserved
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, size_of
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 from node.session.pending_requests import Runner, Script
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from node.broker.effects import Slice
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.broker.metadata.records import QueueRecord
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.delivery.outbound import Outbound
 
 SHARE_WINDOW_MAX: Final = 100
 """Messages that one member of a shared subscription holds. More would wait behind a slow one."""
@@ -51,10 +48,10 @@ class ShareConsumer(QueueConsumer):
 
     def __init__(
         self,
-        outbound: "Outbound",
-        queue: "QueueRecord",
-        on_cancel: "Callable[[QueueConsumer], None]",
-        subscription: "Subscription",
+        outbound: Outbound,
+        queue: QueueRecord,
+        on_cancel: Callable[[QueueConsumer], None],
+        subscription: Subscription,
         groups: dict[int, None],
     ) -> None:
         """Args: groups: gets the shards in which the consumer is, or was."""
@@ -72,9 +69,7 @@ class ShareConsumer(QueueConsumer):
     def moved(self, consumer: ClientConsumer) -> None:
         self.join(consumer.group)
 
-    def _options(
-        self, _header: "Header", _payloads: list[bytes], _index: int, _first_id: int
-    ) -> "Subscription":
+    def _options(self, _header: Header, _payloads: list[bytes], _index: int, _first_id: int) -> Subscription:
         return self.subscription
 
     def _withhold(self, topic: str, first: int, last: int) -> None:
@@ -87,7 +82,7 @@ class ShareConsumer(QueueConsumer):
         self._withheld.append((first, last))
         self._withheld_count += last - first + 1
 
-    def deliver(self, slices: "list[Slice]", *, is_late: bool) -> None:
+    def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
         if not self._rewinds:  # otherwise the group is about to take these messages back, too
             super().deliver(slices, is_late=is_late)
 
@@ -126,9 +121,9 @@ class ShareConsumer(QueueConsumer):
 
     def _write_with_ids(
         self,
-        header: "Header",
+        header: Header,
         payloads: list[bytes],
-        options: "Subscription | Options",
+        options: Subscription | Options,
         first: int,
         *,
         is_dup: bool,
@@ -146,9 +141,9 @@ class ShareConsumer(QueueConsumer):
     def _settle_and_send(
         self,
         runner: Runner,
-        header: "Header",
+        header: Header,
         payloads: list[bytes],
-        options: "Subscription | Options",
+        options: Subscription | Options,
         ranges: list[tuple[int, int]],
     ) -> Script:
         session = self.session

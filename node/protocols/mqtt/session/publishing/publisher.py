@@ -10,13 +10,16 @@ has the same number again, and each queue and inbox takes a number once.
 from collections.abc import Iterator
 from dataclasses import replace
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from cluster.token_bucket import TokenBucket
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
+from node.protocols.mqtt.connection.events import Publish
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
@@ -26,18 +29,13 @@ from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, UNNUMBERE
 from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import store_command
+from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.moving_queues import QueueMoving
+from node.session.pending_requests import Runner, Script
 from node.session.publishing.bundler import Bundler
-
-if TYPE_CHECKING:
-    from cluster.token_bucket import TokenBucket
-    from node.protocols.mqtt.connection.events import Publish
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
-    from node.session.pending_requests import Runner, Script
-    from node.session.publishing.route_cache import RoutePlan
+from node.session.publishing.route_cache import RoutePlan
 
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
@@ -63,7 +61,7 @@ class Publishing:
     reply_to = ""
     transaction = None
 
-    def __init__(self, session: MqttClient, kept: "KeptSubscriptions | None") -> None:
+    def __init__(self, session: MqttClient, kept: KeptSubscriptions | None) -> None:
         """`kept`: the subscriptions of a kept session. They have its queue."""
         self.session = session
         self._kept = kept
@@ -87,7 +85,7 @@ class Publishing:
         if self._acks is not None:
             self._acks.close()
 
-    def deliver_at_once(self, publish: "Publish") -> bool:
+    def deliver_at_once(self, publish: Publish) -> bool:
         """Do without a batch and a script, if the last topic comes again and only clean sessions of this node want it.
 
         False: nothing has happened, and `publish` must get the messages. No earlier request may be waiting.
@@ -118,7 +116,7 @@ class Publishing:
             self._ack_order.answer(header.qos, packet_ids, Reason.SUCCESS)
         return True
 
-    def publish(self, batch: Batch) -> "Script":
+    def publish(self, batch: Batch) -> Script:
         try:
             refusal = self._check_permissions(batch)
             if batch.has_qos2:
@@ -181,7 +179,7 @@ class Publishing:
         if start < len(run.payloads):
             yield run.part(start, len(run.payloads)) if start else run
 
-    def _store_retained(self, runs: list[Run]) -> "Script":
+    def _store_retained(self, runs: list[Run]) -> Script:
         session = self.session
         service = session.service
         wanted = [run for run in runs if run.header.retain and run.reason is None and not run.is_repeated]
@@ -200,7 +198,7 @@ class Publishing:
                 run.reason = Reason.QUOTA_EXCEEDED
                 self._forget(run.header.qos, run.packet_ids)
 
-    def _commit_numbers(self, runs: list[Run], kept: "KeptSubscriptions") -> "Script":
+    def _commit_numbers(self, runs: list[Run], kept: KeptSubscriptions) -> Script:
         session, received = self.session, self._received
         runs = [run for run in runs if run.header.qos == EXACTLY_ONCE and run.reason is None]
         if not runs:
@@ -225,7 +223,7 @@ class Publishing:
             if (yield) is Rejection.TAKEN_OVER:
                 raise taken_over()
 
-    def _route(self, batch: Batch) -> "Script":
+    def _route(self, batch: Batch) -> Script:
         session = self.session
         context = session.context
         low = max(min(self._received.values()), 0) if batch.has_qos2 and self._received else 0
@@ -272,7 +270,7 @@ class Publishing:
         self._count(header, len(run.payloads), run.size_bytes)
         return None
 
-    def _bundle(self, run: Run, plan: "RoutePlan", low: int) -> None:
+    def _bundle(self, run: Run, plan: RoutePlan, low: int) -> None:
         header, acks = run.header, self._ack_order
         if self._bundler is not None and bool(self._bundler.next_seq) != bool(header.qos):
             self._submit()
@@ -295,7 +293,7 @@ class Publishing:
         if bundler is not None:
             bundler.submit()
 
-    def _count(self, header: "Header", count: int, size_bytes: int) -> None:
+    def _count(self, header: Header, count: int, size_bytes: int) -> None:
         session = self.session
         session.context.counters.sizes.add(size_bytes / count, count)
         if header.qos:
@@ -358,7 +356,7 @@ class Publishing:
             self.release(packet_ids)
         return is_ready
 
-    def release_in_order(self, packet_ids: list[int]) -> "Script":
+    def release_in_order(self, packet_ids: list[int]) -> Script:
         """Take any other PUBREL. Later requests wait for it, so a client cannot have any number in flight."""
         session = self.session
         self.release(packet_ids)
@@ -375,7 +373,7 @@ class Publishing:
         else:
             self._complete(packet_ids)
 
-    def _commit_release(self, runner: "Runner", packet_ids: list[int]) -> "Script":
+    def _commit_release(self, runner: Runner, packet_ids: list[int]) -> Script:
         session = self.session
         command = mqtt_commands.forget_received(
             runner.request(session.home), session.id, session.uid, packet_ids

@@ -3,27 +3,25 @@
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.wills import DueWill
+from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_records, user_of_will
 from node.protocols.mqtt.session.pages import pages
 from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.retained import store_command
+from node.protocols.mqtt.session.service import MqttService
 from node.session.access_control import publish_error, reserved_error
 from node.session.interfaces import RequestRefused
 from node.session.moving_queues import QueueMoving
 from node.session.outbox_sender import BatchScript, OutboxSender, Outcome
 from node.session.pending_requests import NoReply, Runner, Script
 from node.session.token_scopes import Identity
-
-if TYPE_CHECKING:
-    from node.broker.queues.mqtt.wills import DueWill
-    from node.protocols.mqtt.message import Header
-    from node.protocols.mqtt.session.service import MqttService
 
 BATCH_WILLS_MAX: Final = 128
 """Wills of a shard in flight. When a node dies, those of all its clients are due at once."""
@@ -37,25 +35,25 @@ SHARD_SOURCE: Final = commands.NUMBERED | 1 << 61
 class _Will(NamedTuple):
     number: int
     vhost: str
-    header: "Header"
+    header: Header
     payload: bytes
 
 
 class WillSender:
     """The wills of one shard. One batch is in flight at a time: the retained store knows only the last number."""
 
-    def __init__(self, service: "MqttService", shard: int) -> None:
+    def __init__(self, service: MqttService, shard: int) -> None:
         self._service = service
         self._shard = shard
         self._sender = OutboxSender(service.context, SHARD_SOURCE | shard, self._report, RETRY_MS)
 
-    def send(self, due: "Iterable[DueWill]") -> None:
+    def send(self, due: Iterable[DueWill]) -> None:
         if self._sender.sent or self._sender.is_paused:
             return
         if wills := next(pages(due, lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX), None):
             self._sender.send(partial(self._publish, wills), last=wills[-1].number)
 
-    def _publish(self, due: "list[DueWill]", runner: Runner) -> BatchScript:
+    def _publish(self, due: list[DueWill], runner: Runner) -> BatchScript:
         """A full queue refuses a will as it would any message. One that has moved gets it again."""
         service, node = self._service, self._service.node
         with suppress(NoReply):
@@ -94,7 +92,7 @@ class WillSender:
             self._sender.pause()
         self._sender.restart()
 
-    def _decoded(self, due: "list[DueWill]") -> Iterator[_Will]:
+    def _decoded(self, due: list[DueWill]) -> Iterator[_Will]:
         node = self._service.node
         for number, uid, record, client_id in due:
             if (vhost := node.metadata.vhosts.name_of(uid)) is not None:

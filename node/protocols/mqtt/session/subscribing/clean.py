@@ -1,7 +1,6 @@
 """The subscriptions of a clean session: its filters are in the memory of its node."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.filter_trie import FilterTrie
@@ -10,9 +9,7 @@ from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
 from node.session.flow_control import charges
-
-if TYPE_CHECKING:
-    from node.session.sequencer import Script
+from node.session.pending_requests import Script
 
 
 class CleanSubscriptions(Subscriptions):
@@ -28,7 +25,7 @@ class CleanSubscriptions(Subscriptions):
         own = [each for each in filters if not is_shared(each)]
         return charges.FILTER.times(len(own), sum(map(len, own)))
 
-    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
+    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> Script:
         session = self.session
         service, vhost, local = session.service, session.vhost, session.context.topics.local
         if retained:
@@ -44,7 +41,7 @@ class CleanSubscriptions(Subscriptions):
                 service.interest.change(vhost, topic_filter, is_wanted=True)
         yield from self._await_peers()
 
-    def _remove(self, removed: Sequence[str]) -> "Script":
+    def _remove(self, removed: Sequence[str]) -> Script:
         self._drop(removed)
         self.session.context.memory.release(self.session, self._charge_of(removed))
         yield from ()

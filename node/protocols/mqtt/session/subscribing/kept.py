@@ -1,7 +1,7 @@
 """The subscriptions of a kept session: its filters are in the metadata, and lead to its queue."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from cluster.interfaces import RepairPending
 from cluster.types import METADATA_GROUP
@@ -23,9 +23,7 @@ from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions, Wanted, is_shared
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
-
-if TYPE_CHECKING:
-    from node.session.sequencer import Script
+from node.session.pending_requests import Script
 
 QUEUE_DELETED: Final = "the queue of the session is deleted"
 
@@ -57,7 +55,7 @@ class KeptSubscriptions(Subscriptions):
     def first_unsent(self) -> int:  # type: ignore[override]  # nobody writes it
         return self._consumer.first_unsent if self._consumer is not None else 0
 
-    def resume(self, opened: SessionOpened) -> "Script":
+    def resume(self, opened: SessionOpened) -> Script:
         """Take over the queue and the filters. The metadata is current."""
         session, metadata = self.session, self.session.node.metadata
         record = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
@@ -84,7 +82,7 @@ class KeptSubscriptions(Subscriptions):
             )
             raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
 
-    def _drop_forbidden(self, errors: Mapping[str, str]) -> "Script":
+    def _drop_forbidden(self, errors: Mapping[str, str]) -> Script:
         """Unsubscribe from what the user may no longer read. Otherwise a right would last as long as the session."""
         for topic_filter in errors:
             del self.filters[topic_filter]
@@ -93,19 +91,19 @@ class KeptSubscriptions(Subscriptions):
             self.session.log(f"its session loses {len(errors)} of its filters: {next(iter(errors.values()))}")
             yield from self._remove(list(errors))
 
-    def rejoin_shares(self) -> "Script":
+    def rejoin_shares(self) -> Script:
         for share in list(filter(is_shared, self.filters)):
             yield from self.shares.join(share, self.filters[share])
         self.begin()
 
-    def declare_queue(self) -> "Script":
+    def declare_queue(self) -> Script:
         if not self.queue_uid:
             yield from self._commit({}, ())
 
     def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
         return charges.KEPT_FILTER.times(len(filters), sum(map(len, filters)))
 
-    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
+    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> Script:
         if not added:
             return
         if self._consumer is not None:
@@ -122,7 +120,7 @@ class KeptSubscriptions(Subscriptions):
         if retained:
             yield from self._copy_retained(Replay(self.session.service, self.session.vhost, retained))
 
-    def _remove(self, removed: Sequence[str]) -> "Script":
+    def _remove(self, removed: Sequence[str]) -> Script:
         consumer = self._consumer
         assert consumer is not None, "there was a filter"
         self._may_have_old_values = consumer.is_held = True
@@ -133,7 +131,7 @@ class KeptSubscriptions(Subscriptions):
         for topic_filter in removed:
             consumer.filters.remove(topic_filter, 0)
 
-    def _pin_qos(self, consumer: SessionConsumer, removed_qos: int) -> "Script":
+    def _pin_qos(self, consumer: SessionConsumer, removed_qos: int) -> Script:
         """Commit what later connections cannot tell from the changed filters. The consumer is held."""
         session = self.session
         if consumer.first_unsent <= self._pinned_below and removed_qos == consumer.removed_qos:
@@ -167,7 +165,7 @@ class KeptSubscriptions(Subscriptions):
             if subscription.no_local:
                 self.no_local_queue = self.queue_uid
 
-    def _commit(self, added: Mapping[str, Subscription], removed: Sequence[str]) -> "Script":
+    def _commit(self, added: Mapping[str, Subscription], removed: Sequence[str]) -> Script:
         session, metadata = self.session, self.session.node.metadata
         other = metadata.topology.queue(session.vhost, session_queue_name(session.client_id))
         is_foreign = other is not None and metadata.mqtt.queue(other.uid) is None
@@ -198,7 +196,7 @@ class KeptSubscriptions(Subscriptions):
         elif record.uid != self.queue_uid:
             raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
 
-    def _attach(self, record: QueueRecord) -> "Script":
+    def _attach(self, record: QueueRecord) -> Script:
         session = self.session
         self.queue_uid = record.uid
         consumer = self._consumer = SessionConsumer(self.outbound, record, self._on_cancel)
@@ -222,7 +220,7 @@ class KeptSubscriptions(Subscriptions):
     def _on_cancel(self, _consumer: QueueConsumer) -> None:
         self.session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED))
 
-    def _copy_retained(self, replay: Replay) -> "Script":
+    def _copy_retained(self, replay: Replay) -> Script:
         """Put the retained messages into the queue, page by page. After SUBACK, no failover loses them."""
         session = self.session
         assert self._consumer is not None, "there is a filter"

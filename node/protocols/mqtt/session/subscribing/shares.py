@@ -1,27 +1,22 @@
 """The shared subscriptions of one connection. Each is a consumer of the queue that all members have in common."""
 
-from typing import TYPE_CHECKING
+from collections.abc import Generator
+from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.metadata.mqtt import changes as mqtt_changes
-from node.broker.metadata.mqtt.subscriptions import share_queue_name
+from node.broker.metadata.mqtt.subscriptions import Subscription, share_queue_name
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.errors import AmqpError
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.share_consumer import ShareConsumer
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
-
-if TYPE_CHECKING:
-    from collections.abc import Generator
-    from typing import Any
-
-    from node.broker.metadata.mqtt.subscriptions import Subscription
-    from node.protocols.mqtt.session.delivery.outbound import Outbound
-    from node.session.sequencer import Script
+from node.session.pending_requests import Script
 
 
 class Shares:
@@ -29,13 +24,13 @@ class Shares:
 
     __slots__ = ("_outbound", "_session", "by_filter", "groups")
 
-    def __init__(self, outbound: "Outbound") -> None:
+    def __init__(self, outbound: Outbound) -> None:
         self._session = outbound.session
         self._outbound = outbound
         self.by_filter: dict[str, ShareConsumer] = {}
         self.groups: dict[int, None] = {}
 
-    def join(self, share: str, subscription: "Subscription") -> "Script":
+    def join(self, share: str, subscription: Subscription) -> Script:
         """Attach a consumer, which is held. The queue may end just then, with its last member: then declare it anew."""
         session = self._session
         if share in self.by_filter:
@@ -64,7 +59,7 @@ class Shares:
         session.service.interest.await_peers(session.request(METADATA_GROUP), session.node.metadata.revision)
         yield
 
-    def _declare(self, share: str) -> "Generator[None, Any, QueueRecord]":
+    def _declare(self, share: str) -> Generator[None, Any, QueueRecord]:
         session, service = self._session, self._session.service
         node, shard = session.node, service.shard_of(session.vhost, share)
         while True:
@@ -84,7 +79,7 @@ class Shares:
             if isinstance(error := (yield), AmqpError):
                 raise Refusal(Reason.QUOTA_EXCEEDED, error.text)
 
-    def leave(self, share: str) -> "Script":
+    def leave(self, share: str) -> Script:
         """What the client holds, it may still acknowledge."""
         session, consumer = self._session, self.by_filter.pop(share, None)
         if consumer is not None:

@@ -3,23 +3,20 @@
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
 from node.limits import MQTT_FILTER_SHAPES_MAX, MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
+from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
+from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.permissions import subscribe_error
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.subscribing.shares import Shares
 from node.protocols.mqtt.wire.reasons import Reason
-
-if TYPE_CHECKING:
-    from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe
-    from node.protocols.mqtt.session.delivery.outbound import Outbound
-    from node.session.flow_control.charges import Charge
-    from node.session.sequencer import Script
+from node.session.flow_control.charges import Charge
+from node.session.pending_requests import Script
 
 ALWAYS, IF_NEW = 0, 1
 """The values of Retain Handling that ask for retained messages."""
@@ -41,7 +38,7 @@ class Subscriptions(ABC):
     __slots__ = ("_filters_size", "_shapes", "_share_count", "_shares", "filters", "outbound", "session")
     queue_uid = no_local_queue = first_unsent = 0
 
-    def __init__(self, outbound: "Outbound") -> None:
+    def __init__(self, outbound: Outbound) -> None:
         self.session = outbound.session
         self.outbound = outbound
         self.filters: dict[str, Subscription] = {}
@@ -49,7 +46,7 @@ class Subscriptions(ABC):
         self._shapes: Counter[Shape] | None = None  # only a session with many filters counts them
         self._shares: Shares | None = None
 
-    def subscribe(self, packet: "Subscribe") -> "Script":
+    def subscribe(self, packet: Subscribe) -> Script:
         charge = self._charge_of([each.filter for each in packet.requests if each.filter not in self.filters])
         if charge.size_bytes:
             yield from self.session.admit(charge)
@@ -67,7 +64,7 @@ class Subscriptions(ABC):
 
     def _admit(
         self,
-        request: "Request",
+        request: Request,
         identifier: int,
         added: dict[str, Subscription],
         retained: list[tuple[str, Subscription]],
@@ -121,7 +118,7 @@ class Subscriptions(ABC):
             return f"the filters of a session may place their wildcards in {MQTT_FILTER_SHAPES_MAX} ways"
         return ""
 
-    def unsubscribe(self, packet: "Unsubscribe") -> "Script":
+    def unsubscribe(self, packet: Unsubscribe) -> Script:
         removed: list[str] = []
         reasons: list[Reason] = []
         for topic_filter in packet.filters:
@@ -142,17 +139,17 @@ class Subscriptions(ABC):
         self.session.touch()
 
     @abstractmethod
-    def _charge_of(self, filters: Sequence[str]) -> "Charge":
+    def _charge_of(self, filters: Sequence[str]) -> Charge:
         """The memory that these filters take."""
 
     @abstractmethod
-    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> "Script":
+    def _add(self, added: Mapping[str, Subscription], retained: Wanted) -> Script:
         """Make all nodes route by these filters. The retained messages go out after `begin`."""
 
     @abstractmethod
-    def _remove(self, removed: Sequence[str]) -> "Script": ...
+    def _remove(self, removed: Sequence[str]) -> Script: ...
 
-    def _await_peers(self, revision: int = 0) -> "Script":
+    def _await_peers(self, revision: int = 0) -> Script:
         self.session.service.interest.await_peers(self.session.request(METADATA_GROUP), revision)
         yield
 
