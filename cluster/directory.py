@@ -1,5 +1,6 @@
 """The groups of a node as their users see them: to submit to, to read entries from, and to ask the time."""
 
+from cluster.cluster_time import Clock
 from cluster.interfaces import AnyGroup, DamagedRow, LogStore
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replica_set import ReplicaSet
@@ -12,8 +13,9 @@ class GroupDirectory(dict[int, AnyGroup]):
     """The groups of every kind, by id. `groups`, `handles` and `gateways` are those of `ReplicaSet`."""
 
     def __init__(
-        self, replicas: ReplicaSet, transients: Transients, store: LogStore, repair: EntryRepair
+        self, replicas: ReplicaSet, transients: Transients, store: LogStore, repair: EntryRepair, clock: Clock
     ) -> None:
+        self.clock = clock
         self.groups, self.handles, self.gateways = replicas.groups, replicas.handles, replicas.gateways
         self[transients.own.id] = self._transient = transients.own
         self._link = transients.link

@@ -1,13 +1,12 @@
 """The health of one node. It feeds the detectors of cluster/membership/ in their order, and sends their reports."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
 from cluster.cluster_time import Clock
 from cluster.interfaces import GroupWrite, LogStore
 from cluster.membership.availability import Availability
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
-from cluster.membership.peer import Peer
 from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
 from cluster.open_turn import OpenTurn
 from cluster.replica_set import ReplicaSet
@@ -28,7 +27,6 @@ class HealthMonitor:
     def __init__(
         self,
         detector: FailureDetector,
-        peers: Mapping[int, Peer],
         clock: Clock,
         store: LogStore,
         *,
@@ -46,8 +44,7 @@ class HealthMonitor:
         self.shortage = Health(0)
         self.has_stalled = self._is_drained = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
-        self._peers = peers
-        self._clock = clock
+        self.clock = clock
         self._store = store
         self._replicas = replicas
         self._transients = transients
@@ -68,23 +65,23 @@ class HealthMonitor:
     def usual_ms(self) -> int | None:
         """`FailureDetector.usual_ms` of the metadata's voters."""
         voters = self._replicas.groups[METADATA_GROUP].configuration.voters
-        return self.detector.usual_ms(voters, self._clock.now_ms)
+        return self.detector.usual_ms(voters, self.clock.now_ms)
 
     def resume(self, pause_ms: int) -> None:
         """This node stood still. That is no silence of the others, but they may have taken it for dead."""
-        now_ms = self._clock.now_ms
-        if self._peers and pause_ms > self.detector.grace_ms - 2 * self.detector.report_ms:
+        now_ms = self.clock.now_ms
+        if self.detector.peers and pause_ms > self.detector.grace_ms - 2 * self.detector.report_ms:
             self.has_stalled = True
         self.availability.resume(now_ms)
         self.update()
-        for peer in self._peers.values():
+        for peer in self.detector.peers.values():
             peer.heard_ms = peer.alive_ms = now_ms
         for link in self._transients.links.values():
             link.progress_ms = now_ms
 
     def check_progress(self) -> None:
         """Time this node's writes and pauses. Call this in each tick."""
-        stalls, detector, now_ms = self.stalls, self.detector, self._clock.now_ms
+        stalls, detector, now_ms = self.stalls, self.detector, self.clock.now_ms
         backlog_ms = detector.backlog_ms(now_ms)
         stalls.tick(now_ms, written=self._open.written, durable=self._open.durable, backlog_ms=backlog_ms)
         detector.write_ms, detector.pause_ms = stalls.disk.peak_ms, stalls.loop.peak_ms
@@ -93,7 +90,7 @@ class HealthMonitor:
 
     def update(self) -> None:
         """Update the contacts, the leases and the readiness, and send the health reports that are due."""
-        detector, now_ms = self.detector, self._clock.now_ms
+        detector, now_ms = self.detector, self.clock.now_ms
         detector.update(now_ms)
         detector.health = self.stalls.health  # the leases depend on this part, and the rest on them
         self.leases.update()

@@ -124,11 +124,10 @@ class Host:
         )
         self.groups, self.handles = self.replicas.groups, self.replicas.handles
         self._open_repairs()
-        self.directory = GroupDirectory(self.replicas, self.transients, store, self.repair)
+        self.directory = GroupDirectory(self.replicas, self.transients, store, self.repair, self.clock)
         self.replicas.follow(options.roster)
         self._open_runners(frames)
         self._open_control_loops()
-        self._alias_parts()
         self._update_peers(options.roster)
         self._adopt_applied_roster()
 
@@ -177,7 +176,6 @@ class Host:
         self.relay = Relay(self.groups, peers, messenger, frames, self.directory.entry_data)
         self.health = HealthMonitor(
             FailureDetector(self.node, peers, self.options.silent_ms_max),
-            peers,
             clock,
             self._store,
             replicas=replicas,
@@ -237,25 +235,6 @@ class Host:
             messenger=self.messenger,
             dispatch=self._runner.dispatch,
         )
-
-    # -- for users that do not take the parts yet ------------------------------------------------------
-
-    def _alias_parts(self) -> None:
-        health, directory = self.health, self.directory
-        self.failure_detector, self.availability = health.detector, health.availability
-        self.leases, self.stalls, self.all = health.leases, health.stalls, directory
-        self.log_time, self.submit_background = directory.log_time, directory.submit_background
-        self.entry_data, self.entry_time = directory.entry_data, directory.entry_time
-        self.transient, self.links, self.active = self.transients.own, self.transients.links, self.open.active
-        self.now_ms = self.clock.now_ms
-
-    @property
-    def shortage(self) -> Health:
-        return self.health.shortage
-
-    @shortage.setter
-    def shortage(self, shortage: Health) -> None:
-        self.health.set_shortage(shortage)
 
     # -- the roster ------------------------------------------------------------------------------------
 
@@ -325,7 +304,6 @@ class Host:
         pause_ms = now_ms - self.clock.now_ms
         # Even if no time has passed: the clocks that others have reported must count before this node can lead.
         self.clock.advance(max(self.clock.now_ms, now_ms))
-        self.now_ms = self.clock.now_ms
         if pause_ms > self.health.pause_ms_max:
             self.health.resume(pause_ms)
 

@@ -20,6 +20,7 @@ from cluster.transport.hello import TransportError
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
 from cluster.transport.seeds import Seeds
+from cluster.types import METADATA_GROUP
 from node import __version__
 from node.auth.authenticator import Authenticator
 from node.config.settings import Config, ConfigError
@@ -245,10 +246,15 @@ class Node:
             driver.receive,
             LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer, self._on_later_boot),
             on_query=self._queries.answer_peer,
-            admit=partial(admit, host),
+            admit=partial(admit, host.membership, host.health, host.groups[METADATA_GROUP]),
         )
         self._follower = RosterFollower(
-            bootstrap.local, host, self._network, adopt=driver.adopt_roster, on_change=self._on_roster
+            bootstrap.local,
+            host.membership,
+            host.peers,
+            self._network,
+            adopt=driver.adopt_roster,
+            on_change=self._on_roster,
         )
 
     def _build_management(self) -> None:

@@ -12,12 +12,14 @@ from typing import TypeVar
 from cluster.cluster_time import TICK_MS
 from cluster.host import Host, HostOptions
 from cluster.interfaces import LogStore
+from cluster.recovery.participant import Survivor
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, transient_group_of
+from node.broker.backfill import Backfiller
 from node.broker.effects import Reply, Slice
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
@@ -72,11 +74,13 @@ class NodeCore:
         now_ms: int,
         services: Callable[["NodeCore"], Iterable[Service]],
         disk: DiskGauges,
+        moves_queues: bool = False,
     ) -> None:
         """Args:
         draw: a random integer within bounds.
         draw_bytes: so many random bytes.
         services: makes those of the client protocols.
+        moves_queues: the setting `move_queues`.
         """
         self.node_id = options.node
         self.metadata = MetadataMachine(options.node)
@@ -90,33 +94,68 @@ class NodeCore:
         self.relayed = self.host.replicas.gateways
         self.names: Mapping[int, str] = self.host.membership.names
         self.frontend = Frontend(sessions, self)
-        self.frontend.watch_leases(self.host.leases.lapsed)
+        self.frontend.watch_leases(self.host.health.leases.lapsed)
         self._services = tuple(services(self))
         self.relay = RelayEndpoint(
             self.host.messenger,
             self.host.replicas,
             self.host.clock,
             frames,
-            read=self.host.entry_data,
+            read=self.host.directory.entry_data,
             on_records=self.frontend.on_records,
         )
-        self._quotas = StorageQuotas(self.host, self.metadata, self.queues)
-        self._flows = QueueFlows(self.host, self.metadata, self.queues, self.frontend.lag_control)
-        self.usage_reports = UsageReports(self.host, self.shards, disk)
-        self.memory_reports = MemoryReports(self.host, self.frontend)
-        self._placement = QueuePlacement(self.host, self.metadata)
-        self._reconciler = Reconciler(self.host, self.metadata, self.queues)
-        self._leader_tasks = LeaderTaskRunner(
-            self.host, self.queues, self._reconciler, self.frontend.dead_lettering, self._services
-        )
-        self.mover = MoveCoordinator(self.host, self.metadata, self.shards, self.frontend)
-        self.move_policy = MovePolicy(self.host, self.metadata, self.shards, self.mover)
+        self._open_control_loops(disk, moves_queues=moves_queues)
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
         self._ids = 0
         self._ticks = 0
         # For each transient group of another node: positions in its origin stream, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
+
+    def _open_control_loops(self, disk: DiskGauges, *, moves_queues: bool) -> None:
+        host, metadata, queues, shards, frontend = (
+            self.host,
+            self.metadata,
+            self.queues,
+            self.shards,
+            self.frontend,
+        )
+        directory, membership, messenger, detector = (
+            host.directory,
+            host.membership,
+            host.messenger,
+            host.health.detector,
+        )
+        self._quotas = StorageQuotas(directory, messenger, metadata, queues)
+        self._flows = QueueFlows(directory, messenger, metadata, queues, frontend.lag_control)
+        self.usage_reports = UsageReports(
+            directory, detector, messenger, usage=membership.lifecycle.usage, shards=shards, disk=disk
+        )
+        self.memory_reports = MemoryReports(detector, messenger, host.groups[METADATA_GROUP], frontend)
+        self._placement = QueuePlacement(host.handles, membership, metadata)
+        self._reconciler = Reconciler(directory, metadata, queues)
+        self._leader_tasks = LeaderTaskRunner(
+            directory,
+            queues,
+            self._reconciler,
+            frontend.dead_lettering,
+            self._services,
+            active=host.open.active,
+            backfiller=Backfiller(host.repair.entry, host.submit),
+        )
+        self.mover = MoveCoordinator(directory, membership, metadata, shards, frontend)
+        self.move_policy = MovePolicy(
+            host.handles,
+            membership,
+            host.health,
+            metadata=metadata,
+            shards=shards,
+            mover=self.mover,
+            is_enabled=moves_queues,
+        )
+        self.survivor = Survivor(
+            membership, host.replicas, host.gateways, detector, host.upgrade, host.adopt_roster
+        )
 
     def service(self, kind: type[S]) -> S:
         return next(service for service in self._services if isinstance(service, kind))
@@ -133,23 +172,23 @@ class NodeCore:
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Append one command, or several that belong together, to this node's origin stream of a group."""
         self.host.submit(group, parts, is_deferred=is_deferred)
-        if group in self.host.links and (request_ids := commands.request_ids(parts)):
+        if group in self.host.transients.links and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
             forwarded = self._forwarded.setdefault(group, deque())
             forwarded.append((self.host.stream(group).submitted, request_ids))
 
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
-        self.host.submit_background(group, parts)
+        self.host.directory.submit_background(group, parts)
 
     def has_group(self, group: int) -> bool:
-        return group in self.host.all
+        return group in self.host.directory
 
     @property
     def node_name(self) -> str:
         return self.names[self.node_id]
 
     def leads(self, group: int) -> bool:
-        return self.host.all[group].leads
+        return self.host.directory[group].leads
 
     def has_version(self, group: int, version: int) -> bool:
         """Whether a group has reached a behaviour version."""
@@ -179,7 +218,7 @@ class NodeCore:
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """The consumer that would at once get a plain message of a local transient queue."""
-        group = self.host.transient
+        group = self.host.transients.own
         return self._transient.idle_consumer(uid) if group.applied == group.submitted else None
 
     def barrier(self, request_id: int) -> None:
@@ -190,7 +229,7 @@ class NodeCore:
         self.metadata.is_needed = is_needed
 
     def entry_data(self, group: int, index: int) -> bytes:
-        return self.host.entry_data(group, index)
+        return self.host.directory.entry_data(group, index)
 
     def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int]:
         return self.relay.locate(group, piece)
@@ -203,7 +242,7 @@ class NodeCore:
         return self._placement.choose_shard(vhost, name)
 
     def now_ms(self) -> int:
-        return self.host.now_ms
+        return self.host.clock.now_ms
 
     def next_id(self) -> int:
         self._ids += 1
@@ -217,7 +256,7 @@ class NodeCore:
         return self.host.roster.shard_count
 
     def cluster_ms(self) -> int:
-        return self.host.transient.time.now()
+        return self.host.transients.own.time.now()
 
     def applied_index(self, group: int) -> int:
         return self.relayed[group].cursor if group in self.relayed else self.host.groups[group].applied
@@ -225,7 +264,9 @@ class NodeCore:
     def reachable_peers(self) -> dict[int, int]:
         peers = self.host.peers
         # The link to a removed node keeps its `via` until the next tick.
-        owners = [link.owner for link in self.host.links.values() if link.via and link.owner in peers]
+        owners = [
+            link.owner for link in self.host.transients.links.values() if link.via and link.owner in peers
+        ]
         return {owner: peers[owner].boot for owner in owners}
 
     # -- for the driver -------------------------------------------------------------------------------
@@ -248,9 +289,9 @@ class NodeCore:
     def tick(self, now_ms: int) -> None:
         """Run the periodic work. Called every `TICK_MS`."""
         self.host.tick(now_ms)
-        self.frontend.set_cut_off(is_cut_off=self.host.availability.readiness.is_cut_off)
-        drain_clients(self.host, self.frontend)
-        propagate_alarms(self.host, self.frontend, self.node_id, self.names)
+        self.frontend.set_cut_off(is_cut_off=self.host.health.availability.readiness.is_cut_off)
+        drain_clients(self.host.health, self.host.membership, self.host.handles, self.frontend)
+        propagate_alarms(self.host.health, self.host.membership, self.frontend)
         self.relay.tick()
         self.frontend.tick()
         for service in self._services:
@@ -294,7 +335,7 @@ class NodeCore:
         They were made under a lease, but meanwhile other consumers may have got the same messages.
         """
         host = self.host
-        if now_ms - host.now_ms > TICK_MS:
+        if now_ms - host.clock.now_ms > TICK_MS:
             host.set_clock(now_ms)
         if not host.health.has_stalled:
             return outputs
@@ -323,7 +364,7 @@ class NodeCore:
         outputs = self.take_output()
         if self.host.health.has_stalled:
             outputs = self.revoke_stale(outputs, now_ms)
-        self.host.transient.evict_dead()
+        self.host.transients.own.evict_dead()
         turn = self.host.close_turn()
         turn.resets, turn.outputs = resets, outputs
         turn.more = turn.more or self.frontend.has_work
@@ -346,7 +387,7 @@ class NodeCore:
                 for effect in effects:
                     if isinstance(effect, QueueDeleted) and self._reconciler.on_queue_deleted(effect.record):
                         frontend.count_deleted_queue()  # by its leader only, so that the cluster counts it once
-            elif group in self.host.links:
+            elif group in self.host.transients.links:
                 effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
         if self._forwarded:

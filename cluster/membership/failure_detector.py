@@ -41,8 +41,8 @@ class FailureDetector:
     """
 
     def __init__(self, node: int, peers: Mapping[int, Peer], grace_ms: int) -> None:
-        self._node = node
-        self._peers = peers
+        self.node = node
+        self.peers = peers
         self.grace_ms = grace_ms
         self.report_ms = min(grace_ms // REPORTS_PER_GRACE, REPORT_MS_MAX)
         self.contacts: tuple[int, ...] = ()
@@ -63,7 +63,7 @@ class FailureDetector:
     # -- inputs ----------------------------------------------------------------------------------------
 
     def receive(self, node: int, report: HealthReport, now_ms: int) -> None:
-        peer = self._peers[node]
+        peer = self.peers[node]
         peer.report = report
         peer.contact_ms = max(peer.contact_ms, min(report.echo_ms, now_ms))
         self.update(now_ms)
@@ -73,15 +73,15 @@ class FailureDetector:
         self.contacts = tuple(
             [
                 node
-                for node, peer in self._peers.items()
+                for node, peer in self.peers.items()
                 if peer.up and now_ms - peer.contact_ms <= self.grace_ms // CONTACTS_PER_GRACE
             ]
         )
-        self._reports = {n: report for n in self.contacts if (report := self._peers[n].report) is not None}
-        reached = {self._node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
-        if reached != self._reached or self._peers.keys() != self._members:
+        self._reports = {n: report for n in self.contacts if (report := self.peers[n].report) is not None}
+        reached = {self.node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
+        if reached != self._reached or self.peers.keys() != self._members:
             self._find_missing(reached, now_ms)
-        for node, peer in self._peers.items():
+        for node, peer in self.peers.items():
             if node in self._alive:
                 peer.alive_ms = now_ms
         if self._missing or self.broken:
@@ -91,9 +91,9 @@ class FailureDetector:
 
     def _find_missing(self, reached: dict[int, tuple[int, ...]], now_ms: int) -> None:
         """This looks at all pairs of nodes, which is too dear for each tick and each report."""
-        self._reached, self._members = reached, set(self._peers)
+        self._reached, self._members = reached, set(self.peers)
         # A peer's roster may be older or newer, so it may name nodes that this one does not know.
-        alive = self._alive = {self._node, *(self._members & set().union(*reached.values()))}
+        alive = self._alive = {self.node, *(self._members & set().union(*reached.values()))}
         pairs = {(min(a, b), max(a, b)) for a in reached for b in alive.difference(reached[a], (a,))}
         self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
 
@@ -110,7 +110,7 @@ class FailureDetector:
         """
         due = []
         shortages = tuple(self._direct_shortages())
-        for node, peer in self._peers.items():
+        for node, peer in self.peers.items():
             report = HealthReport(
                 peer.clock_ms, self.contacts, self.health, shortages, self.write_ms, self.pause_ms
             )
@@ -132,7 +132,7 @@ class FailureDetector:
 
     def reports_health(self, node: int, health: Health) -> bool:
         """Whether this node, or a peer that it is in contact with, reports this health."""
-        if node == self._node:
+        if node == self.node:
             return health in self.health
         report = self._reports.get(node)
         return report is not None and health in report.health
@@ -145,7 +145,7 @@ class FailureDetector:
         """
         reports = [
             peer.report
-            for node, peer in self._peers.items()
+            for node, peer in self.peers.items()
             if node in voters and peer.report is not None
             if not peer.ended and now_ms - peer.heard_ms <= self.grace_ms
         ]
@@ -160,7 +160,7 @@ class FailureDetector:
         """
         ages = [
             peer.heard_ms - max(peer.clock_ms, peer.contact_ms)
-            for peer in self._peers.values()
+            for peer in self.peers.values()
             if peer.report is not None and now_ms - peer.heard_ms <= 2 * self.report_ms
         ]
         return max([0, *ages])
@@ -173,7 +173,7 @@ class FailureDetector:
     def is_stuck(self, node: int) -> bool:
         """Whether this node, or a contact, makes no progress that a client or a quorum could wait for."""
         report = self._reports.get(node)
-        write_ms = self.write_ms if node == self._node else report.write_ms if report is not None else 0
+        write_ms = self.write_ms if node == self.node else report.write_ms if report is not None else 0
         return write_ms >= STUCK_GRACES * self.grace_ms or self.reports_health(node, Health.STALLED)
 
     def shortages(self) -> dict[int, Health]:
@@ -186,10 +186,10 @@ class FailureDetector:
             node: shortage
             for report in self._reports.values()
             for node, shortage in report.shortages
-            if node != self._node and node not in self.contacts
+            if node != self.node and node not in self.contacts
         }
         shortages.update(self._direct_shortages())
-        peers = self._peers
+        peers = self.peers
         return {
             node: each for node, each in sorted(shortages.items()) if node in peers and peers[node].is_active
         }
@@ -200,11 +200,11 @@ class FailureDetector:
 
     def has_majority(self, voters: tuple[int, ...]) -> bool:
         """Whether this node and its contacts are a majority of these nodes."""
-        return sum([voter == self._node or voter in self.contacts for voter in voters]) * 2 > len(voters)
+        return sum([voter == self.node or voter in self.contacts for voter in voters]) * 2 > len(voters)
 
     def majority_ms(self, voters: tuple[int, ...], now_ms: int) -> int:
         """When this node last was in contact with a majority of these nodes; 0: never."""
-        contact_ms = {node: peer.contact_ms for node, peer in self._peers.items()} | {self._node: now_ms}
+        contact_ms = {node: peer.contact_ms for node, peer in self.peers.items()} | {self.node: now_ms}
         times = sorted([contact_ms.get(voter, 0) for voter in voters], reverse=True)
         return times[len(times) // 2]
 
@@ -219,7 +219,7 @@ class FailureDetector:
     def can_spare(self, voters: tuple[int, ...]) -> bool:
         """Whether these voters have a quorum without this node, and without any other that is degraded."""
         degraded = [node for node in voters if self.reports_health(node, Health.DEGRADED)]
-        return self.has_quorum(voters, (self._node, *degraded))
+        return self.has_quorum(voters, (self.node, *degraded))
 
     def has_quorum(self, voters: tuple[int, ...], without: Container[int] = ()) -> bool:
         """Whether one of these voters could lead them now, if the nodes `without` failed.

@@ -57,7 +57,7 @@ class MembershipManager:
         messenger: Messenger,
         dead_node_ms: int,
     ) -> None:
-        self._node = node
+        self.node = node
         self._metadata = groups[METADATA_GROUP]
         self.names = NodeNames()
         self.requests = RosterRequests(self._metadata, messenger)
@@ -72,7 +72,7 @@ class MembershipManager:
     @property
     def member(self) -> Member | None:
         """This node; None once it is removed."""
-        return self.roster.members.get(self._node)
+        return self.roster.members.get(self.node)
 
     def follow(self, roster: Roster) -> None:
         self.roster = roster
@@ -89,7 +89,7 @@ class MembershipManager:
         """Keep this node's entry in the roster up to date."""
         if self._registration is not None:
             self.requests.cancel(self._registration[1])
-        change = partial(roster_changes.set_profile, node=self._node, profile=profile)
+        change = partial(roster_changes.set_profile, node=self.node, profile=profile)
         self._registration = (profile, self.requests.submit(change, self._registered))
 
     def _registered(self, outcome: Outcome) -> None:

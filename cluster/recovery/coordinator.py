@@ -15,9 +15,8 @@ that came. It repeats a step until it can go on, so its caller sets a deadline.
 from collections.abc import Collection, Generator, Sequence
 from typing import TypeAlias
 
-from cluster.host import Host
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.recovery.participant import RecoveryStep, Repairs, Reply
+from cluster.recovery.participant import RecoveryStep, Repairs, Reply, Survivor
 from cluster.recovery.plan import Plan, Report, Restart, make_plan
 from cluster.recovery.survey import Loss, Replica
 from cluster.roster import Roster
@@ -29,22 +28,22 @@ Procedure: TypeAlias = Generator[RecoveryStep, list[Reply], Plan]
 CHANGED = "the cluster has changed since the plan was shown: run the command again"
 
 
-def survey(host: Host, names: Collection[str], paused: Sequence[Restart] = ()) -> Procedure:
+def survey(survivor: Survivor, names: Collection[str], paused: Sequence[Restart] = ()) -> Procedure:
     """Make the plan, once all nodes that answer have the same roster. Without `paused`, no replica changes."""
     pause = [restart.group for restart in paused]
     create = [(restart.group, restart.source) for restart in paused if restart.loss is Loss.ALL]
     while True:
-        roster = host.roster
+        roster = survivor.membership.roster
         replies = yield RecoveryStep(roster.encode().decode(), pause, create)
         rosters = [
             Roster.decode(reply["roster"].encode()) for reply in replies if reply["node"] in roster.members
         ]
         for each in rosters:
-            host.adopt_roster(each)
+            survivor.adopt_roster(each)
         if all(each.revision == roster.revision for each in rosters):
             reports = _reports(roster, replies)
             plan = make_plan(roster, names, reports)
-            _check_coordinator(host.node, plan, reports)
+            _check_coordinator(survivor.membership.node, plan, reports)
             return plan
 
 
@@ -58,25 +57,29 @@ def _check_coordinator(node: int, plan: Plan, reports: dict[int, Report]) -> Non
         )
 
 
-def recover(host: Host, names: Collection[str], plan_id: str, repairs: Repairs) -> Procedure:
+def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: Repairs) -> Procedure:
     """Carry out the plan with this id. It returns when all groups are restarted, which is before they serve."""
-    plan = yield from survey(host, names)
+    plan = yield from survey(survivor, names)
     if plan.id != plan_id:
         raise ChangeRefused(CHANGED)
     if not plan.restarts:
         return plan
-    host.adopt_roster(plan.roster)
+    survivor.adopt_roster(plan.roster)
     paused = plan.restarts
-    repairing = {gid: (0, 0) for gid in host.handles if gid not in plan.keepers and gid != METADATA_GROUP}
+    repairing = {
+        gid: (0, 0) for gid in survivor.replicas.handles if gid not in plan.keepers and gid != METADATA_GROUP
+    }
     while True:
-        _repair(host, repairing, repairs)
-        plan = yield from survey(host, names, paused)
+        _repair(survivor, repairing, repairs)
+        plan = yield from survey(survivor, names, paused)
         if plan.id != plan_id:
             raise ChangeRefused(CHANGED)
         if not repairing:
             break
     replies = yield RecoveryStep(
-        host.roster.encode().decode(), force=list(plan.restarts), keepers=list(plan.keepers.items())
+        survivor.membership.roster.encode().decode(),
+        force=list(plan.restarts),
+        keepers=list(plan.keepers.items()),
     )
     reports = _reports(plan.roster, replies)
     for group, source, _, term, _ in plan.restarts:
@@ -88,12 +91,12 @@ def recover(host: Host, names: Collection[str], plan_id: str, repairs: Repairs) 
     return plan
 
 
-def _repair(host: Host, positions: dict[int, tuple[int, int]], repairs: Repairs) -> None:
+def _repair(survivor: Survivor, positions: dict[int, tuple[int, int]], repairs: Repairs) -> None:
     """Submit the repairs of these groups, by epoch and position in the stream, and drop those that are applied."""
     for gid, (epoch, position) in list(positions.items()):
-        stream = host.stream(gid)
+        stream = survivor.replicas.handles[gid].stream
         if epoch != stream.epoch:
-            host.submit(gid, (repairs(gid),))
+            survivor.replicas.handles[gid].submit((repairs(gid),))
             positions[gid] = (stream.epoch, stream.submitted)
         elif stream.applied >= position:
             del positions[gid]

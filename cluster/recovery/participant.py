@@ -2,12 +2,16 @@
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
-from cluster.host import Host
+from cluster.gateways import Gateways
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.manager import MembershipManager
+from cluster.membership.upgrade import Upgrade
 from cluster.raft import forced
 from cluster.recovery.plan import Restart
 from cluster.recovery.survey import Loss, Replica, describe
+from cluster.replica_set import ReplicaSet
 from cluster.replication import version
 from cluster.replication.group import Group
 from cluster.replication.origin import GONE, HEADER
@@ -45,26 +49,37 @@ class RecoveryStep(Query, about="recovery step"):
     keepers: Sequence[tuple[int, Collection[int]]] = ()
 
 
-def answer(host: Host, step: RecoveryStep, repairs: Repairs) -> Reply:
+class Survivor(NamedTuple):
+    """What a recovery reads and changes on a node."""
+
+    membership: MembershipManager
+    replicas: ReplicaSet
+    gateways: Gateways
+    detector: FailureDetector
+    upgrade: Upgrade
+    adopt_roster: Callable[[Roster], None]
+
+
+def answer(survivor: Survivor, step: RecoveryStep, repairs: Repairs) -> Reply:
     """The reply has the roster as it was before this step. So a roster in a reply is stored already."""
-    known, roster = host.roster, Roster.decode(step.roster.encode())
-    host.adopt_roster(roster)
+    known, roster = survivor.membership.roster, Roster.decode(step.roster.encode())
+    survivor.adopt_roster(roster)
     if known.generation == roster.generation:
         keepers = dict(step.keepers)
         for gid, source, end, term, loss in step.force:
-            if source == host.node and gid in host.groups:
+            if source == survivor.membership.node and gid in survivor.replicas.groups:
                 restart = Restart(gid, source, (end[0], end[1]), term, Loss(loss))
-                _force(host, restart, keepers.get(gid, host.roster.members), repairs(gid))
+                _force(survivor, restart, keepers.get(gid, survivor.membership.roster.members), repairs(gid))
     for gid, node in step.create:
-        if node == host.node:
-            host.replicas.create(gid)
-    _pause(host, step.pause)
-    groups = [host.groups.get(gid) for gid in host.handles]
+        if node == survivor.membership.node:
+            survivor.replicas.create(gid)
+    _pause(survivor, step.pause)
+    groups = [survivor.replicas.groups.get(gid) for gid in survivor.replicas.handles]
     return {
-        "node": host.node,
+        "node": survivor.membership.node,
         "roster": known.encode().decode(),
-        "contacts": list(host.failure_detector.contacts),
-        "replicas": [group and _describe(group, host.roster).encode() for group in groups],
+        "contacts": list(survivor.detector.contacts),
+        "replicas": [group and _describe(group, survivor.membership.roster).encode() for group in groups],
     }
 
 
@@ -75,19 +90,19 @@ def _describe(group: Group, roster: Roster) -> Replica:
     return replica
 
 
-def _pause(host: Host, gids: Collection[int]) -> None:
+def _pause(survivor: Survivor, gids: Collection[int]) -> None:
     """A gateway may have seen entries and terms that go now. No leader can show it others before the restart."""
-    host.gateways.reset(gids)
+    survivor.gateways.reset(gids)
     for gid in gids:
-        if (group := host.groups.get(gid)) is not None:
+        if (group := survivor.replicas.groups.get(gid)) is not None:
             forced.pause(group.raft)
             group.touch()
 
 
-def _force(host: Host, restart: Restart, members: Collection[int], commands: bytes) -> None:
+def _force(survivor: Survivor, restart: Restart, members: Collection[int], commands: bytes) -> None:
     """Does nothing if the replica has changed since the plan was made."""
-    group = host.groups[restart.group]
-    raft, roster = group.raft, host.roster
+    group = survivor.replicas.groups[restart.group]
+    raft, roster = group.raft, survivor.membership.roster
     if (raft.log.last_term, raft.last_index) != restart.end or raft.term >= restart.term:
         return
     if group.installing or raft.log.pending_snapshot is not None:
@@ -100,7 +115,7 @@ def _force(host: Host, restart: Restart, members: Collection[int], commands: byt
         (EntryKind.ORIGIN_GONE, GONE.pack(ORIGIN, epoch)),
     ]
     if not raft.last_index:  # its queues must not be created by the rules of the first version
-        entries.insert(0, (EntryKind.VERSION, version.encode(host.upgrade.reached)))
+        entries.insert(0, (EntryKind.VERSION, version.encode(survivor.upgrade.reached)))
     forced.force(raft, restart.term, members, entries)
     group.touch()
 

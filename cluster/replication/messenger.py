@@ -3,7 +3,7 @@
 A message is as reliable as its envelope: it may be lost, late or doubled. Whoever needs an answer repeats it.
 """
 
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection, Container
 from typing import Any, TypeVar
 
 from cluster.replication.envelope import PIGGYBACKED, Envelope, PeerMessage
@@ -21,9 +21,9 @@ class Messenger:
         waiting: the piggybacked messages, by peer, then by type and group.
     """
 
-    def __init__(self, envelope: Callable[[int], Envelope], peers: Container[int]) -> None:
+    def __init__(self, envelope: Callable[[int], Envelope], peers: Collection[int]) -> None:
         self._envelope = envelope
-        self._peers = peers
+        self.peers = peers
         self._handlers: dict[type, Callable[[int, Any], None]] = {}
         self.waiting: dict[int, dict[tuple[type, int], PeerMessage]] = {}
 
@@ -43,7 +43,7 @@ class Messenger:
 
     def release(self, nodes: Container[int]) -> None:
         """Send what waits for these peers. What waits for a removed member goes nowhere."""
-        for node in [node for node in self.waiting if node in nodes or node not in self._peers]:
+        for node in [node for node in self.waiting if node in nodes or node not in self.peers]:
             self._envelope(node).peer_messages += self.waiting.pop(node).values()
 
     def receive(self, node: int, message: PeerMessage) -> None:

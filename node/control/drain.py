@@ -1,9 +1,12 @@
 """Moves the clients off a node that is being drained."""
 
+from collections.abc import Mapping
 from itertools import islice
 
-from cluster.host import Host
+from cluster.health_monitor import HealthMonitor
+from cluster.membership.manager import MembershipManager
 from cluster.raft.membership import is_voter
+from cluster.replication.group import Handle
 from cluster.roster import Departure
 from node.session.frontend import Frontend
 
@@ -12,22 +15,24 @@ CLOSES_MAX = 50
 """Connections that one tick closes, so that the other nodes get a thousand logins a second at most."""
 
 
-def drain_clients(host: Host, frontend: Frontend) -> None:
+def drain_clients(
+    health: HealthMonitor, membership: MembershipManager, handles: Mapping[int, Handle], frontend: Frontend
+) -> None:
     """Close the clients once the node has no vote left, so a drain that waits or is cancelled disturbs none.
 
     The node reports itself drained when the groups have applied the last acks of these clients.
     """
-    member = host.membership.member
+    member = membership.member
     is_closing = (member is None or member.departure is Departure.DRAINED) and not any(
-        is_voter(group.configuration, host.node) for group in host.handles.values()
+        is_voter(group.configuration, membership.node) for group in handles.values()
     )
     frontend.is_draining = is_closing
     if not is_closing:
-        host.health.set_drained(is_drained=False)
+        health.set_drained(is_drained=False)
         return
     clients = [session for session in frontend.sessions() if not session.is_internal]
     for session in islice((each for each in clients if not each.ended), CLOSES_MAX):
         frontend.close(session.conn, DRAINED)
-    streams = [group.stream for group in host.handles.values()]
+    streams = [group.stream for group in handles.values()]
     is_idle = not clients and all(stream.applied == stream.submitted for stream in streams)
-    host.health.set_drained(is_drained=is_idle and not host.membership.leaves_last)
+    health.set_drained(is_drained=is_idle and not membership.leaves_last)

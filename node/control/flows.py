@@ -6,10 +6,11 @@ anyway. A gateway whose publishers wait for a queue subscribes to it, and then g
 
 from collections.abc import Mapping
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import Flows, FlowSubscription
 from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
 from node.broker.effects import QueueFlow
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
@@ -28,16 +29,17 @@ class QueueFlows:
 
     def __init__(
         self,
-        host: Host,
+        directory: GroupDirectory,
+        messenger: Messenger,
         metadata: MetadataMachine,
         queues: Mapping[int, QueueMachine],
         lag_control: LagControl,
     ) -> None:
-        self._host = host
+        self._directory = directory
+        self._messenger = messenger
         self._topology = metadata.topology
         self._queues = queues
         self._lag_control = lag_control
-        self._messenger = host.messenger
         self.is_urgent = False
         # As a leader.
         self._backlogs: dict[int, int] = {}  # by uid: until when it is reported
@@ -49,12 +51,12 @@ class QueueFlows:
         # As a gateway.
         self.arrived: list[dict[int, QueueFlow]] = []
         self._subscribed: tuple[list[int], int] = ([], 0)  # uids, and when
-        host.messenger.on(Flows, self._receive_flows)
-        host.messenger.on(FlowSubscription, self._receive_subscription)
+        messenger.on(Flows, self._receive_flows)
+        messenger.on(FlowSubscription, self._receive_subscription)
 
     def tick(self) -> None:
         """Update which queues are under lag control. This node must not be a lazy follower of their shards."""
-        now_ms, lag_control = self._host.now_ms, self._lag_control
+        now_ms, lag_control = self._directory.clock.now_ms, self._lag_control
         if self._backlogs or self._subscribers or self._writers:
             self._expire(now_ms)
         self.report()
@@ -68,38 +70,37 @@ class QueueFlows:
 
     def report(self) -> None:
         """Pass on which queues have had acks, and how deep they are now."""
-        host = self._host
         for shard, machine in self._queues.items():
             if flows := machine.take_flows():
                 self._lag_control.observe(flows)
-                group = host.groups.get(shard)
+                group = self._directory.groups.get(shard)
                 if group is not None and group.outboxes and group.leads:
                     self._post(shard, flows)
         # Only now, after this turn's confirms: a flow has counted their messages already.
         arrived, self.arrived = self.arrived, []
         for flows in arrived:
             self._lag_control.observe(flows)
-        if self._awaiting and host.now_ms - self._sent_ms >= PAUSE_MS:
+        if self._awaiting and self._directory.clock.now_ms - self._sent_ms >= PAUSE_MS:
             self._messenger.release(self._awaiting)
-            self._awaiting, self._sent_ms = {}, host.now_ms
+            self._awaiting, self._sent_ms = {}, self._directory.clock.now_ms
 
     # -- as a leader -----------------------------------------------------------------------------------
 
     def _receive_subscription(self, node: int, subscription: FlowSubscription) -> None:
         for uid in subscription.uids:
-            self._subscribers.setdefault(uid, {})[node] = self._host.now_ms + SUBSCRIPTION_MS
+            self._subscribers.setdefault(uid, {})[node] = self._directory.clock.now_ms + SUBSCRIPTION_MS
         self.is_urgent = True
 
     def _post(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
         by_node: dict[int, list[tuple[int, ...]]] = {}
         for uid, flow in flows.items():
             if flow.waiting:
-                self._backlogs[uid] = self._host.now_ms + BACKLOG_MS
+                self._backlogs[uid] = self._directory.clock.now_ms + BACKLOG_MS
             receivers = dict.fromkeys(self._subscribers.get(uid, ()))
             self._awaiting |= receivers
             if uid in self._backlogs:
                 if shard not in self._writers:
-                    self._writers[shard] = self._find_writers(self._host.groups[shard])
+                    self._writers[shard] = self._find_writers(self._directory.groups[shard])
                 receivers |= dict.fromkeys(self._writers[shard])
             for node in receivers:
                 by_node.setdefault(node, []).append((uid, *flow))
@@ -108,7 +109,7 @@ class QueueFlows:
 
     def _find_writers(self, group: Group) -> list[int]:
         """The gateways whose streams have advanced since the last call."""
-        nodes = [node for node in self._host.peers if not is_voter(group.configuration, node)]
+        nodes = [node for node in self._messenger.peers if not is_voter(group.configuration, node)]
         positions = {node: group.origins.get(node) for node in nodes}
         previous, self._positions[group.id] = self._positions.get(group.id, positions), positions
         return [node for node in nodes if positions[node] != previous.get(node)]
@@ -123,7 +124,7 @@ class QueueFlows:
     # -- as a gateway ----------------------------------------------------------------------------------
 
     def _receive_flows(self, _node: int, message: Flows) -> None:
-        if message.group not in self._host.replicas.gateways:
+        if message.group not in self._directory.gateways:
             return
         flows: dict[int, QueueFlow] = {}
         for uid, settled, waiting, is_drained in message.flows:
@@ -135,7 +136,7 @@ class QueueFlows:
         self._subscribed = (uids, now_ms)
         for uid in uids:
             record = self._topology.queue_by_uid(uid)
-            if record is not None and (gateway := self._host.replicas.gateways.get(record.group)):
+            if record is not None and (gateway := self._directory.gateways.get(record.group)):
                 self._messenger.send(gateway.leader, FlowSubscription(gateway.id, (uid,)))
 
 

@@ -1,8 +1,8 @@
 """The work that a queue machine leaves to the leader of its group, because `apply` cannot submit commands."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
 from node.broker.backfill import Backfiller
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
@@ -16,32 +16,37 @@ class LeaderTaskRunner:
 
     def __init__(
         self,
-        host: Host,
+        directory: GroupDirectory,
         queues: Mapping[int, QueueMachine],
         reconciler: Reconciler,
         dead_lettering: DeadLetterForwarders,
         services: Sequence[Service],
+        *,
+        active: Iterable[int],
+        backfiller: Backfiller,
     ) -> None:
-        self._host = host
+        """`active`: the groups that had something to do in the open turn."""
+        self._directory = directory
         self._queues = queues
         self._reconciler = reconciler
         self._dead_lettering = dead_lettering
         self._services = services
-        self._backfiller = Backfiller(host.repair.entry, host.submit)
+        self._active = active
+        self._backfiller = backfiller
         self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
 
     def run(self) -> None:
         """Run the tasks that applied entries have left. Called in every turn."""
-        for group in self._host.active:
+        for group in self._active:
             if group in self._queues and self._queues[group].has_leader_tasks:
                 self._pending[group] = self._queues[group]
         for group, machine in list(self._pending.items()):
             if not machine.has_leader_tasks or self._queues.get(group) is not machine:
                 del self._pending[group]
-            elif self._host.all[group].leads:
+            elif self._directory[group].leads:
                 self._run_group(group, machine)
         for group in self._dead_lettering.groups:
-            if not self._host.all[group].leads:
+            if not self._directory[group].leads:
                 self._dead_lettering.leave(group)
 
     def tick(self) -> None:
@@ -49,18 +54,17 @@ class LeaderTaskRunner:
             self.run()
         self._fire_queue_timers()
         for group, machine in self._queues.items():
-            if machine.backfill_pending and group in self._host.groups and self._host.groups[group].leads:
+            if machine.backfill_pending and group in self._directory.groups and self._directory[group].leads:
                 self._backfiller.step(group, machine)
             else:
                 self._backfiller.leave(group)
 
     def _fire_queue_timers(self) -> None:
         """A machine takes its time from the log, so a timer fires only with an entry. A busy stream has one anyway."""
-        host = self._host
         for group, machine in self._queues.items():
-            is_due = 0 < machine.due_ts <= host.log_time(group)
-            if is_due and host.all[group].leads and not host.stream(group).is_busy:
-                host.submit(group, commands.tick())
+            is_due = 0 < machine.due_ts <= self._directory.log_time(group)
+            if is_due and self._directory[group].leads and not self._directory[group].stream.is_busy:
+                self._directory[group].submit(commands.tick())
 
     def _run_group(self, group: int, machine: QueueMachine) -> None:
         tasks = machine.leader_tasks()
@@ -73,5 +77,5 @@ class LeaderTaskRunner:
             self._dead_lettering.leave(group)
         for service in self._services:
             service.lead(group)
-        if tasks.unfinished and not self._host.stream(group).is_busy:
-            self._host.submit(group, commands.tick())
+        if tasks.unfinished and not self._directory[group].stream.is_busy:
+            self._directory[group].submit(commands.tick())

@@ -7,7 +7,7 @@ die before it has changed the other.
 from collections.abc import Iterator, Mapping
 from itertools import islice
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.mqtt.subscriptions import MqttQueue
 from node.broker.queues.machine import QueueMachine
@@ -23,9 +23,13 @@ SWEPT_MAX = 100
 
 class MqttLeader(Service):
     def __init__(
-        self, host: Host, metadata: MetadataMachine, shards: Mapping[int, QueueMachine], service: MqttService
+        self,
+        directory: GroupDirectory,
+        metadata: MetadataMachine,
+        shards: Mapping[int, QueueMachine],
+        service: MqttService,
     ) -> None:
-        self._host = host
+        self._directory = directory
         self._metadata = metadata
         self._shards = shards
         self._service = service
@@ -46,9 +50,9 @@ class MqttLeader(Service):
         if not metadata.mqtt.shard_count:
             return
         for gid, machine in self._shards.items():
-            for uid in machine.state_of(MqttState).vhosts() if self._host.handles[gid].leads else ():
+            for uid in machine.state_of(MqttState).vhosts() if self._directory.handles[gid].leads else ():
                 if uid <= metadata.revision and metadata.vhosts.name_of(uid) is None:
-                    self._host.submit(gid, mqtt_commands.drop_vhost(uid))
+                    self._directory[gid].submit(mqtt_commands.drop_vhost(uid))
         if self._sweep is None:
             self._sweep, self._unused_before, self._unused = metadata.mqtt.queues(), self._unused, {}
 
@@ -60,7 +64,11 @@ class MqttLeader(Service):
             self._sweep = None
         for queue in queues:
             record = self._metadata.topology.queue_by_uid(queue.uid)
-            if record is not None and record.group in self._shards and self._host.handles[record.group].leads:
+            if (
+                record is not None
+                and record.group in self._shards
+                and self._directory.handles[record.group].leads
+            ):
                 self._check(queue, record.group)
 
     def _check(self, queue: MqttQueue, gid: int) -> None:
@@ -71,7 +79,7 @@ class MqttLeader(Service):
         if queue.session:
             state = machine.state_of(MqttState)
             if queue.session <= state.last_session and not state.has_session(queue.session):
-                self._host.submit(gid, mqtt_commands.expire_queue(queue.uid))
+                self._directory[gid].submit(mqtt_commands.expire_queue(queue.uid))
         elif not any(self._metadata.mqtt.kept_members(queue.vhost, share) for share in queue.filters):
             self._unused[queue.uid] = None
             if queue.uid in self._unused_before:

@@ -5,9 +5,10 @@ queue is does not count here: that is for cluster/membership/trades.py.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
-from cluster.host import Host
+from cluster.membership.manager import MembershipManager
+from cluster.replication.group import Handle
 from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
@@ -27,27 +28,30 @@ MOVES_MAX = 8
 class QueuePlacement:
     """Counts its own choices at once, so that a burst of declarations spreads out."""
 
-    def __init__(self, host: Host, metadata: MetadataMachine) -> None:
-        self._host = host
+    def __init__(
+        self, handles: Mapping[int, Handle], membership: MembershipManager, metadata: MetadataMachine
+    ) -> None:
+        self._handles = handles
+        self._membership = membership
         self._topology = metadata.topology
         self.recount()
 
     def choose_shard(self, vhost: str, name: str) -> int:
         """A queue that exists keeps its shard, so a repeated declaration counts for nothing."""
-        handles, counts = self._host.handles, self._queue_counts
+        handles, counts = self._handles, self._queue_counts
         record = self._topology.queue(vhost, name)
         if record is not None and record.group in counts:
             return record.group
         led = [shard for shard in counts if handles[shard].leader]
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
-        chosen = choose(self._host.roster, self._host.node, counts, current or led or list(counts))
+        chosen = choose(
+            self._membership.roster, self._membership.node, counts, current or led or list(counts)
+        )
         counts[chosen] += 1
         return chosen
 
     def recount(self) -> None:
-        self._queue_counts = {
-            shard: len(self._topology.uids_in(shard)) for shard in self._host.handles if shard
-        }
+        self._queue_counts = {shard: len(self._topology.uids_in(shard)) for shard in self._handles if shard}
 
 
 def choose(roster: Roster, local: int, counts: dict[int, int], usable: list[int]) -> int:

@@ -6,9 +6,10 @@ A node counts in its own replicas. For the other shards it has what their leader
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import StoredBytes
+from cluster.replication.messenger import Messenger
 from node.broker.metadata.accounts.limits import STORED_BYTES, is_reached
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope
@@ -16,12 +17,19 @@ from node.broker.queues.machine import QueueMachine
 
 
 class StorageQuotas:
-    def __init__(self, host: Host, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]) -> None:
-        self._host = host
+    def __init__(
+        self,
+        directory: GroupDirectory,
+        messenger: Messenger,
+        metadata: MetadataMachine,
+        queues: Mapping[int, QueueMachine],
+    ) -> None:
+        self._directory = directory
+        self._messenger = messenger
         self._metadata = metadata
         self._queues = queues
         self._reported: dict[int, Counter[str]] = {}  # by shard and vhost
-        host.messenger.on(StoredBytes, self._receive)
+        messenger.on(StoredBytes, self._receive)
 
     def check(self) -> dict[str, int]:
         """The vhosts that are full, with their quotas. As a leader, tell the gateways what is stored here."""
@@ -33,7 +41,7 @@ class StorageQuotas:
         if not limited:
             self._reported.clear()
             return {}
-        relayed = [each for shard, each in self._reported.items() if shard in self._host.replicas.gateways]
+        relayed = [each for shard, each in self._reported.items() if shard in self._directory.gateways]
         counted: defaultdict[int, Counter[str]] = defaultdict(Counter)  # by group and vhost
         full = {}
         for vhost, limits in limited.items():
@@ -47,13 +55,13 @@ class StorageQuotas:
         return full
 
     def _receive(self, node: int, stored: StoredBytes) -> None:
-        handle = self._host.handles.get(stored.group)
+        handle = self._directory.handles.get(stored.group)
         if handle is not None and handle.leader == node:
             self._reported[stored.group] = stored.by_vhost
 
     def _report(self, counted: defaultdict[int, Counter[str]]) -> None:
-        for shard, group in self._host.groups.items():
+        for shard, group in self._directory.groups.items():
             if group.is_relayed and group.leads:
-                for node in self._host.peers:
+                for node in self._messenger.peers:
                     if not is_voter(group.configuration, node):
-                        self._host.messenger.send(node, StoredBytes(shard, counted[shard]))
+                        self._messenger.send(node, StoredBytes(shard, counted[shard]))

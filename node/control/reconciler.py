@@ -7,7 +7,7 @@ transient queues: the end of its epoch removes its exclusive queues from the met
 
 from collections.abc import Mapping
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
@@ -31,8 +31,10 @@ class Reconciler:
     And one whose record names another group is no orphan: it may have moved here since.
     """
 
-    def __init__(self, host: Host, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]) -> None:
-        self._host = host
+    def __init__(
+        self, directory: GroupDirectory, metadata: MetadataMachine, queues: Mapping[int, QueueMachine]
+    ) -> None:
+        self._directory = directory
         self._metadata = metadata
         self._topology = metadata.topology
         self._queues = queues
@@ -49,7 +51,7 @@ class Reconciler:
         budget = DELETIONS_MAX
         is_sweep_done = not self._to_sync
         for group, machine in self._queues.items():
-            if self._host.all[group].leads:
+            if self._directory[group].leads:
                 self._prune_sequence_window(group, machine)
                 if self._is_caught_up(group):
                     budget -= self._delete_orphans(group, machine, budget)
@@ -61,11 +63,15 @@ class Reconciler:
         del self._to_sync[-SYNCED_MAX:]
         for uid in uids:
             record = self._topology.queue_by_uid(uid)
-            if record is None or not self._host.all[record.group].leads or uid in self._metadata.moves.active:
+            if (
+                record is None
+                or not self._directory[record.group].leads
+                or uid in self._metadata.moves.active
+            ):
                 continue
             current = self._queues[record.group].arguments_of(uid)
             if current is None:
-                if record.group in self._host.groups:  # only its owner may create an exclusive queue
+                if record.group in self._directory.groups:  # only its owner may create an exclusive queue
                     self._submit(record.group, create_command(self._metadata, record))
                 continue
             arguments, revision = current
@@ -76,13 +82,13 @@ class Reconciler:
         """The metadata has dropped a queue: delete it in its group too. Returns whether this node leads that group."""
         self._deleting.discard(record.uid)
         # None: the transient group of a node that has left the cluster.
-        group = self._host.all.get(record.group)
+        group = self._directory.get(record.group)
         if group is None or not group.leads:
             return False
         # Most queues were deleted in their group first. One whose creation arrives late is left to `start_pass`.
         machine = self._queues.get(record.group)
         if machine is not None and machine.has_queue(record.uid):
-            self._host.submit(record.group, _delete_command(record.uid))
+            self._directory[record.group].submit(_delete_command(record.uid))
         return True
 
     def delete_expired(self, group: int, uids: list[int]) -> None:
@@ -95,9 +101,9 @@ class Reconciler:
                 continue  # it has just moved here
             self._deleting.add(uid)
             if record is not None:
-                self._host.submit(METADATA_GROUP, changes.delete_queue(0, uid))
+                self._directory[METADATA_GROUP].submit(changes.delete_queue(0, uid))
             else:
-                self._host.submit(group, _delete_command(uid))
+                self._directory[group].submit(_delete_command(uid))
 
     def _delete_orphans(self, group: int, machine: QueueMachine, limit: int) -> int:
         """Returns how many. Without orphans this costs one lookup a queue: an idle node may have very many."""
@@ -110,7 +116,7 @@ class Reconciler:
         ]
         for uid in orphans:
             if uid in self._metadata.uid_gaps and (current := machine.arguments_of(uid)) is not None:
-                self._host.submit(METADATA_GROUP, adopt_command(uid, group, current[0]))
+                self._directory[METADATA_GROUP].submit(adopt_command(uid, group, current[0]))
             else:
                 self._submit(group, _delete_command(uid))
         return len(orphans)
@@ -123,19 +129,19 @@ class Reconciler:
             uid = source & ~commands.NUMBERED
             is_gone = self._is_creation_applied(uid) and self._topology.queue_by_uid(uid) is None
             if is_gone and uid not in self._metadata.uid_gaps:
-                self._host.submit(group, commands.drop_source(source))
+                self._directory[group].submit(commands.drop_source(source))
 
     def _is_creation_applied(self, uid: int) -> bool:
         return uid <= self._metadata.revision
 
     def _is_caught_up(self, group: int) -> bool:
         """Whether the group has applied all that earlier passes submitted, so that nothing is submitted twice."""
-        stream = self._host.stream(group)
+        stream = self._directory[group].stream
         return (stream.epoch, stream.applied) >= self._last_submitted.get(group, (0, 0))
 
     def _submit(self, group: int, command: commands.Parts) -> None:
-        self._host.submit(group, command)
-        stream = self._host.stream(group)
+        self._directory[group].submit(command)
+        stream = self._directory[group].stream
         self._last_submitted[group] = (stream.epoch, stream.submitted)
 
 

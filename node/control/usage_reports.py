@@ -3,11 +3,14 @@
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
+from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.lifecycle import REVIEW_MS
 from cluster.membership.trades import DELAY_MS
+from cluster.membership.usage import Usage
 from cluster.replication import version
 from cluster.replication.envelope import UsageReport
+from cluster.replication.messenger import Messenger
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
 
@@ -33,37 +36,48 @@ class UsageReports:
         overflowed: messages that length limits have pushed out, in the shards that this node led then.
     """
 
-    def __init__(self, host: Host, shards: Mapping[int, QueueMachine], disk: DiskGauges) -> None:
-        self._host = host
+    def __init__(
+        self,
+        directory: GroupDirectory,
+        detector: FailureDetector,
+        messenger: Messenger,
+        *,
+        usage: Usage,
+        shards: Mapping[int, QueueMachine],
+        disk: DiskGauges,
+    ) -> None:
+        self._directory = directory
+        self._detector = detector
+        self._messenger = messenger
         self._shards = shards
         self._disk = disk
-        self._usage = host.membership.lifecycle.usage
+        self._usage = usage
         self.overflowed = 0
         self._applied: dict[int, int] = {}  # by shard, at the last report
-        self._reported_ms = host.now_ms
+        self._reported_ms = directory.clock.now_ms
         self._sizes_due_ms = 0
-        host.messenger.on(UsageReport, self._receive)
+        messenger.on(UsageReport, self._receive)
 
     def report(self) -> None:
         """Call this about once a second."""
-        host, usage = self._host, self._usage
+        groups, usage, now_ms = self._directory.groups, self._usage, self._directory.clock.now_ms
         self._measure_load()
-        is_due = host.now_ms >= self._sizes_due_ms
+        is_due = now_ms >= self._sizes_due_ms
         if is_due:
-            self._sizes_due_ms = host.now_ms + SIZES_MS
+            self._sizes_due_ms = now_ms + SIZES_MS
         for shard, machine in self._shards.items():
-            self.overflowed += machine.take_overflowed() * host.groups[shard].leads
+            self.overflowed += machine.take_overflowed() * groups[shard].leads
             if is_due or shard not in usage.stored:
                 usage.stored[shard] = self._disk.stored_bytes(shard)
-        free_bytes = usage.free[host.node] = max(self._disk.free_bytes(), 0)
-        led = [shard for shard in self._shards if host.groups[shard].leads]
+        free_bytes = usage.free[self._detector.node] = max(self._disk.free_bytes(), 0)
+        led = [shard for shard in self._shards if groups[shard].leads]
         shards = tuple([(shard, usage.load.setdefault(shard, 0), usage.stored[shard]) for shard in led])
-        if host.groups[METADATA_GROUP].version >= version.RELEASE_0_4:
-            for node in host.failure_detector.contacts:
-                host.messenger.send(node, UsageReport(free_bytes, shards))
+        if groups[METADATA_GROUP].version >= version.RELEASE_0_4:
+            for node in self._detector.contacts:
+                self._messenger.send(node, UsageReport(free_bytes, shards))
 
     def _receive(self, node: int, report: UsageReport) -> None:
-        usage, handles = self._usage, self._host.handles
+        usage, handles = self._usage, self._directory.handles
         usage.free[node] = report.free_bytes
         for shard, load, stored_bytes in report.shards:
             if shard in handles and handles[shard].leader == node:
@@ -71,11 +85,11 @@ class UsageReports:
 
     def _measure_load(self) -> None:
         """A new leader goes on from the figure of the last one."""
-        host, load = self._host, self._usage.load
-        passed_ms, self._reported_ms = host.now_ms - self._reported_ms, host.now_ms
-        previous, self._applied = self._applied, {shard: host.groups[shard].applied for shard in self._shards}
+        groups, load, now_ms = self._directory.groups, self._usage.load, self._directory.clock.now_ms
+        passed_ms, self._reported_ms = now_ms - self._reported_ms, now_ms
+        previous, self._applied = self._applied, {shard: groups[shard].applied for shard in self._shards}
         for shard, machine in self._shards.items():
             work = machine.take_enqueued()
-            if host.groups[shard].leads and shard in previous:
+            if groups[shard].leads and shard in previous:
                 work += ENTRY_WEIGHT * max(self._applied[shard] - previous[shard], 0)
                 load[shard] = (load.get(shard, 0) * SMOOTHING_MS + work * 1000) // (SMOOTHING_MS + passed_ms)

@@ -61,7 +61,7 @@ class Administration:
     def __init__(self, core: NodeCore, wake: Callable[[], None]) -> None:
         self._core = core
         self._wake = wake
-        self.drain_watch = DrainWatch(core.host)
+        self.drain_watch = DrainWatch(core.host.membership, core.host.clock)
 
     def caller(self, identity: Identity) -> Caller:
         user, grant = identity
@@ -209,7 +209,7 @@ class Administration:
 
     async def read_barrier(self) -> bool:
         host = self._core.host
-        if host.membership.member is None or not host.availability.has_majority:
+        if host.membership.member is None or not host.health.availability.has_majority:
             return False
         try:
             await asyncio.wait_for(self._ask(METADATA_GROUP, self._core.barrier), METADATA_WAIT_S_MAX)
@@ -220,7 +220,7 @@ class Administration:
     async def change_roster(self, caller: Caller, text: str, change: Change) -> Roster:
         logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
         host = self._core.host
-        if not host.availability.has_majority:
+        if not host.health.availability.has_majority:
             raise UnansweredError(
                 "this node reaches no majority, so nothing was changed: see `warren status`"
             )

@@ -69,7 +69,9 @@ class Alarms:
                 "which the cluster follows: correct it, then restart this node"
             )
             yield AlarmStatus("clock", text, clock.ahead_since_ms)
-        leads = {gid: host.log_time(gid) - clock.ts for gid, group in host.groups.items() if group.leads}
+        leads = {
+            gid: host.directory.log_time(gid) - clock.ts for gid, group in host.groups.items() if group.leads
+        }
         ahead = [str(gid) for gid, lead_ms in leads.items() if lead_ms > CLOSE_MS]
         self._lead_since_ms = (self._lead_since_ms or clock.now_ms) if ahead else 0
         if ahead and clock.now_ms - self._lead_since_ms > CLOCK_MS_MAX:
@@ -80,7 +82,7 @@ class Alarms:
             yield AlarmStatus("time", text, self._lead_since_ms)
 
     def _state_alarms(self) -> Iterator[AlarmStatus]:
-        now = self._core.host.now_ms
+        now = self._core.host.clock.now_ms
         yield from self._health.alarms()
         if self._health.is_established:
             if not self._health.stalls.explains_isolation:
@@ -127,7 +129,7 @@ class Alarms:
 
     def _corruption_alarms(self) -> Iterator[AlarmStatus]:
         """One alarm for corrupt messages whose repair is overdue, and one for those that are lost."""
-        repair, now_ms = self._core.host.repair, self._core.host.now_ms
+        repair, now_ms = self._core.host.repair, self._core.host.clock.now_ms
         overdue = {(one.group, one.index): one for one in repair.overdue()}
         lost = {entry: at_ms for entry, at_ms in repair.lost.items() if now_ms - at_ms < LOST_MS}
         # Counted while the queues still have them.
@@ -154,7 +156,7 @@ class Alarms:
         """How to get at the copies of the nodes that have not said whether they have one."""
         if not unheard:
             return "no node has an intact copy, so they are dropped in a few seconds"
-        outage, detector = self._health.outage(), self._core.host.failure_detector
+        outage, detector = self._health.outage(), self._core.host.health.detector
         names = ", ".join([self._names[node] for node in unheard])
         if all(detector.reports_health(node, Health.RECOVERING) for node in unheard):
             # Their snapshots wait for these very messages.
@@ -211,7 +213,7 @@ class Alarms:
 
     def _leaderless_alarms(self, now: int) -> Iterator[AlarmStatus]:
         """One for all groups that lack the same voters."""
-        peers, contacts = self._core.host.peers, self._core.host.failure_detector.contacts
+        peers, contacts = self._core.host.peers, self._core.host.health.detector.contacts
         by_absent: dict[str, list[int]] = {}
         for gid, group in self._core.host.handles.items():
             if group.leader:

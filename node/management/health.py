@@ -2,10 +2,12 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from cluster.host import Host
+from cluster.health_monitor import HealthMonitor
 from cluster.membership.availability import Readiness
+from cluster.membership.manager import MembershipManager
 from cluster.membership.outage import Outage, covering_names
 from cluster.replication.envelope import Health
+from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of
 from node.control.alarms import blocking_shortages
 from node.management.interfaces import AlarmStatus
@@ -15,10 +17,10 @@ LINKING_MS_MAX = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
 
 
-def own_processes(host: Host) -> list[int]:
+def own_processes(membership: MembershipManager) -> list[int]:
     """The ids of this member and of the other processes of its node."""
-    node_name = node_name_of(host.membership.names[host.node])
-    return [member.id for member in host.roster.processes_of(node_name)]
+    node_name = node_name_of(membership.names[membership.node])
+    return [member.id for member in membership.roster.processes_of(node_name)]
 
 
 class ClusterHealth:
@@ -30,71 +32,77 @@ class ClusterHealth:
     """
 
     def __init__(
-        self, host: Host, names: Mapping[int, str], refusals: Callable[[], Mapping[int, str]]
+        self,
+        health: HealthMonitor,
+        membership: MembershipManager,
+        handles: Mapping[int, Handle],
+        names: Mapping[int, str],
+        refusals: Callable[[], Mapping[int, str]],
     ) -> None:
         self._refusals = refusals
-        self._host = host
+        self._health = health
+        self._membership = membership
+        self._handles = handles
         self._names = names
-        self.stalls = StallAlarms(host, names, can_drain=lambda nodes: self.outage().can_drain(nodes))
+        self.stalls = StallAlarms(health, names, can_drain=lambda nodes: self.outage().can_drain(nodes))
         self._short_since_ms: dict[Health, int] = {}
 
     @property
     def is_established(self) -> bool:
         """False while this node joins, and once it is removed: then it lacks leaders and data as a matter of course."""
-        member = self._host.membership.member
+        member = self._membership.member
         return member is not None and member.state is not State.JOINING
 
     def outage(self) -> Outage:
-        return Outage(
-            self._host.membership, self._host.failure_detector, self._host.handles, self._refusals()
-        )
+        return Outage(self._membership, self._health.detector, self._handles, self._refusals())
 
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
-        host = self._host
         if reason := self.stalls.unready_reason():
             return reason
-        if host.availability.readiness is Readiness.SERVING:
+        if self._health.availability.readiness is Readiness.SERVING:
             return None
-        if not host.availability.has_majority:
+        if not self._health.availability.has_majority:
             return f"has no majority: it does not reach {self._join_names(self._unreachable())}"
-        groups = ", ".join(map(str, sorted(host.leases.lapsed)))
+        groups = ", ".join(map(str, sorted(self._health.leases.lapsed)))
         if not groups:
             return "starting"
         return f"does not reach the leaders of groups {groups}, or is still catching up with them"
 
     def unstoppable_reason(self) -> str | None:
         """None if the others keep their quorums without this node, or if no waiting could give them one."""
-        host = self._host
-        groups = {gid for member in own_processes(host) for gid in host.availability.groups_that_need(member)}
+        groups = {
+            gid
+            for member in own_processes(self._membership)
+            for gid in self._health.availability.groups_that_need(member)
+        }
         if not groups:
             return None
         causes = [f"{self._names[node]} is away" for node in self._unreachable()]
         causes += [
             f"{self._names[node]} recovers its data"
-            for node in host.failure_detector.contacts
-            if host.failure_detector.reports_health(node, Health.RECOVERING) and not self._is_joining(node)
+            for node in self._health.detector.contacts
+            if self._health.detector.reports_health(node, Health.RECOVERING) and not self._is_joining(node)
         ]
         causes += [
             f"{self._names[node]} is stalled"
-            for node in host.failure_detector.contacts
-            if host.failure_detector.is_stuck(node)
+            for node in self._health.detector.contacts
+            if self._health.detector.is_stuck(node)
         ]
-        text = f"{len(groups)} of {len(host.handles)} groups would have no majority without this node"
+        text = f"{len(groups)} of {len(self._handles)} groups would have no majority without this node"
         return f"{text}: {', '.join(causes) or 'the others do not reach each other'}"
 
     def partitions(self) -> list[str]:
         """The nodes that are alive and that this one does not reach."""
-        own = self._host.node
+        own = self._membership.node
         return [self._names[a if b == own else b] for a, b in self._broken_links() if own in (a, b)]
 
     def _broken_links(self) -> dict[tuple[int, int], int]:
-        host = self._host
-        active = set(host.roster.ids(State.ACTIVE))
+        active = set(self._membership.roster.ids(State.ACTIVE))
         return {
             pair: since_ms
-            for pair, since_ms in host.failure_detector.broken.items()
-            if active.issuperset(pair) or host.now_ms - since_ms > LINKING_MS_MAX
+            for pair, since_ms in self._health.detector.broken.items()
+            if active.issuperset(pair) or self._health.clock.now_ms - since_ms > LINKING_MS_MAX
             if not any(map(self.stalls.stands_still, pair))
         }
 
@@ -112,7 +120,7 @@ class ClusterHealth:
             yield AlarmStatus("peer_memory", *short)
 
     def _readiness_alarms(self) -> Iterator[AlarmStatus]:
-        availability = self._host.availability
+        availability = self._health.availability
         text = f"this node {self.unready_reason()}; it disconnects its clients"
         if availability.readiness is Readiness.NO_MAJORITY:
             yield AlarmStatus("no_majority", f"{text}; {self._way_back()}", availability.since_ms)
@@ -124,20 +132,20 @@ class ClusterHealth:
         outage = self.outage()
         if running := [node for node in self._unreachable() if node not in outage.down]:
             return f"repair its links to {self._join_names(running)}"
-        if not self._host.availability.has_majority and (remedy := outage.remedy()):
+        if not self._health.availability.has_majority and (remedy := outage.remedy()):
             return remedy
-        if Health.LOW_ON_DISK in self._host.shortage:
+        if Health.LOW_ON_DISK in self._health.shortage:
             return "make room on its disk"
         return "wait until it has caught up"
 
     def _peers_low_on(self, resource: Health, name: str) -> tuple[str, int] | None:
         """Text and start time of the alarm, if it is active."""
-        shortages = self._host.failure_detector.shortages()
+        shortages = self._health.detector.shortages()
         nodes = [node for node, shortage in shortages.items() if shortage & resource]
         if not nodes:
             self._short_since_ms.pop(resource, None)
             return None
-        blocking = blocking_shortages(self._host)
+        blocking = blocking_shortages(self._health, self._membership)
         if needed := [node for node in nodes if resource in blocking.get(node, Health(0))]:
             text = f"publishers are blocked because {name} is low on {self._join_names(needed)}: "
             text += f"consume or purge messages, or add {name} there"
@@ -145,14 +153,18 @@ class ClusterHealth:
             text = (
                 f"{name} is low on {self._join_names(nodes)}, and the shards do without it: add {name} there"
             )
-        return text, self._short_since_ms.setdefault(resource, self._host.now_ms)
+        return text, self._short_since_ms.setdefault(resource, self._health.clock.now_ms)
 
     def _unreachable(self) -> list[int]:
-        contacts = self._host.failure_detector.contacts
-        return [node for node in self._host.peers if node not in contacts and not self._is_joining(node)]
+        contacts = self._health.detector.contacts
+        return [
+            node
+            for node in self._health.detector.peers
+            if node not in contacts and not self._is_joining(node)
+        ]
 
     def _is_joining(self, node: int) -> bool:
-        return self._host.roster.members[node].state is State.JOINING
+        return self._membership.roster.members[node].state is State.JOINING
 
     def _join_names(self, nodes: Iterable[int]) -> str:
         return ", ".join(covering_names([self._names[node] for node in nodes]))

@@ -4,8 +4,11 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.manager import MembershipManager
 from cluster.membership.moves import Move, Moves
+from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.roster import Member
 from cluster.types import Query
 from node.management.interfaces import CopyProgress, MemberStatus, MoveStatus
@@ -20,29 +23,40 @@ class CopiedBytes(Query, about="copied"):
 class Members:
     """Args: log_bytes: of a group."""
 
-    def __init__(self, host: Host, log_bytes: Callable[[int], int], queries: Queries) -> None:
-        self._host = host
+    def __init__(
+        self,
+        directory: GroupDirectory,
+        membership: MembershipManager,
+        detector: FailureDetector,
+        receivers: SnapshotReceivers,
+        *,
+        log_bytes: Callable[[int], int],
+        queries: Queries,
+    ) -> None:
+        self._directory = directory
+        self._membership = membership
+        self._detector = detector
+        self._receivers = receivers
         self._log_bytes = log_bytes
         self._queries = queries
         self._copied_by_all = 0  # as of `update_copied`
         queries.serve(CopiedBytes, lambda _: [self._copied_in_moves()])
         # Snapshot bytes received, and replicas, when there was last no move.
-        self._at_rest = (0, set(host.groups))
+        self._at_rest = (0, set(self._directory.groups))
 
     def statuses(self) -> list[MemberStatus]:
-        host = self._host
-        placements, handles = host.roster.placements, host.handles.values()
+        placements, handles = self._membership.roster.placements, self._directory.handles.values()
         votes = Counter([node for handle in handles for node in handle.configuration.voters])
         votes_wanted = Counter([node for placement in placements for node in placement.voters])
         leads = Counter([handle.leader for handle in handles])
         leads_wanted = Counter([placement.leader for placement in placements])
-        moves = Moves(host.membership, host.failure_detector, host.handles)
+        moves = Moves(self._membership, self._detector, self._directory.handles)
         return fold_members(
             MemberStatus(
                 node,
                 member.name,
                 member.profile.address,
-                is_up=node == host.node or node in host.failure_detector.contacts,
+                is_up=node == self._membership.node or node in self._detector.contacts,
                 state=member.state.value,
                 host=member.profile.host,
                 zone=member.profile.zone,
@@ -50,34 +64,32 @@ class Members:
                 votes_wanted=votes_wanted[node],
                 leads=leads[node],
                 leads_wanted=leads_wanted[node],
-                note=moves.silence(member, host.now_ms) or self._own_note(member),
+                note=moves.silence(member, self._directory.clock.now_ms) or self._own_note(member),
             )
-            for node, member in host.roster.members.items()
+            for node, member in self._membership.roster.members.items()
         )
 
     def _own_note(self, member: Member) -> str:
-        return self._host.membership.profile_refusal if member.id == self._host.node else ""
+        return self._membership.profile_refusal if member.id == self._membership.node else ""
 
     def moves(self) -> list[MoveStatus]:
-        host = self._host
-        moves = Moves(host.membership, host.failure_detector, host.handles).in_flight()
+        moves = Moves(self._membership, self._detector, self._directory.handles).in_flight()
         if not moves:
-            self._at_rest = (host.receivers.received_bytes, set(host.groups))
+            self._at_rest = (self._receivers.received_bytes, set(self._directory.groups))
         return fold_moves([self._move(move) for move in moves])
 
     def _move(self, move: Move) -> MoveStatus:
-        host = self._host
-        name = host.membership.names[move.node] if move.node else None
-        done, groups, copied_bytes = move.groups_done, len(host.handles), None
-        if done is None and move.node == host.node:
-            (done, copied_bytes), groups = self.copied(), len(host.groups)
+        name = self._membership.names[move.node] if move.node else None
+        done, groups, copied_bytes = move.groups_done, len(self._directory.handles), None
+        if done is None and move.node == self._membership.node:
+            (done, copied_bytes), groups = self.copied(), len(self._directory.groups)
         elif done is not None:
             copied_bytes = self._copied_by_all or None
         return MoveStatus(move.kind.value, name, done, groups, move.waits_for, copied_bytes)
 
     async def update_copied(self) -> None:
         """While the cluster is at rest, this asks nobody."""
-        nodes = [self._host.node, *self._host.failure_detector.contacts] if self.moves() else []
+        nodes = [self._membership.node, *self._detector.contacts] if self.moves() else []
         responses = await asyncio.gather(*[self._queries.ask(node, CopiedBytes()) for node in nodes])
         self._copied_by_all = sum([rows[0] for rows in responses if rows])
 
@@ -86,13 +98,13 @@ class Members:
         if not self.moves():
             return None
         received_bytes, groups = self._at_rest
-        in_logs = sum(map(self._log_bytes, self._host.groups.keys() - groups))
-        return max(in_logs, self._host.receivers.received_bytes - received_bytes)
+        in_logs = sum(map(self._log_bytes, self._directory.groups.keys() - groups))
+        return max(in_logs, self._receivers.received_bytes - received_bytes)
 
     def copied(self) -> CopyProgress:
-        groups = self._host.groups
+        groups = self._directory.groups
         caught_up = sum([not group.raft.recovering for group in groups.values()])
         # Each is a lower bound: entries of a snapshot leave the log when they move into LMDB, and the counter misses
         # what came as a log or before a restart.
-        size_bytes = max(sum(map(self._log_bytes, groups)), self._host.receivers.received_bytes)
+        size_bytes = max(sum(map(self._log_bytes, groups)), self._receivers.received_bytes)
         return CopyProgress(caught_up, size_bytes)

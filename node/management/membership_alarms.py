@@ -3,7 +3,8 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from cluster.host import Host
+from cluster.health_monitor import HealthMonitor
+from cluster.membership.manager import MembershipManager
 from cluster.roster import Departure, Member, State
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus, MoveStatus
@@ -27,16 +28,19 @@ _MoveKey = tuple[str, str | None]
 class MembershipAlarms:
     """Poll `active`: an alarm dates from the first call that sees its condition."""
 
-    def __init__(self, host: Host, members: Members, health: ClusterHealth) -> None:
+    def __init__(
+        self, membership: MembershipManager, monitor: HealthMonitor, members: Members, health: ClusterHealth
+    ) -> None:
         self._health = health
-        self._host = host
+        self._membership = membership
+        self._monitor = monitor
         self._members = members
         self._progress: dict[_MoveKey, tuple[object, int]] = {}  # of each move, and since when it is that
         self._few_since_ms = 0
         self._crowded_since_ms = 0
 
     def active(self) -> Iterator[AlarmStatus]:
-        moves, now_ms = self._members.moves(), self._host.now_ms
+        moves, now_ms = self._members.moves(), self._monitor.clock.now_ms
         yield from self._nodes_down()
         yield from self._stuck_moves(moves)
         # A move may be the remedy.
@@ -49,27 +53,34 @@ class MembershipAlarms:
             yield AlarmStatus("placement", crowded, self._crowded_since_ms)
 
     def _active_members(self) -> list[Member]:
-        return [member for member in self._host.roster.members.values() if member.state is State.ACTIVE]
+        return [member for member in self._membership.roster.members.values() if member.state is State.ACTIVE]
 
     def _nodes_down(self) -> Iterator[AlarmStatus]:
         """Without a majority, the alarm `no_majority` has the advice."""
-        host, members = self._host, self._active_members()
+        members = self._active_members()
         silent_ms = {
-            name: min([host.membership.lifecycle.silent_ms(each.id, host.now_ms) for each in processes])
+            name: min(
+                [
+                    self._membership.lifecycle.silent_ms(each.id, self._monitor.clock.now_ms)
+                    for each in processes
+                ]
+            )
             for name, processes in by_node((each.name, each) for each in members).items()
             if not any(self._health.stalls.is_starved(each.id) for each in processes)
         }
         down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
-        if not down or not host.availability.has_majority:
+        if not down or not self._monitor.availability.has_majority:
             return
         outage = self._health.outage()
         state = "is down, but still a member" if len(down) == 1 else "are down, but still members"
         advice = f"; {outage.explain(list(outage.stopped))}" if outage.stopped else f": {outage.remedy()}"
         text = f"{', '.join(down)} {state}{advice}"
-        yield AlarmStatus("nodes_down", text, host.now_ms - min([silent_ms[name] for name in down]))
+        yield AlarmStatus(
+            "nodes_down", text, self._monitor.clock.now_ms - min([silent_ms[name] for name in down])
+        )
 
     def _stuck_moves(self, moves: list[MoveStatus]) -> Iterator[AlarmStatus]:
-        now_ms, previous, self._progress = self._host.now_ms, self._progress, {}
+        now_ms, previous, self._progress = self._monitor.clock.now_ms, self._progress, {}
         for move in moves:
             key = (move.kind, move.node)
             progress = (move.groups_done, bool(move.waits_for), None if move.waits_for else move.copied_bytes)
@@ -87,7 +98,10 @@ class MembershipAlarms:
 
     def _few_replicas(self) -> str:
         """A cluster that was founded with fewer nodes than replicas is meant to be so."""
-        roster, nodes = self._host.roster, len({each.profile.node_name for each in self._active_members()})
+        roster, nodes = (
+            self._membership.roster,
+            len({each.profile.node_name for each in self._active_members()}),
+        )
         has_lost_nodes = any(each.departure is Departure.LOST for each in roster.tombstones)
         if nodes >= roster.replicas or not (has_lost_nodes or roster.replicas > roster.formation.replicas):
             return ""
@@ -98,7 +112,7 @@ class MembershipAlarms:
 
     def _crowding(self) -> str:
         """Name a host or zone whose failure would stop groups that could survive the failure of a node."""
-        members, placements = self._active_members(), self._host.roster.placements
+        members, placements = self._active_members(), self._membership.roster.placements
         for kind, count_min in DOMAINS_MIN.items():
             domains: dict[int, str] = {each.id: getattr(each.profile, kind) for each in members}
             if not all(domains.values()) or len(set(domains.values())) < count_min:

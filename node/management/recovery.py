@@ -40,7 +40,7 @@ class QueuesIn(Query, about="queues in"):
 
 def serve(queries: Queries, core: NodeCore, wake: Callable[[], None]) -> None:
     def take_step(step: RecoveryStep) -> list[Reply]:
-        reply = participant.answer(core.host, step, repairs)
+        reply = participant.answer(core.survivor, step, repairs)
         wake()
         return [reply]
 
@@ -74,14 +74,14 @@ def _progress(core: NodeCore) -> Reply:
 def _waiting_groups(core: NodeCore) -> list[int]:
     """The groups that this node does not serve yet, or whose queues are not adopted or created again yet."""
     host, metadata = core.host, core.metadata
-    waiting = set(host.leases.lapsed)
+    waiting = set(host.health.leases.lapsed)
     losses = _losses(core)
     for gid, shard in core.shards.items():
         wanted, present = metadata.topology.uids_in(gid), shard.queue_uids()
         if any(uid in metadata.uid_gaps for uid in present - wanted) or (gid in losses and wanted - present):
             waiting.add(gid)
     is_committed = host.groups[METADATA_GROUP].register.revision >= host.roster.revision
-    if not is_committed or host.availability.readiness is not Readiness.SERVING:
+    if not is_committed or host.health.availability.readiness is not Readiness.SERVING:
         waiting.add(METADATA_GROUP)
     return sorted(waiting)
 

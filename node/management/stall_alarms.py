@@ -2,11 +2,10 @@
 
 from collections.abc import Callable, Iterator, Mapping
 
-from cluster.host import Host
+from cluster.health_monitor import HealthMonitor
 from cluster.membership.stall_detector import LATE_MS
 from cluster.replication.envelope import Health, HealthReport
 from cluster.roster import node_name_of
-from cluster.types import METADATA_GROUP
 from node.management.interfaces import AlarmStatus
 
 REPORT_MS_MAX = 60_000
@@ -20,21 +19,20 @@ class StallAlarms:
     """Poll `active`: an alarm dates from the first call that sees it. `names`: of all nodes, by id."""
 
     def __init__(
-        self, host: Host, names: Mapping[int, str], *, can_drain: Callable[[list[str]], bool]
+        self, health: HealthMonitor, names: Mapping[int, str], *, can_drain: Callable[[list[str]], bool]
     ) -> None:
         self._can_drain = can_drain
-        self._host = host
+        self._health = health
         self._names = names
         self._since_ms: dict[tuple[int, Health], int] = {}
 
     @property
     def explains_isolation(self) -> bool:
         """Whether it is this node's own slowness if it lacks contacts and leaders: a majority is still heard."""
-        host, detector = self._host, self._host.failure_detector
+        detector = self._health.detector
         if Health.STALLED in detector.health:
             return True
-        voters = host.groups[METADATA_GROUP].configuration.voters
-        return Health.STARVED in detector.health and detector.usual_ms(voters, host.now_ms) is not None
+        return Health.STARVED in detector.health and self._health.usual_ms() is not None
 
     def is_starved(self, node: int) -> bool:
         """Whether a node that is not in contact may still run."""
@@ -48,9 +46,9 @@ class StallAlarms:
 
     def unready_reason(self) -> str | None:
         """Phrased to follow "this node"; None if it is ready, or if the cause is another."""
-        host, detector = self._host, self._host.failure_detector
-        is_isolated = host.availability.readiness.is_cut_off and self.explains_isolation
-        if not (is_isolated or detector.is_stuck(host.node)):
+        detector = self._health.detector
+        is_isolated = self._health.availability.readiness.is_cut_off and self.explains_isolation
+        if not (is_isolated or detector.is_stuck(detector.node)):
             return None
         return "is starved of processor time" if Health.STARVED in detector.health else "has a stalled disk"
 
@@ -59,11 +57,11 @@ class StallAlarms:
         for node, report in self._reports().items():
             for cause in (Health.SLOW_DISK, Health.STARVED):
                 if cause in report.health:
-                    self._since_ms[node, cause] = before.get((node, cause), self._host.now_ms)
+                    self._since_ms[node, cause] = before.get((node, cause), self._health.clock.now_ms)
                     yield self._alarm(node, cause, report)
 
     def _alarm(self, node: int, cause: Health, report: HealthReport) -> AlarmStatus:
-        is_own, since_ms = node == self._host.node, self._since_ms[node, cause]
+        is_own, since_ms = node == self._health.detector.node, self._since_ms[node, cause]
         name = f"this node ({self._names[node]})" if is_own else self._names[node]
         effect, drain = "no majority of the nodes would do better, so it stays in service", ""
         if Health.DEGRADED in report.health:
@@ -87,12 +85,14 @@ class StallAlarms:
 
     def _reports(self) -> dict[int, HealthReport]:
         """This node's own state, and the last report of each peer that may still run."""
-        host, detector = self._host, self._host.failure_detector
+        detector = self._health.detector
         own = HealthReport(0, (), detector.health, (), detector.write_ms, detector.pause_ms)
-        return {host.node: own} | {
+        return {detector.node: own} | {
             node: peer.report
-            for node, peer in host.peers.items()
-            if peer.report is not None and not peer.ended and host.now_ms - peer.heard_ms <= REPORT_MS_MAX
+            for node, peer in detector.peers.items()
+            if peer.report is not None
+            and not peer.ended
+            and self._health.clock.now_ms - peer.heard_ms <= REPORT_MS_MAX
         }
 
 

@@ -93,10 +93,21 @@ class CoreStatus:
         self._metrics = CoreMetrics(core, flushes_ms)
         self._started_s = time.monotonic()
         self._names = core.names
-        self._members = Members(core.host, log_bytes, stats.queries)
-        self._health = ClusterHealth(core.host, self._names, refusals)
+        self._members = Members(
+            core.host.directory,
+            core.host.membership,
+            core.host.health.detector,
+            core.host.receivers,
+            log_bytes=log_bytes,
+            queries=stats.queries,
+        )
+        self._health = ClusterHealth(
+            core.host.health, core.host.membership, core.host.handles, self._names, refusals
+        )
         self._alarms = Alarms(core, self._names, self._health, local_alarms)
-        self._membership_alarms = MembershipAlarms(core.host, self._members, self._health)
+        self._membership_alarms = MembershipAlarms(
+            core.host.membership, core.host.health, self._members, self._health
+        )
         self.serving = False
         stats.queries.serve(
             LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in core.shards]
@@ -134,7 +145,7 @@ class CoreStatus:
             connections=core.frontend.connection_count + connections,
             channels=core.frontend.channel_count + channels,
             uptime_s=int(time.monotonic() - self._started_s),
-            failures_tolerated=core.host.availability.failures_tolerated(),
+            failures_tolerated=core.host.health.availability.failures_tolerated(),
             replicas=core.host.roster.replicas,
             moves=self._members.moves(),
             last_backup_ms=last_backup_ms(core.metadata),
@@ -179,7 +190,7 @@ class CoreStatus:
     def attention(self) -> dict[str, Any]:
         """This node's alarms, partitions and lagging replicas, for its row in `/api/nodes`."""
         # The lag of an unreachable node is unknown.
-        up = [self._names[node] for node in self._core.host.failure_detector.contacts]
+        up = [self._names[node] for node in self._core.host.health.detector.contacts]
         behind = [
             {"group": gid, "node": node_name_of(replica.node), "lag": replica.lag}
             for gid, group in self._core.host.groups.items()
@@ -233,7 +244,7 @@ class CoreStatus:
         if not self.serving:
             return "starting"
         host, refusals = self._core.host, self._refusals()
-        if refusals and not host.availability.has_majority:
+        if refusals and not host.health.availability.has_majority:
             return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
         return self._health.unready_reason()
 

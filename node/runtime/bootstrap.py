@@ -119,7 +119,7 @@ class Bootstrap:
         self.peer_states = host.peers
         self._reached = lambda: host.upgrade.reached
         self._newest_boot = host.newest_boot
-        return ResyncTask(host, self.store, self._records)
+        return ResyncTask(host.replicas, host.peers, host.repair, self.store, self._records)
 
     def identity(self) -> PeerIdentity:
         config, local = self._config, self.local

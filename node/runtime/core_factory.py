@@ -38,7 +38,7 @@ def make_core(
         processor_ms=processor_ms,
     )
     rng = random.SystemRandom()
-    core = NodeCore(
+    return NodeCore(
         host,
         session_options(config),
         store,
@@ -47,9 +47,8 @@ def make_core(
         now_ms=now_ms,
         services=partial(services_of, config),
         disk=DiskGauges(store.log_bytes, partial(_spare_bytes, config, store)),
+        moves_queues=config.move_queues,
     )
-    core.move_policy.is_enabled = config.move_queues
-    return core
 
 
 def session_options(config: Config) -> SessionOptions:

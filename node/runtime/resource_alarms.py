@@ -65,7 +65,7 @@ class ResourceAlarms:
 
     def _report_shortage(self) -> None:
         shortage = Health.LOW_ON_DISK if self.disk else Health(0)
-        self._host.shortage = shortage | Health.LOW_ON_MEMORY if self.memory else shortage
+        self._host.health.set_shortage(shortage | Health.LOW_ON_MEMORY if self.memory else shortage)
 
     def stop(self) -> None:
         """Afterwards, the store may be closed."""
@@ -81,7 +81,7 @@ class ResourceAlarms:
         self._writer.flush_deletions()
         if self.memory is not None:
             reclaim_memory(self._store, self._writer)
-        blocking = blocking_shortages(self._host).values()
+        blocking = blocking_shortages(self._host.health, self._host.membership).values()
         if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
 

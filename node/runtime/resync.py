@@ -9,12 +9,14 @@ import logging
 import os
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from itertools import islice
 from typing import NoReturn
 
-from cluster.host import Host
 from cluster.membership.bootstrap import is_replaced
+from cluster.membership.peer import Peer
+from cluster.repair.entry_repair import EntryRepair
+from cluster.replica_set import ReplicaSet
 from node.config.settings import Config
 from node.storage.cluster_records import ClusterRecords
 from node.storage.data_directory import DataDirectory, DirectoryHistory, StartupError, stored_cluster_id
@@ -38,10 +40,17 @@ TRUST = "trust"
 class ResyncTask:
     """Polled once a second: ends quarantines, salvages unrepairable entries, and persists the peers' marks."""
 
-    def __init__(self, host: Host, store: LmdbStore, records: ClusterRecords) -> None:
-        self._replicas = host.replicas
-        self._peers = host.peers
-        self._repair = host.repair
+    def __init__(
+        self,
+        replicas: ReplicaSet,
+        peers: Mapping[int, Peer],
+        repair: EntryRepair,
+        store: LmdbStore,
+        records: ClusterRecords,
+    ) -> None:
+        self._replicas = replicas
+        self._peers = peers
+        self._repair = repair
         self._store = store
         self._path = store.environment.path
         self._records = records
@@ -49,7 +58,7 @@ class ResyncTask:
         self._marks: dict[int, int] = {}  # as persisted
         self._polls = 0
         self._is_recovering = bool(quarantined(self._path)) or any(
-            group.raft.recovering for group in host.groups.values()
+            group.raft.recovering for group in replicas.groups.values()
         )
         self._work: asyncio.Future[None] | None = None
 

@@ -1,18 +1,20 @@
 """Makes the shell of a running node follow the roster, and serves the nodes that ask for admission."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
 
 from cluster.backoff import Backoff
-from cluster.host import Host
+from cluster.health_monitor import HealthMonitor
+from cluster.membership.manager import MembershipManager
+from cluster.membership.peer import Peer
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Outcome
+from cluster.replication.group import Group
 from cluster.roster import Profile, Roster
 from cluster.transport.network import Network
 from cluster.transport.seeds import ADMISSION_TIMEOUT_S, Answers, Seeds
-from cluster.types import METADATA_GROUP
 from node.runtime.local_roster import LocalRoster
 from node.runtime.monitor import log_roster_change
 
@@ -31,14 +33,16 @@ class RosterFollower:
     def __init__(
         self,
         local: LocalRoster,
-        host: Host,
+        membership: MembershipManager,
+        peers: Mapping[int, Peer],
         network: Network,
         *,
         adopt: Callable[[Roster], None],
         on_change: Callable[[Roster], None],
     ) -> None:
         self._local = local
-        self._host = host
+        self._membership = membership
+        self._peers = peers
         self._network = network
         self._adopt = adopt
         self._on_change = on_change
@@ -56,7 +60,7 @@ class RosterFollower:
 
     def follow(self) -> None:
         """Go by the roster of the core."""
-        local, roster = self._local, self._host.roster
+        local, roster = self._local, self._membership.roster
         if roster is not self._followed:
             log_roster_change(self._followed or roster, roster)
             self._followed = local.roster = roster
@@ -71,13 +75,13 @@ class RosterFollower:
         for polled_ms in count(step=POLL_MS):
             await asyncio.sleep(POLL_MS / 1000)
             self._save()
-            before, down = down, [node for node, peer in self._host.peers.items() if not peer.up]
+            before, down = down, [node for node, peer in self._peers.items() if not peer.up]
             if down != before:
                 backoff.reset()
                 backoff.start(polled_ms)
             if down and backoff.is_due(polled_ms):
                 backoff.start(polled_ms)
-                self._learn(await seeds.inquire(self._local.addresses.seeds(self._host.roster)))
+                self._learn(await seeds.inquire(self._local.addresses.seeds(self._membership.roster)))
 
     async def close(self) -> None:
         if self._saving is not None:
@@ -97,11 +101,12 @@ class RosterFollower:
             self._saving = asyncio.get_running_loop().run_in_executor(None, self._local.save)
 
 
-async def admit(host: Host, profile: Profile) -> int:
+async def admit(
+    membership: MembershipManager, health: HealthMonitor, metadata: Group, profile: Profile
+) -> int:
     """Serve a request for admission; see `cluster.transport.join.Admit`."""
-    membership = host.membership
-    if not membership.requests.is_enabled or not host.groups[METADATA_GROUP].raft.leader:
-        return _admit_without_change(host, profile)
+    if not membership.requests.is_enabled or not metadata.leader:
+        return _admit_without_change(membership, health, profile)
     done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
     request = membership.requests.submit(partial(membership.admit, profile=profile), done.set_result)
     try:
@@ -116,9 +121,9 @@ async def admit(host: Host, profile: Profile) -> int:
     return member.id
 
 
-def _admit_without_change(host: Host, profile: Profile) -> int:
+def _admit_without_change(membership: MembershipManager, health: HealthMonitor, profile: Profile) -> int:
     """The roster cannot change now, but a member that has lost its store may resync under its id (ADR 27)."""
-    membership, roster = host.membership, host.roster
+    roster = membership.roster
     member = membership.admit(roster, profile).named(profile.name)
     node = member.id if member is not None and member.id in roster.members else 0
     if not membership.requests.is_enabled and roster.revision == 0:
@@ -129,6 +134,6 @@ def _admit_without_change(host: Host, profile: Profile) -> int:
             "nodes can join once all its members are up and run this release"
         )
     # A node that has only just started cannot know yet whether the namesake is running.
-    if node and membership.lifecycle.silent_ms(node, host.now_ms) > host.failure_detector.grace_ms:
+    if node and membership.lifecycle.silent_ms(node, health.clock.now_ms) > health.detector.grace_ms:
         return node
     raise ChangeRefused("the node that was asked is catching up, or has no majority")

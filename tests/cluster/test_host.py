@@ -192,7 +192,7 @@ def test_clocks_count_from_the_next_turn_on_in_the_same_millisecond() -> None:
     true_ms = now_ms - 3_600_000
     host.receive(Envelope(2, cluster.world.nodes[2].boot, 0, clock_ms=true_ms))
     host.flush(now_ms)
-    assert host.log_time(1) == true_ms
+    assert host.directory.log_time(1) == true_ms
 
 
 def test_an_envelope_from_a_slow_lane_does_not_age_the_echo() -> None:
@@ -342,7 +342,7 @@ def test_late_commit_is_asked_of_the_member_that_was_lazyd() -> None:
         cluster.submit(host.node, group)
         world.run(until_ms=world.now_ms + 1000)
     host.submit(group, (bytes(8),))
-    now_ms = host.now_ms
+    now_ms = host.clock.now_ms
     turn = host.flush(now_ms)
     (asked,) = turn.envelopes
     assert turn.awaits_commit

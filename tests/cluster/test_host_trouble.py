@@ -171,7 +171,7 @@ def test_a_deferred_command_for_the_own_memory_asks_for_no_turn_before_the_next_
     """A settle for each delivery would else double the turns of a node that answers requests."""
     one = OneHost()
     one.begin()
-    memory = one.host.transient
+    memory = one.host.transients.own
     one.host.submit(memory.id, (b"patient",), is_deferred=True)
     assert not one.host.has_work()
     one.turn()
@@ -201,11 +201,11 @@ def test_a_stream_into_the_memory_of_a_dead_process_ends() -> None:
     link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(200)
-    assert one.host.links[link].stream.submitted > one.host.links[link].stream.applied
+    assert one.host.transients.links[link].stream.submitted > one.host.transients.links[link].stream.applied
     one.host.peer_down(2, refused=True)
     one.run(2000, peer_speaks=False)
     assert one.lost == [link]
-    assert one.host.links[link].stream.submitted == 0
+    assert one.host.transients.links[link].stream.submitted == 0
 
 
 def test_a_stream_into_the_memory_of_a_silent_process_waits_for_the_grace() -> None:
@@ -229,13 +229,13 @@ def test_an_answer_to_the_stream_before_means_nothing() -> None:
     link = TRANSIENT_GROUP + 2
     one.host.submit(link, (b"message",))
     one.run(50)
-    epoch = one.host.links[link].stream.epoch
+    epoch = one.host.transients.links[link].stream.epoch
     one.host.peer_down(2, refused=True)
     one.run(1000, peer_speaks=False)
     one.host.submit(link, (b"another",))
     one.turn()
     one.host.receive(Envelope(2, START_MS, START_MS, expects=[Expect(link, 0, epoch, 2)]))
-    assert one.host.links[link].stream.submitted > one.host.links[link].stream.applied
+    assert one.host.transients.links[link].stream.submitted > one.host.transients.links[link].stream.applied
 
 
 def test_a_slow_disk_does_not_begin_the_election_anew() -> None:
@@ -310,7 +310,7 @@ def test_barrier_that_was_lost_with_its_leader_is_repeated_to_the_next_at_once()
     passed: list[int] = []
     world.on_turn.append(lambda _, turn: passed.extend(turn.passed))
     asking.barrier(gid, 7)
-    turn = asking.flush(asking.now_ms)
+    turn = asking.flush(asking.clock.now_ms)
     turn.envelopes.clear()
     world.carry_out(world.nodes[asking.node], turn)
     leader.groups[gid].raft.transfer_leader(successor.node)
@@ -326,9 +326,9 @@ def test_batch_that_found_no_link_to_its_leader_leaves_when_the_link_is_up() -> 
     world.run(until_ms=world.now_ms + 5000)
     origin, _, leader = sorted(cluster.hosts.values(), key=lambda host: host.groups[gid].leads)
     origin.submit(gid, (bytes(8),))
-    (lost,) = origin.flush(origin.now_ms).envelopes[leader.node].batches
+    (lost,) = origin.flush(origin.clock.now_ms).envelopes[leader.node].batches
     origin.peer_up(leader.node, leader.options.boot, leader.options.version)
-    assert lost in origin.flush(origin.now_ms).envelopes[leader.node].batches
+    assert lost in origin.flush(origin.clock.now_ms).envelopes[leader.node].batches
 
 
 def test_batch_does_not_wait_for_a_request_of_the_new_leader_that_was_lost() -> None:

@@ -18,7 +18,7 @@ SHORTAGES = pytest.mark.parametrize(
 
 def set_alarm(broker: Broker, shortage: Health, node: int = 1) -> None:
     core = broker.cores[node]
-    core.host.shortage = shortage
+    core.host.health.set_shortage(shortage)
     core.memory_reports.report(*(Room(0, RESERVE_BYTES) if Health.LOW_ON_MEMORY in shortage else UNMEASURED))
     broker.wait(500)
 

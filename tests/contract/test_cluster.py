@@ -17,7 +17,7 @@ def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> No
     sees("its node is cut off", idle, is_routine=True)
     sees("connecting to a node that is cut off or drained", broker.attempt(node=3), is_routine=True)
     broker.world.reconnect(3)
-    broker.wait_until(lambda: not broker.cores[3].host.availability.readiness.is_cut_off)
+    broker.wait_until(lambda: not broker.cores[3].host.health.availability.readiness.is_cut_off)
     broker.wait(500)
     assert (broker.client(node=3).publish(body=b"again"), subscriber.bodies[-1]) == (DONE, b"again")
 

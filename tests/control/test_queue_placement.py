@@ -46,7 +46,10 @@ def test_three_nodes_spread_only_many_queues() -> None:
 
 def test_shard_without_a_leader_or_behind_in_version_is_the_last_choice() -> None:
     core = ready_cluster().cores[1]
-    placement, groups = QueuePlacement(core.host, core.metadata), core.host.groups
+    placement, groups = (
+        QueuePlacement(core.host.handles, core.host.membership, core.metadata),
+        core.host.groups,
+    )
     groups[1].raft.leader = 0
     groups[2].machine.version -= 1
     assert {placement.choose_shard("/", f"q{n}") for n in range(9)} == {3}

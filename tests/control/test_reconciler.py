@@ -105,7 +105,7 @@ def test_orphaned_transient_queue_is_deleted() -> None:
     assert machine.has_queue(FIRST_UID)
     node.wait(20)
     assert not machine.has_queue(FIRST_UID)
-    assert core.host.transient.entries == {}
+    assert core.host.transients.own.entries == {}
 
 
 def test_direct_reply_queue_is_no_orphan() -> None:

@@ -238,17 +238,17 @@ def test_voters_share_a_host() -> None:
 
 def test_peer_is_low_on_disk_or_memory() -> None:
     watched = Watched(3)
-    watched.cluster.cores[2].host.shortage = Health.LOW_ON_DISK
-    watched.cluster.cores[3].host.shortage = Health.LOW_ON_MEMORY
+    watched.cluster.cores[2].host.health.set_shortage(Health.LOW_ON_DISK)
+    watched.cluster.cores[3].host.health.set_shortage(Health.LOW_ON_MEMORY)
     with watched.advice_of("peer_disk") as disk, watched.advice_of("peer_memory") as memory:
         for text, shortage in ((disk, Health.LOW_ON_DISK), (memory, Health.LOW_ON_MEMORY)):
             for node in named_after("is low on", text):
-                watched.cluster.cores[node].host.shortage &= ~shortage
+                watched.cluster.cores[node].host.health.shortage &= ~shortage
 
 
 def test_low_disk_of_a_peer_is_not_said_to_block_publishers_that_go_on() -> None:
     watched = Watched(4)
-    watched.cluster.cores[4].host.shortage = Health.LOW_ON_DISK
+    watched.cluster.cores[4].host.health.set_shortage(Health.LOW_ON_DISK)
     watched.run_until(lambda: "blocked" in watched.alarms().get("peer_disk", ""))
     watched.run_until(lambda: "blocked" not in watched.alarms()["peer_disk"])
     client = client_of(watched.cluster, 1)

@@ -91,8 +91,9 @@ def test_store_of_a_node_that_may_have_been_lost_is_not_left_in_quarantine(
 
 
 def test_cluster_below_the_version_of_rosters_admits_no_new_node() -> None:
+    host = SingleNode().core.host
     with pytest.raises(ChangeRefused, match="has not reached version 16"):
-        asyncio.run(admit(SingleNode().core.host, PROFILE))
+        asyncio.run(admit(host.membership, host.health, host.groups[0], PROFILE))
 
 
 def test_nobody_logs_in_before_the_metadata_has_caught_up(monkeypatch: pytest.MonkeyPatch) -> None:

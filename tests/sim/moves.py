@@ -163,7 +163,7 @@ class MovingRun(Run):
 
     def _has_followed(self, core: NodeCore) -> bool:
         """Whether a node waits for no move, and the shards know its consumers as it does."""
-        if core.node_id not in self.cluster.running() or core.host.availability.readiness.is_cut_off:
+        if core.node_id not in self.cluster.running() or core.host.health.availability.readiness.is_cut_off:
             return True
         if core.frontend.moves.has_work or core.metadata.moves.active:
             return False

@@ -405,7 +405,7 @@ class Run:
         probe.stop()
         # It may have resynced meanwhile. The cluster does not wait for a node that joins, leaves or is evacuated.
         is_needed = was_needed and self._has_shards(topology.node)
-        is_low = is_needed and self.cluster.cores[topology.node].host.shortage
+        is_low = is_needed and self.cluster.cores[topology.node].host.health.shortage
         if is_low and probe.confirms > BURST_MAX * probe.connections:
             raise Violation(
                 "not blocked", f"n{node} confirmed {probe.confirms} while n{topology.node} was low"

@@ -8,7 +8,8 @@ later.
 from collections.abc import Callable, Generator, Mapping
 from typing import Any
 
-from cluster.host import Host
+from cluster.directory import GroupDirectory
+from cluster.membership.manager import MembershipManager
 from cluster.timeouts import SESSION_GRACE_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
@@ -43,9 +44,15 @@ class MoveCoordinator:
     """
 
     def __init__(
-        self, host: Host, metadata: MetadataMachine, shards: Mapping[int, QueueMachine], frontend: Frontend
+        self,
+        directory: GroupDirectory,
+        membership: MembershipManager,
+        metadata: MetadataMachine,
+        shards: Mapping[int, QueueMachine],
+        frontend: Frontend,
     ) -> None:
-        self._host = host
+        self._directory = directory
+        self._membership = membership
         self._metadata = metadata
         self._shards = shards
         self._frontend = frontend
@@ -56,7 +63,7 @@ class MoveCoordinator:
 
     def begin(self, uid: int, *, source: int, target: int) -> None:
         """The metadata and both shards must have reached `Behaviour.RELEASE_0_4`."""
-        self._host.submit(METADATA_GROUP, changes.begin_move(0, uid, source=source, target=target))
+        self._directory[METADATA_GROUP].submit(changes.begin_move(0, uid, source=source, target=target))
 
     def step(self) -> None:
         """Advance the active moves. Call this in every turn while there are any."""
@@ -75,7 +82,7 @@ class MoveCoordinator:
                     self._advance(group, uid)
 
     def _leads(self, group: int) -> bool:
-        return group in self._shards and self._host.handles[group].leads
+        return group in self._shards and self._directory.handles[group].leads
 
     def _advance(self, group: int, uid: int) -> None:
         if uid in self._pending:
@@ -102,7 +109,7 @@ class MoveCoordinator:
     def _drain(self, record: QueueRecord, move: Move, mark: MoveMark) -> None:
         """Only the source's log decides between seal and abort, since two leaders may submit one each."""
         uid, group = record.uid, record.group
-        have_all_stopped = mark.move == move.id and self._host.roster.members.keys() <= set(mark.nodes)
+        have_all_stopped = mark.move == move.id and self._membership.roster.members.keys() <= set(mark.nodes)
         if self._is_overdue(move, DRAIN_MS_MAX):
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
         elif have_all_stopped and self._shards[group].is_drained(uid):
@@ -110,7 +117,7 @@ class MoveCoordinator:
 
     def _hand_over(self, runner: Runner, record: QueueRecord, mark: MoveMark) -> Script:
         uid = record.uid
-        if mark.target in self._host.handles:
+        if mark.target in self._directory.handles:
             yield from self._ask(
                 runner,
                 uid,
@@ -122,7 +129,7 @@ class MoveCoordinator:
     def _settle_with_target(self, runner: Runner, record: QueueRecord, move: Move, mark: MoveMark) -> Script:
         """A recovery may have lost the seal and the switch of an aborted move. Then the target has the newer queue."""
         uid, last_move = record.uid, None
-        if move.target in self._host.handles:
+        if move.target in self._directory.handles:
             last_move = yield from self._ask(
                 runner, uid, move.target, lambda number: moving.query_mark(number, uid)
             )
@@ -152,12 +159,14 @@ class MoveCoordinator:
             if is_done and move.phase is Phase.DRAINING:
                 self._report(record, move.target, is_moved=False)
             return
-        alive = {} if self._is_overdue(move, CLAIM_MS_MAX) else dict(self._host.groups[group].origins.alive())
+        origins = self._directory.groups[group].origins
+        alive = {} if self._is_overdue(move, CLAIM_MS_MAX) else dict(origins.alive())
         if dead := [node for node in awaited if node not in alive]:
             self._submit(uid, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0]))
 
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
-        return self._host.now_ms >= self._seen_ms.setdefault(move, self._host.now_ms) + limit_ms
+        now_ms = self._directory.clock.now_ms
+        return now_ms >= self._seen_ms.setdefault(move, now_ms) + limit_ms
 
     def _report(self, record: QueueRecord, target: int, *, is_moved: bool) -> None:
         self.moved += is_moved

@@ -8,7 +8,9 @@ from collections.abc import Mapping
 from itertools import islice
 
 from cluster.backoff import Backoff
-from cluster.host import Host
+from cluster.health_monitor import HealthMonitor
+from cluster.membership.manager import MembershipManager
+from cluster.replication.group import Handle
 from cluster.roster import State
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Move
@@ -58,13 +60,19 @@ class MovePolicy:
 
     def __init__(
         self,
-        host: Host,
+        handles: Mapping[int, Handle],
+        membership: MembershipManager,
+        health: HealthMonitor,
+        *,
         metadata: MetadataMachine,
         shards: Mapping[int, QueueMachine],
         mover: MoveCoordinator,
+        is_enabled: bool,
     ) -> None:
-        self.is_enabled = False
-        self._host = host
+        self.is_enabled = is_enabled
+        self._handles = handles
+        self._membership = membership
+        self._health = health
         self._metadata = metadata
         self._shards = shards
         self._mover = mover
@@ -83,7 +91,7 @@ class MovePolicy:
 
     def start_pass(self) -> None:
         """Call this about once a second."""
-        now_ms = self._host.now_ms
+        now_ms = self._health.clock.now_ms
         self._passes += 1
         self._note_outcomes(now_ms)
         if not (self.is_enabled and self._is_steady()):
@@ -91,13 +99,13 @@ class MovePolicy:
             self._rates.clear()
             return
         self._revisions.append(self._metadata.revision)
-        led = {gid: machine for gid, machine in self._shards.items() if self._host.handles[gid].leads}
+        led = {gid: machine for gid, machine in self._shards.items() if self._handles[gid].leads}
         self._rates = {gid: self._rates.get(gid) or _Rates(machine, now_ms) for gid, machine in led.items()}
         for gid, machine in led.items():
             self._rates[gid].update(machine, now_ms)
         if self._metadata.moves.active or now_ms < self._paused_until_ms:
             return
-        counts = {gid: len(self._metadata.topology.uids_in(gid)) for gid in self._host.handles if gid}
+        counts = {gid: len(self._metadata.topology.uids_in(gid)) for gid in self._handles if gid}
         for gid in sorted(led, key=lambda gid: -counts[gid]):
             if chosen := self._choose(gid, counts):
                 for uid, target in chosen.items():
@@ -118,14 +126,14 @@ class MovePolicy:
 
     def _is_steady(self) -> bool:
         """A move needs every member. And where each has a replica of every shard, it would gain little."""
-        host, roster = self._host, self._host.roster
+        roster, detector = self._membership.roster, self._health.detector
         members = len(roster.members)
         if members < MEMBERS_MIN or members <= roster.voter_count or len(roster.ids(State.ACTIVE)) < members:
             return False
         return (
-            host.peers.keys() <= set(host.failure_detector.contacts)
-            and not (host.shortage or host.failure_detector.shortages())
-            and all(each.leader and each.version >= Behaviour.RELEASE_0_4 for each in host.handles.values())
+            detector.peers.keys() <= set(detector.contacts)
+            and not (self._health.shortage or detector.shortages())
+            and all(each.leader and each.version >= Behaviour.RELEASE_0_4 for each in self._handles.values())
         )
 
     def _choose(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
@@ -135,7 +143,7 @@ class MovePolicy:
         start = self._passes * EXAMINED_MAX % len(own) if len(own) > EXAMINED_MAX else 0
         examined = islice(own, start, start + EXAMINED_MAX)
         movable = (uid for uid in examined if self._is_movable(self._shards[gid], uid, rates.get(uid, 0)))
-        return choose_moves(self._host.roster, gid, counts, movable)
+        return choose_moves(self._membership.roster, gid, counts, movable)
 
     def _is_movable(self, machine: QueueMachine, uid: int, rate: float) -> bool:
         record = self._metadata.topology.queue_by_uid(uid)
@@ -143,7 +151,7 @@ class MovePolicy:
             record is None
             or uid > self._revisions[0]
             or self._metadata.mqtt.is_session_queue(uid)
-            or (uid in self._backoffs and not self._backoffs[uid].is_due(self._host.now_ms))
+            or (uid in self._backoffs and not self._backoffs[uid].is_due(self._health.clock.now_ms))
         ):
             return False
         ready, unacked, consumers = machine.counts(uid)

@@ -76,7 +76,7 @@ class Scrapes:
     ) -> web.StreamResponse:
         managed = self._managed
         wanted = Scrape(endpoint, None if vhosts is None else list(vhosts), list(families))
-        if managed is None or len(own_processes(managed.core.host)) < 2:
+        if managed is None or len(own_processes(managed.core.host.membership)) < 2:
             return await _stream(request, self._of_process(wanted))
         own = b"".join([part async for part in self._of_process(wanted)]).decode()
         others = await managed.queries.ask_siblings(wanted)

@@ -180,7 +180,7 @@ def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
     Without a replica, the log is an empty one at the commit index that the leader has reported. So the differences
     that dashboards show are true: no entry is stored, and none is uncommitted.
     """
-    siblings = set(own_processes(core.host)) - {core.node_id}
+    siblings = set(own_processes(core.host.membership)) - {core.node_id}
     for gid, handle in core.host.handles.items():
         if gid in core.shards:
             group = core.host.groups[gid]

@@ -42,7 +42,7 @@ class ProcessStats:
 
     def row(self) -> Row:
         frontend, disk_free_bytes = self.core.frontend, self.disk_free_bytes()
-        shortage = self.core.host.shortage
+        shortage = self.core.host.health.shortage
         return {
             "name": self.name,
             "type": "disc",

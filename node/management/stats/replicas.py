@@ -57,7 +57,7 @@ def read_queue_stats(
 
 def read_oldest_s(core: NodeCore, machine: QueueMachine, group: int, uid: int) -> int | None:
     index = machine.first_waiting(uid)
-    return (core.host.entry_time(group, index) // 1000 or None) if index else None
+    return (core.host.directory.entry_time(group, index) // 1000 or None) if index else None
 
 
 def length_rates(rates: Mapping[str, float]) -> tuple[float, float]:

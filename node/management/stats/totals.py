@@ -28,7 +28,7 @@ class Totals(NamedTuple):
 
 def led_queues(core: NodeCore) -> Queues:
     """The queues of the groups that this node leads. Each queue of the cluster is reported by one node."""
-    return queues_in(core, [group for group in core.queues if core.host.all[group].leads])
+    return queues_in(core, [group for group in core.queues if core.host.directory[group].leads])
 
 
 def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:

@@ -18,7 +18,7 @@ def mqtt_services(options: MqttOptions, core: "NodeCore") -> "list[Service]":
     from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
 
     service = MqttService(options, core.frontend)
-    return [service, MqttLeader(core.host, core.metadata, core.shards, service)]
+    return [service, MqttLeader(core.host.directory, core.metadata, core.shards, service)]
 
 
 def _sessions(_config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":

@@ -38,7 +38,7 @@ def test_after_a_failed_transfer_a_successor_needs_its_leases() -> None:
     lagging, other = transfers.successors(group)
     report = host.peers[lagging].report
     assert report is not None
-    host.failure_detector.receive(lagging, report._replace(health=Health(0)), host.now_ms)
+    host.health.detector.receive(lagging, report._replace(health=Health(0)), host.clock.now_ms)
     assert transfers.begin(group, lagging)
     group.raft.leadership.transferee = 0  # type: ignore[union-attr]  # as after an election timeout
     assert not transfers.begin(group, lagging)
@@ -49,7 +49,7 @@ def test_a_failed_hand_back_is_not_tried_again_at_once() -> None:
     """Each attempt blocks the group for an election timeout."""
     cluster, leader = with_leader()
     host = cluster.hosts[leader]
-    group, now_ms = host.groups[GROUP], host.now_ms + SETTLED_MS
+    group, now_ms = host.groups[GROUP], host.clock.now_ms + SETTLED_MS
     placements = list(host.roster.placements)
     placements[GROUP] = placements[GROUP]._replace(leader=host.balancer.transfers.successors(group)[0])
     roster, lead = replace(host.roster, placements=tuple(placements)), group.raft.leadership

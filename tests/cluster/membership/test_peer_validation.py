@@ -172,12 +172,12 @@ def test_what_concerns_a_node_of_a_newer_roster_is_dropped(peers: Peers) -> None
         Expect(TRANSIENT_GROUP + 9, 0, 1, 1, (), peers.member),
     ]
     envelope.peer_messages = [
-        HealthReport(host.now_ms, (peers.member, peers.other, 9), Health(0), ((9, Health.LOW_ON_DISK),))
+        HealthReport(host.clock.now_ms, (peers.member, peers.other, 9), Health(0), ((9, Health.LOW_ON_DISK),))
     ]
     host.receive(envelope)
-    assert 9 not in host.flush(host.now_ms).envelopes
-    assert host.failure_detector.shortages() == {}
-    assert host.failure_detector.suspected_ms(9) == 0
+    assert 9 not in host.flush(host.clock.now_ms).envelopes
+    assert host.health.detector.shortages() == {}
+    assert host.health.detector.suspected_ms(9) == 0
 
 
 def test_proposal_that_is_no_roster_is_invalid(peers: Peers) -> None:
@@ -190,7 +190,7 @@ def test_proposal_that_is_no_roster_is_invalid(peers: Peers) -> None:
 def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
     """A transient group is spoken for by its owner alone."""
     host = peers.host(peers.member)
-    epoch = host.links[TRANSIENT_GROUP + peers.leader].stream.epoch
+    epoch = host.transients.links[TRANSIENT_GROUP + peers.leader].stream.epoch
     for expect, text in (
         (Expect(2000, 1, 1, 1), "there is no shard 2000"),
         (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the transient group of node"),

@@ -20,7 +20,7 @@ def test_a_plan_that_lacks_a_granted_vote_demotes_nobody() -> None:
     host = cluster.hosts[leader]
     group, transfers = host.groups[GROUP], host.balancer.transfers
     roster = with_voters(host.roster, leader, transfers.successors(group)[0])
-    Reconfiguration(leader, {GROUP: group}, host.failure_detector, transfers).tick(roster, host.now_ms)
+    Reconfiguration(leader, {GROUP: group}, host.health.detector, transfers).tick(roster, host.clock.now_ms)
     assert not group.raft.is_reconfiguring
 
 
@@ -35,8 +35,9 @@ def test_a_planner_whose_replicas_may_be_behind_withdraws_no_planned_vote() -> N
     host = cluster.hosts[first]
     roster, kept = with_voters(host.roster, first, second, planned), []
     for health in (Health.LEASED, Health(0)):
-        host.failure_detector.health = health
+        host.health.detector.health = health
         kept.append(
-            planned in host.membership.lifecycle.next_roster(roster, host.now_ms).placements[GROUP].voters
+            planned
+            in host.membership.lifecycle.next_roster(roster, host.clock.now_ms).placements[GROUP].voters
         )
     assert kept == [False, True]

@@ -57,12 +57,12 @@ def test_node_applies_a_damaged_entry_when_another_member_has_given_it_back(
 
 def test_reader_of_a_damaged_entry_gets_it_when_it_is_back(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Damaged(monkeypatch)
-    whole = cluster.hosts[1].entry_data(GROUP, cluster.index)
+    whole = cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
     cluster.damage(1)
     with pytest.raises(RepairPending):
-        cluster.hosts[1].entry_data(GROUP, cluster.index)
+        cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
     cluster.run(1_500)
-    assert cluster.hosts[1].entry_data(GROUP, cluster.index) == whole
+    assert cluster.hosts[1].directory.entry_data(GROUP, cluster.index) == whole
 
 
 def test_entry_that_no_member_can_give_back_is_overdue_for_those_that_are_away(
@@ -73,13 +73,13 @@ def test_entry_that_no_member_can_give_back_is_overdue_for_those_that_are_away(
     cluster.damage(1, 2)
     for _ in range(5):
         with pytest.raises(RepairPending):
-            cluster.hosts[1].entry_data(GROUP, cluster.index)
+            cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
         cluster.run(1_000)
     (overdue,) = cluster.hosts[1].repair.overdue()
     assert (overdue.group, overdue.index, overdue.away) == (GROUP, cluster.index, (3,))
     cluster.world.start(3)
     cluster.run(3_000)
-    assert cluster.hosts[1].entry_data(GROUP, cluster.index)
+    assert cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
     assert list(cluster.hosts[1].repair.overdue()) == []
 
 
@@ -103,7 +103,7 @@ def test_damaged_entry_that_nobody_needs_any_more_is_as_good_as_deleted(
     cluster = Damaged(monkeypatch, ListMachine)
     cluster.damage(1)
     with pytest.raises(KeyError):
-        cluster.hosts[1].entry_data(GROUP, cluster.index)
+        cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
 
 
 def test_reader_gives_up_an_entry_that_nobody_needs_any_more(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -111,10 +111,10 @@ def test_reader_gives_up_an_entry_that_nobody_needs_any_more(monkeypatch: pytest
     cluster = Damaged(monkeypatch)
     cluster.damage(1)
     with pytest.raises(RepairPending):
-        cluster.hosts[1].entry_data(GROUP, cluster.index)
+        cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
     monkeypatch.setattr(KeepingMachine, "live", ListMachine.live)
     with pytest.raises(LostEntry):
-        cluster.hosts[1].entry_data(GROUP, cluster.index)
+        cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
 
 
 @pytest.mark.parametrize("is_away", [True, False])
@@ -128,7 +128,7 @@ def test_entry_is_given_up_when_no_member_has_it(monkeypatch: pytest.MonkeyPatch
     message: list[type] = []
     for _ in range(15):
         with pytest.raises((RepairPending, LostEntry)) as caught:
-            cluster.hosts[1].entry_data(GROUP, cluster.index)
+            cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
         message.append(caught.type)
         cluster.run(1_000)
     assert message[:10] == [RepairPending] * 10
@@ -172,7 +172,7 @@ def test_the_member_that_had_the_last_copy_is_asked_first(monkeypatch: pytest.Mo
         cluster.damage(1, 3)
         begun_ms = cluster.world.now_ms
         with pytest.raises(RepairPending):
-            cluster.hosts[1].entry_data(GROUP, cluster.index)
+            cluster.hosts[1].directory.entry_data(GROUP, cluster.index)
         while cluster.world.nodes[1].disk.has_damage:
             cluster.run(10)
         waited_ms.append(cluster.world.now_ms - begun_ms)

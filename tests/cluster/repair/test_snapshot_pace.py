@@ -105,7 +105,7 @@ class Copy:
         for shard in self.shards:
             live = self.hosts[LATE].groups[shard].machine.live()
             assert len(self.shards) * len(live) * ENTRY_BYTES >= self.backlog_bytes
-            assert all(KEEP in self.hosts[LATE].entry_data(shard, index) for index in live)
+            assert all(KEEP in self.hosts[LATE].directory.entry_data(shard, index) for index in live)
         return (self.world.now_ms - began_ms) / 1000
 
     def _has_caught_up(self, shard: int) -> bool:
@@ -227,7 +227,7 @@ def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
     copy.run(2000)
     leader = copy.hosts[copy.leader()]
     assert leader.groups[1].compactor.checkpoint_pins
-    leader.shortage = Health.LOW_ON_DISK
+    leader.health.set_shortage(Health.LOW_ON_DISK)
     copy.run(1000)
     assert leader.senders.is_busy and not leader.groups[1].compactor.checkpoint_pins
     copy.finish(lambda: copy.write(PASS))

@@ -20,11 +20,11 @@ class Scene:
         self.follower, self.leader = hosts[0], hosts[-1]
         self.follower.groups[GROUP].machine.version = version
         self._last_index = self.leader.groups[GROUP].raft.last_index
-        self.follower.submit_background(GROUP, (ACK.to_bytes(8, "big"),))
+        self.follower.directory.submit_background(GROUP, (ACK.to_bytes(8, "big"),))
         self.turn(self.follower)
 
     def turn(self, host: Host) -> None:
-        turn = host.flush(host.now_ms)
+        turn = host.flush(host.clock.now_ms)
         if host is self.follower:
             self.leader.receive(turn.envelopes[self.leader.node])
         self.cluster.world.carry_out(self.cluster.world.nodes[host.node], turn)
@@ -37,7 +37,7 @@ def test_it_makes_no_round_before_the_next_tick_of_the_leader() -> None:
     scene = Scene()
     scene.turn(scene.leader)
     assert scene.proposed() == 0
-    scene.leader.tick(scene.leader.now_ms)
+    scene.leader.tick(scene.leader.clock.now_ms)
     scene.turn(scene.leader)
     assert scene.proposed() == 1
 

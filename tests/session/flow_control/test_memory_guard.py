@@ -31,7 +31,7 @@ def measure(fleet: Fleet, node: int, room: Room) -> None:
 
 
 def raise_alarm(fleet: Fleet, node: int) -> None:
-    fleet.cores[node].host.shortage = Health.LOW_ON_MEMORY
+    fleet.cores[node].host.health.set_shortage(Health.LOW_ON_MEMORY)
     measure(fleet, node, Room(0, RESERVE_BYTES))
 
 
@@ -58,7 +58,7 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     assert not any(shard.state_of(MqttState).sessions.by_uid for shard in fleet.cores[1].shards.values())
     assert subscribe(fleet.connect(), 1_000) == [("DISCONNECT", SERVER_BUSY)]
     assert with_will(fleet, b"offline").subscribe(("one", 0)) == [0]
-    fleet.cores[node].host.shortage = Health(0)
+    fleet.cores[node].host.health.set_shortage(Health(0))
     measure(fleet, node, UNMEASURED)
     assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
 

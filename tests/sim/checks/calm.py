@@ -40,7 +40,7 @@ class CalmChecks:
         return node in self._serving and not any(each and each.state is State.LEAVING for each in members)
 
     def _check_turn(self, sim: SimNode, turn: Turn) -> None:
-        readiness = self._run.cluster.cores[sim.id].host.availability.readiness
+        readiness = self._run.cluster.cores[sim.id].host.health.availability.readiness
         if readiness is Readiness.SERVING:
             self._serving.add(sim.id)
         if (turn.resets or readiness.is_cut_off) and self._stays(sim.id):

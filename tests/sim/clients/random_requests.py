@@ -271,8 +271,8 @@ def play(seed: int, *, nodes: int = 1, acts: int = 150) -> None:
             audit(f"n{node}", machine)
         left: dict[str, Any] = {
             "consumers": [key for machine in machines for key in machine._engine.consumers.by_key],
-            "exclusive queues": list(core.queues[core.host.transient.id].queue_uids()),
-            "their entries": list(core.host.transient.entries),
+            "exclusive queues": list(core.queues[core.host.transients.own.id].queue_uids()),
+            "their entries": list(core.host.transients.own.entries),
             "open requests": core.frontend.open_requests,
             "bytes": core.frontend.pending_bytes,
         }

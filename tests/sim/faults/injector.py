@@ -111,8 +111,8 @@ class Faults:
     def low_on_disk(self, node: int) -> None:
         host = self.run.cluster.cores[node].host
         self.world.note(f"n{node}", "low on disk")
-        host.shortage = Health.LOW_ON_DISK
-        self._later((50, 400), lambda: setattr(host, "shortage", Health(0)))
+        host.health.set_shortage(Health.LOW_ON_DISK)
+        self._later((50, 400), lambda: host.health.set_shortage(Health(0)))
 
     def clock_jump(self, _: int) -> None:
         self.run.clocks.jump(self.rng.choice((-3_600_000, -500, 500, 7_000, 3_600_000)))
@@ -296,7 +296,7 @@ class Faults:
         """A node works again."""
         sim = self.world.nodes[node]
         sim.sync_ms, sim.sync_fails, sim.doom = (0, 5), False, None
-        self.run.cluster.cores[node].host.shortage = Health(0)
+        self.run.cluster.cores[node].host.health.set_shortage(Health(0))
         self.world.resume(node)
         self.start(node)
 
@@ -342,7 +342,7 @@ class BadTopology:
             # Slow, not dead: it may lead, and then its own share of the work sets the pace.
             world.nodes[node].sync_ms = (300, 1_500)
         elif self.kind == "low on disk":
-            run.cluster.cores[node].host.shortage = Health.LOW_ON_DISK
+            run.cluster.cores[node].host.health.set_shortage(Health.LOW_ON_DISK)
             self.served, self.blocked = [], list(world.nodes)
         elif self.kind in ("broken link", "one-way link"):
             other = rng.choice(others)

@@ -81,7 +81,7 @@ class Operator(Actor):
         )
         value = {
             MessageAction.MOVE: target.uid,
-            MessageAction.DELAY: core.host.log_time(group) + self.rng.choice(DELAYS_MS),
+            MessageAction.DELAY: core.host.directory.log_time(group) + self.rng.choice(DELAYS_MS),
         }
         deleted = self._read(core, group, message_range) if action == MessageAction.DELETE else []
         if deleted is None:

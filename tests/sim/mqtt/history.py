@@ -125,7 +125,7 @@ class MqttHistory:
         host = self._cluster.cores[node].host
         return {
             link.owner: (host.peers[link.owner].boot, link.stream.epoch)
-            for link in host.links.values()
+            for link in host.transients.links.values()
             if link.via and link.owner in host.peers
         }
 

@@ -158,7 +158,7 @@ def test_backup_that_would_hold_the_disk_is_ended(reason: str, monkeypatch: pyte
     run_until(cluster, lambda: backup.records)
     assert not holds_nothing(cluster, 1)
     if reason == "low on disk":
-        cluster.cores[1].host.shortage = Health.LOW_ON_DISK
+        cluster.cores[1].host.health.set_shortage(Health.LOW_ON_DISK)
     elif reason == "logs grew":
         monkeypatch.setattr(hold, "PINNED_BYTES_MAX", 100)
         publish(cluster, client_of(cluster, 1), "q", 20)

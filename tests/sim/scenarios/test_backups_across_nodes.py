@@ -151,7 +151,7 @@ def test_search_goes_on_without_a_holder_that_dies() -> None:
 def test_node_that_is_low_on_disk_holds_nothing_for_another() -> None:
     cluster, count = spread()
     backup, holder = cut_at(cluster, 1)
-    cluster.cores[holder].host.shortage = Health.LOW_ON_DISK
+    cluster.cores[holder].host.health.set_shortage(Health.LOW_ON_DISK)
     wait(cluster, 1_000)
     assert is_released(cluster)
     with pytest.raises(BackupFailed, match=f"node n{holder} is low on disk"):

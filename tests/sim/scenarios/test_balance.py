@@ -59,7 +59,7 @@ def test_drain_waits_for_room_and_says_so() -> None:
     cluster.request(1, partial(roster_changes.drain, names=["n4"], unfit={}))
     cluster.world.run(until_ms=cluster.world.now_ms + 4_000)
     host = cluster.cores[2].host
-    (move,) = Moves(host.membership, host.failure_detector, host.handles).in_flight()
+    (move,) = Moves(host.membership, host.health.detector, host.handles).in_flight()
     assert move.waits_for.startswith("n1 has too little disk space for a replica, n2 ")
     set_disks(cluster, 2 * GIB)
     cluster.world.run(until_ms=cluster.world.now_ms + 6_000)

@@ -42,4 +42,4 @@ def test_exclusive_queue_ends_in_order_when_its_client_leaves_with_messages_in_f
     assert not [event for event in client.events if isinstance(event, ConnectionGone)]
     assert [event.body for event in client.events if isinstance(event, Received)] == [b"0", b"1", b"2"]
     assert Replied(1, answer) in client.events
-    assert not cluster.cores[1].host.transient.entries, "an entry is kept that nobody needs"
+    assert not cluster.cores[1].host.transients.own.entries, "an entry is kept that nobody needs"

@@ -30,7 +30,7 @@ def set_free(cluster: SimCluster, node: int, free_bytes: int) -> None:
     """0: its alarm is on."""
     core = cluster.cores[node]
     core.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
-    core.host.shortage = Health(0) if free_bytes else Health.LOW_ON_DISK
+    core.host.health.set_shortage(Health(0) if free_bytes else Health.LOW_ON_DISK)
 
 
 def four_nodes(free_bytes: int = 100 * GIB) -> SimCluster:
@@ -114,7 +114,9 @@ def test_publishers_wait_while_a_shard_has_no_majority_without_the_low_node() ->
     set_free(cluster, low, 0)
     run(cluster, 4_000)
     host = cluster.cores[other].host
-    assert low not in host.roster.placements[1].voters and not blocking_shortages(host)
+    assert low not in host.roster.placements[1].voters and not blocking_shortages(
+        host.health, host.membership
+    )
     cluster.world.crash(down)
     run(cluster, 1_000)
-    assert blocking_shortages(host) == {low: Health.LOW_ON_DISK}
+    assert blocking_shortages(host.health, host.membership) == {low: Health.LOW_ON_DISK}

@@ -137,8 +137,8 @@ def test_expect_that_comes_before_the_first_raft_message_is_not_forgotten():
     host = cluster.cores[2].host
     group = host.groups[0]
     leader = 1 if group.raft.leader == 3 else 3
-    group.receive_expect(leader, Expect(0, group.raft.term + 1, 0, 0), host.now_ms, GroupOutput())
-    group.collect(1, host.now_ms, GroupOutput())
+    group.receive_expect(leader, Expect(0, group.raft.term + 1, 0, 0), host.clock.now_ms, GroupOutput())
+    group.collect(1, host.clock.now_ms, GroupOutput())
     assert group.raft.leader != leader == group.stream.leader
 
 

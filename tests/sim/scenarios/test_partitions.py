@@ -101,7 +101,7 @@ def test_cold_start_works_however_long_the_first_node_is_alone():
     cluster.crash(2)
     cluster.crash(3)
     wait(cluster, 8_000)
-    assert cluster.cores[1].host.availability.readiness is Readiness.NO_MAJORITY
+    assert cluster.cores[1].host.health.availability.readiness is Readiness.NO_MAJORITY
     cluster.world.start(3)
     wait(cluster, 2_000)
     client = SimClient(cluster, 1)
@@ -177,8 +177,8 @@ def test_node_that_dies_in_silence_is_no_partition():
     cluster.world.pause(2)
     for _ in range(60):
         wait(cluster, 100)
-        assert not cluster.cores[1].host.failure_detector.broken
-        assert not cluster.cores[3].host.failure_detector.broken
+        assert not cluster.cores[1].host.health.detector.broken
+        assert not cluster.cores[3].host.health.detector.broken
 
 
 def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
@@ -191,20 +191,20 @@ def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_
     cut(cluster, *[(1, voter) for voter in shard])
     wait(cluster, 12_000)
     assert [code for code, _ in close_reason(client)] == [320]
-    cut_off = [n for n, core in cluster.cores.items() if core.host.availability.readiness.is_cut_off]
+    cut_off = [n for n, core in cluster.cores.items() if core.host.health.availability.readiness.is_cut_off]
     assert cut_off == [1]
 
 
 def test_five_nodes_with_three_replicas_survive_one_failure_and_serve_the_rest_after_two():
     cluster = started(nodes=5, shards=5)
-    availability = cluster.cores[1].host.availability
+    availability = cluster.cores[1].host.health.availability
     assert availability.failures_tolerated() == 1
     cluster.crash(4)
     wait(cluster, 1_000)
     assert availability.failures_tolerated() == 0
     cluster.crash(5)
     wait(cluster, 15_000)
-    assert [cluster.cores[n].host.availability.readiness for n in (1, 2, 3)] == [Readiness.SERVING] * 3
+    assert [cluster.cores[n].host.health.availability.readiness for n in (1, 2, 3)] == [Readiness.SERVING] * 3
 
 
 def test_node_may_stop_only_while_the_others_have_a_majority_without_it():
@@ -240,7 +240,7 @@ def test_node_that_is_too_full_to_catch_up_counts_for_no_majority():
     cluster.world.start(3)
     wait(cluster, 7_000)
     assert status_of(cluster, 2, {}).unstoppable_reason().endswith("n3 recovers its data")
-    assert cluster.cores[3].host.availability.readiness.is_cut_off
+    assert cluster.cores[3].host.health.availability.readiness.is_cut_off
     cluster.world.nodes[3].disk.is_full = False
     wait(cluster, 3_000)
     assert status_of(cluster, 2, {}).unstoppable_reason() is None
@@ -261,23 +261,23 @@ def test_shortage_of_one_node_blocks_the_publishers_of_all(shortage, reason, ala
     if is_link_broken:
         cut(cluster, (1, 2))
         wait(cluster, 6_000)
-    cluster.cores[2].host.shortage = shortage
+    cluster.cores[2].host.health.set_shortage(shortage)
     wait(cluster, 200)
     publish(cluster, client, "q")
     assert cluster.cores[1].frontend._context.pressure.shortage == f"{reason} on node n2"
     assert alarm in alarms(cluster, 1)
     assert publish(cluster, client, "q") == []
-    cluster.cores[2].host.shortage = Health(0)
+    cluster.cores[2].host.health.set_shortage(Health(0))
     assert publish(cluster, client, "q") == [True, True]
 
 
 def test_shortage_ends_with_its_node():
     cluster = started()
-    cluster.cores[2].host.shortage = Health.LOW_ON_DISK
+    cluster.cores[2].host.health.set_shortage(Health.LOW_ON_DISK)
     wait(cluster, 200)
     cluster.crash(2)
     wait(cluster, 200)
-    assert cluster.cores[1].host.failure_detector.shortages() == {}
+    assert cluster.cores[1].host.health.detector.shortages() == {}
 
 
 @pytest.mark.parametrize("way", ["direct", "lossy", "relayed"])

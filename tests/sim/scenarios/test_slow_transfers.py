@@ -87,7 +87,9 @@ def test_clients_stay_while_one_leadership_after_the_other_moves() -> None:
         if (leader := leader_of(cluster, next(gids))) is not None and not leader.raft.transferee:
             transfer(cluster, leader, leader.node % 3 + 1)
         wait(cluster, 250)
-        assert {core.host.availability.readiness for core in cluster.cores.values()} == {Readiness.SERVING}
+        assert {core.host.health.availability.readiness for core in cluster.cores.values()} == {
+            Readiness.SERVING
+        }
     assert all(client.is_open for client in clients)
 
 

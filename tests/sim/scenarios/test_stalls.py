@@ -63,7 +63,7 @@ def share_processor(watched: Watched, *percents: int) -> None:
     """From now on, n1 uses the processor and waits for it for these shares of the time."""
     world = watched.cluster.world
     begun_ms = world.now_ms
-    watched.cluster.cores[1].host.stalls._processor_ms = lambda: tuple(
+    watched.cluster.cores[1].host.health.stalls._processor_ms = lambda: tuple(
         (world.now_ms - begun_ms) * each // 100 for each in percents
     )
 
@@ -171,7 +171,7 @@ def test_slow_disk_costs_its_leaderships_but_no_client() -> None:
 def test_node_that_relapses_stays_aside_for_longer() -> None:
     watched = watch(3)
     cluster, (clients, sick) = watched.cluster, with_queue(watched)
-    world, stalls, recoveries_ms = cluster.world, cluster.cores[sick].host.stalls, []
+    world, stalls, recoveries_ms = cluster.world, cluster.cores[sick].host.health.stalls, []
     for _ in range(2):
         world.stall_disk(sick)
         publish(cluster, clients[sick], "q", ms=3_000)
@@ -186,7 +186,7 @@ def test_node_that_relapses_stays_aside_for_longer() -> None:
 def test_load_that_starves_one_node_after_the_other_leaves_one_in_service() -> None:
     """The clients take their load to the next node. Those that they have left are quick, but stay aside ever longer."""
     watched = watch(3)
-    stalls = {node: core.host.stalls for node, core in watched.cluster.cores.items()}
+    stalls = {node: core.host.health.stalls for node, core in watched.cluster.cores.items()}
     most_stalled = 0
     for node in [1, 2, 3] * 3:
         is_on = starve(watched, [node], stop_ms=1_500)
@@ -268,7 +268,7 @@ def test_nodes_that_all_starve_keep_their_clients() -> None:
 def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, is_stalled: bool) -> None:
     """The node never pauses, but reads the envelopes of one peer late. It yields only if it is kept from running."""
     watched = watch(3)
-    world, stalls = watched.cluster.world, watched.cluster.cores[1].host.stalls
+    world, stalls = watched.cluster.world, watched.cluster.cores[1].host.health.stalls
     share_processor(watched, used_percent, 100 - used_percent)
     for delay_ms in range(500, 4_001, 500):
         world.rules[2, 1] = LinkRules((delay_ms, delay_ms))
@@ -281,7 +281,7 @@ def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, i
 
 def test_node_that_is_busy_is_not_starved() -> None:
     watched = watch(3)
-    stalls = watched.cluster.cores[1].host.stalls
+    stalls = watched.cluster.cores[1].host.health.stalls
     share_processor(watched, 50, 0)
     starve(watched, [1], stop_ms=700)
     watched.run(6_000)

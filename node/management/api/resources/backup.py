@@ -68,7 +68,7 @@ class LastBackup(Resource, path="backup/last", read_tag=Tag.MONITORING, write_ta
             raise errors.bad_request("this backup is of another cluster")
         await request.require(Behaviour.RELEASE_0_4)
         host = request.node.core.host
-        now_ms = max(map(host.log_time, host.groups)) + CLOSE_MS
+        now_ms = max(map(host.directory.log_time, host.groups)) + CLOSE_MS
         time_ms = min(body.time_ms, now_ms)
         if not time_ms <= (last_backup_ms(request.metadata) or 0) <= now_ms:
             await request.change(

@@ -32,7 +32,7 @@ class RecoveryPlan(Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINIS
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
         core = request.node.core
-        plan = await _run(request, coordinator.survey(core.host, _names(request.body(LostBody))))
+        plan = await _run(request, coordinator.survey(core.survivor, _names(request.body(LostBody))))
         reported = await request.node.queries.ask_all(recovery.QueuesIn(list(plan.losses)))
         return recovery.describe_plan(core, plan, reported.rows)
 
@@ -51,7 +51,7 @@ class Recovery(
     async def post(self, request: ApiRequest) -> None:
         """Carry out the plan with the id `plan`. Confirmed messages may be lost. 400 if the plan is out of date."""
         body, core = request.body(RecoveryBody), request.node.core
-        plan = await _run(request, coordinator.recover(core.host, _names(body), body.plan, repairs))
+        plan = await _run(request, coordinator.recover(core.survivor, _names(body), body.plan, repairs))
         for group, source, (_, index), _, loss in plan.restarts:
             logger.warning(
                 "user %r has recovered group %d without %s: it goes on from entry %d of %s (possible loss: %s)",

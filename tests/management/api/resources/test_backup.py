@@ -123,7 +123,7 @@ def test_client_that_goes_away_releases_its_backup(
 
 
 def test_node_that_is_low_on_disk_refuses(api: ApiDriver) -> None:
-    api.core.host.shortage = Health.LOW_ON_DISK
+    api.core.host.health.set_shortage(Health.LOW_ON_DISK)
     api.alone.wait(1)
     response = api("POST", "backup")
     assert (response.status, "low on disk" in response.json["reason"]) == (503, True)

@@ -26,7 +26,7 @@ def fleet() -> Fleet:
 
 
 def set_alarm(fleet: Fleet, shortage: Health) -> None:
-    fleet.cores[1].host.shortage = shortage
+    fleet.cores[1].host.health.set_shortage(shortage)
     fleet.wait()
 
 

@@ -83,7 +83,7 @@ def test_filters_are_checked_and_limited(device: Device, monkeypatch: pytest.Mon
 def test_kept_session_gets_no_new_filter_while_memory_is_short(fleet: Fleet) -> None:
     device = fleet.kept("a")
     device.subscribe(("old", 1))
-    fleet.cores[1].host.shortage = Health.LOW_ON_MEMORY
+    fleet.cores[1].host.health.set_shortage(Health.LOW_ON_MEMORY)
     fleet.wait()
     assert device.subscribe(("old", 1)) == [1]
     assert kinds(device.send(wire.subscribe(2, ("new", 1)))) == [("DISCONNECT", 0x89)]
@@ -216,7 +216,7 @@ def test_absent_device_keeps_the_newest_messages_and_one_node_counts_the_others(
 
 def test_message_goes_only_to_nodes_that_want_it(fleet: Fleet) -> None:
     wanted, _ = fleet.subscriber("a", node=2), fleet.subscriber("b", node=3)
-    publisher, links = fleet.connect(), fleet.cores[1].host.links.values()
+    publisher, links = fleet.connect(), fleet.cores[1].host.transients.links.values()
     before = [link.stream.submitted for link in links]
     publisher.publish("a")
     assert [link.stream.submitted - count for link, count in zip(links, before, strict=True)] == [1, 0]

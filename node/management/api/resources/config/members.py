@@ -159,7 +159,7 @@ async def _drain(request: ApiRequest, names: list[str]) -> Roster:
 def _check_majorities(request: ApiRequest, names: list[str]) -> None:
     """Refuse to drain nodes that are down if a group has no majority without them: it could not commit that."""
     host = request.node.core.host
-    outage = Outage(host.membership, host.failure_detector, host.handles)
+    outage = Outage(host.membership, host.health.detector, host.handles)
     down = [node for node in outage.down if host.roster.members[node].profile.node_name in names]
     if stopped := outage.stopped_by(down):
         raise errors.bad_request(
@@ -188,7 +188,7 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
     return {
         "node": status.node,
         "is_current": is_current,
-        "has_majority": host.availability.has_majority,
+        "has_majority": host.health.availability.has_majority,
         "can_change": host.membership.requests.is_enabled,
         "replicas": status.replicas,
         "failures_tolerated": status.failures_tolerated,

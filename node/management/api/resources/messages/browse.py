@@ -45,7 +45,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         params = request.params(BrowseParams)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
         search = search_in(request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX))
-        now_ms = request.node.core.host.log_time(record.group)
+        now_ms = request.node.core.host.directory.log_time(record.group)
         messages: list[dict[str, Any]] = []
         left_bytes = PAGE_BYTES_MAX
         async with aclosing(search.results()) as matches:

@@ -277,7 +277,9 @@ class Search:
             else 0
         )
         entry = self._entry(run, skipped) if self.filters.may_have(run) else None
-        if entry is None or not self.filters.matches_age(self._core.host.log_time(self._group) - entry.ts):
+        if entry is None or not self.filters.matches_age(
+            self._core.host.directory.log_time(self._group) - entry.ts
+        ):
             self._advance(run, number, run.messages)
             yield None
             return

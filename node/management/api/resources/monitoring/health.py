@@ -53,7 +53,7 @@ def _alarms(request: ApiRequest) -> list[dict[str, str]]:
     core, status = request.node.core, request.node.status.status()
     alarms = [(status.node, each.name) for each in status.alarms if each.name in RESOURCE_ALARMS] + [
         (node_name_of(core.names[node]), name)
-        for node, shortage in core.host.failure_detector.shortages().items()
+        for node, shortage in core.host.health.detector.shortages().items()
         for name, resource in RESOURCE_ALARMS.items()
         if resource in shortage
     ]
@@ -149,14 +149,14 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if every group keeps its quorum without this node, and on a single-node cluster."""
         core = request.node.core
-        own = own_processes(core.host)
+        own = own_processes(core.host.membership)
         if {*own, *core.host.roster.ids(State.JOINING)} >= core.host.peers.keys():
             return PASSED
         groups = [
             int(gid)
             for gid, group in core.host.handles.items()
             if set(own).intersection(voters := group.configuration.voters)
-            and not core.host.failure_detector.has_quorum(voters, without=tuple(own))
+            and not core.host.health.detector.has_quorum(voters, without=tuple(own))
         ]
         if not groups:
             return PASSED

@@ -39,7 +39,7 @@ def test_head_message_timestamp_is_reported(api: ApiDriver) -> None:
         return [queue["name"] for queue in found]
 
     api.alone.declare("alerts")
-    began_ms = api.core.host.log_time(1)
+    began_ms = api.core.host.directory.log_time(1)
     for name in ("logs", "jobs", "logs"):
         message = {"properties": {}, "routing_key": name, "payload": "", "payload_encoding": "string"}
         api("POST", "exchanges/%2F/amq.default/publish", message)
