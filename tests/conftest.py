@@ -2,10 +2,12 @@
 
 import gc
 import os
+from collections.abc import Iterator
 
 import pytest
 from hypothesis import HealthCheck, settings
 
+from node.cli import main
 from tests.sweeps import examples
 
 # How long an example takes is the machine's affair: on a busy one hypothesis would fail tests that are right.
@@ -25,3 +27,12 @@ gc.set_threshold(50_000)
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="rewrite golden files instead of comparing")
+
+
+@pytest.fixture(scope="module")
+def one_parser() -> Iterator[None]:
+    """Building the parser is nine tenths of the cost of a command that runs in this process."""
+    parser = main._parser()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(main, "_parser", lambda: parser)
+        yield

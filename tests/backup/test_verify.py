@@ -15,6 +15,8 @@ from node.cli.main import main
 from node.storage.data_directory import has_data
 from tests.backup.golden import GOLDEN, WITHOUT_MQTT
 
+pytestmark = pytest.mark.usefixtures("one_parser")
+
 Run = Callable[..., tuple[int, str]]
 
 

@@ -18,6 +18,8 @@ from node.cli.http_client import Target
 from node.cli.main import main
 from node.cli.output import table
 
+pytestmark = pytest.mark.usefixtures("one_parser")
+
 NOT_FOUND = (404, '{"error":"Object Not Found","reason":"Not Found"}')
 
 

@@ -11,6 +11,8 @@ from node.cli.arguments import complete
 from node.cli.main import main
 from tests.cli.test_commands import Peer, peer
 
+pytestmark = pytest.mark.usefixtures("one_parser")
+
 __all__ = ["peer"]
 
 BEGUN = (200, '{"draining": [{"id": 4, "name": "n4"}]}')

@@ -8,6 +8,8 @@ import pytest
 from node.cli.main import main
 from tests.cli.test_commands import Peer, peer  # noqa: F401 - a fixture
 
+pytestmark = pytest.mark.usefixtures("one_parser")
+
 
 def queue(name: str, vhost: str = "/") -> dict[str, object]:
     return {"vhost": vhost, "name": name, "shard": 1}

@@ -5,9 +5,10 @@ import pytest
 from cluster.membership.peer_validation import PeerValidator
 from cluster.replication.group import Group
 from tests.fuzz.fuzz_peers import one_seed
+from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize("seed", [5, 17])
+@pytest.mark.parametrize("seed", sweep([5, 17], sample=[5]))
 def test_no_node_ends_whatever_a_peer_says(seed: int) -> None:
     """Many lies are found out, many are believed, and the nodes go on; honest nodes are hardly ever misunderstood."""
     counts = one_seed(seed, said=200)
