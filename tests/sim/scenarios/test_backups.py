@@ -18,9 +18,10 @@ from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_membership import settle
 from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize("seed", range(1, 5))
+@pytest.mark.parametrize("seed", sweep(range(1, 5), sample=[4]))
 def test_restore_equals_the_cut_whatever_fails(seed: int) -> None:
     assert backups.failure(seed) == ""
 
