@@ -5,7 +5,15 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
-from node.broker.queues.commands.framing import U64_PAIR, CommandKind, MalformedCommand, Parts, frame
+from node.broker.queues.commands.framing import (
+    U64_PAIR,
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    decode_exact,
+    decode_head,
+    frame,
+)
 from node.broker.queues.commands.publishing import EntryTraits
 
 CONFIG_VERSION = 1
@@ -81,10 +89,8 @@ def create_queue(request_id: int, uid: int, config: bytes) -> Parts:
 
 
 def decode_create_queue(data: bytes, body: int, end: int) -> tuple[int, int, QueueConfig]:
-    if end - body < U64_PAIR.size:
-        raise MalformedCommand
-    request_id, uid = U64_PAIR.unpack_from(data, body)
-    return request_id, uid, QueueConfig.decode(data[body + U64_PAIR.size : end])
+    request_id, uid, config = decode_head(U64_PAIR, data, body, end)
+    return request_id, uid, QueueConfig.decode(config)
 
 
 def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> Parts:
@@ -98,10 +104,7 @@ def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> 
 
 
 def decode_change_queue(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
-    if end - body < CHANGE.size:
-        raise MalformedCommand
-    request_id, uid, revision = CHANGE.unpack_from(data, body)
-    return request_id, uid, revision, data[body + CHANGE.size : end]
+    return decode_head(CHANGE, data, body, end)
 
 
 def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTraits]) -> Parts:
@@ -143,9 +146,7 @@ def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) 
 
 
 def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool]:
-    if end - body != DELETE.size:
-        raise MalformedCommand
-    request_id, uid, flags = DELETE.unpack_from(data, body)
+    request_id, uid, flags = decode_exact(DELETE, data, body, end)
     return request_id, uid, bool(flags & 1), bool(flags & 2)
 
 

@@ -3,7 +3,15 @@
 import struct
 from collections.abc import Iterable, Sequence
 
-from node.broker.queues.commands.framing import U64_PAIR, CommandKind, MalformedCommand, Parts, Range, frame
+from node.broker.queues.commands.framing import (
+    U64_PAIR,
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    Range,
+    decode_exact,
+    frame,
+)
 
 ATTACH = struct.Struct(">QQQQIBiQ")
 GET = struct.Struct(">QQQQ")
@@ -57,9 +65,9 @@ def attach(
 
 def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
     """Flags: 1 no_ack, 2 exclusive, 4 in_turn."""
-    if end - body != ATTACH.size:
-        raise MalformedCommand
-    request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = ATTACH.unpack_from(data, body)
+    request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = decode_exact(
+        ATTACH, data, body, end
+    )
     return request_id, session, consumer, uid, prefetch, flags & 7, priority, timeout_ms
 
 
@@ -164,8 +172,7 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
 def decode_get(data: bytes, body: int, end: int) -> tuple[int, int, int, int]:
     if end - body != GET.size:
         raise MalformedCommand
-    request_id, session, consumer, uid = GET.unpack_from(data, body)
-    return request_id, session, consumer, uid
+    return GET.unpack_from(data, body)
 
 
 def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
@@ -176,5 +183,4 @@ def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) 
 def decode_get_some(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int]:
     if end - body != GET_SOME.size:
         raise MalformedCommand
-    request_id, session, consumer, uid, more = GET_SOME.unpack_from(data, body)
-    return request_id, session, consumer, uid, more
+    return GET_SOME.unpack_from(data, body)

@@ -8,6 +8,7 @@ an unknown kind (`UnknownCommand`), because the group must then be at a newer ve
 
 import struct
 from enum import IntEnum
+from typing import Any
 
 from node.broker.errors import UnknownCommand
 
@@ -158,6 +159,20 @@ def request_ids(parts: Parts) -> list[int]:
     return ids
 
 
+def decode_exact(layout: struct.Struct, data: bytes, body: int, end: int) -> tuple[Any, ...]:
+    """Return the fields of a body that has nothing else. Commands that come with each message save this call."""
+    if end - body != layout.size:
+        raise MalformedCommand
+    return layout.unpack_from(data, body)
+
+
+def decode_head(layout: struct.Struct, data: bytes, body: int, end: int) -> tuple[Any, ...]:
+    """Return the fields with which a body begins, and then the rest of it."""
+    if end - body < layout.size:
+        raise MalformedCommand
+    return *layout.unpack_from(data, body), data[body + layout.size : end]
+
+
 def decode_one(data: bytes, body: int, end: int) -> int:
     """Return the number that is the body of sync_point, drop_source, wills_done, drop_vhost and expire_queue."""
     if end - body != U64.size:
@@ -175,5 +190,4 @@ def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
     """
     if end - body != U64_PAIR.size:
         raise MalformedCommand
-    request_id, subject = U64_PAIR.unpack_from(data, body)
-    return request_id, subject
+    return U64_PAIR.unpack_from(data, body)

@@ -7,7 +7,15 @@ the queue's last move that the shard has taken part in.
 import struct
 from collections.abc import Iterable
 
-from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, MalformedCommand, Parts, frame
+from node.broker.queues.commands.framing import (
+    U64,
+    U64_PAIR,
+    CommandKind,
+    MalformedCommand,
+    Parts,
+    decode_head,
+    frame,
+)
 
 MOVE = struct.Struct(">QQQ")
 
@@ -55,10 +63,7 @@ def trim_mark(request_id: int, uid: int, move: int) -> Parts:
 
 def decode_move(data: bytes, body: int, end: int) -> tuple[int, int, int, bytes]:
     """Return the request id, the uid, the move, and the rest of the body."""
-    if end - body < MOVE.size:
-        raise MalformedCommand
-    request_id, uid, move = MOVE.unpack_from(data, body)
-    return request_id, uid, move, data[body + MOVE.size : end]
+    return decode_head(MOVE, data, body, end)
 
 
 def decode_windows(rest: bytes) -> dict[int, int]:

@@ -19,6 +19,7 @@ from node.broker.queues.commands.framing import (
     MalformedCommand,
     Parts,
     Range,
+    decode_exact,
     frame,
 )
 
@@ -132,7 +133,7 @@ def attach_session(
 
 
 def decode_attach_session(data: bytes, body: int, end: int) -> tuple[Owner, int, int, int]:
-    request_id, connection, session, uid, consumer, window = _decode_fixed(_ATTACH, data, body, end)
+    request_id, connection, session, uid, consumer, window = decode_exact(_ATTACH, data, body, end)
     return Owner(request_id, connection, session), uid, consumer, window
 
 
@@ -152,7 +153,7 @@ def end_connection(
 
 
 def decode_end_connection(data: bytes, body: int, end: int) -> tuple[Owner, bool, int, int]:
-    request_id, connection, session, has_will, expiry_s, first_unsent = _decode_fixed(_END, data, body, end)
+    request_id, connection, session, has_will, expiry_s, first_unsent = decode_exact(_END, data, body, end)
     return Owner(request_id, connection, session), bool(has_will), expiry_s, first_unsent
 
 
@@ -377,9 +378,3 @@ def wills_in(data: bytes, body: int, end: int) -> list[bytes]:
 
 def retained_in(data: bytes, body: int, end: int) -> list[bytes]:
     return [item.record for item in decode_store_retained(data, body, end).items]
-
-
-def _decode_fixed(layout: struct.Struct, data: bytes, body: int, end: int) -> tuple[int, ...]:
-    if end - body != layout.size:
-        raise MalformedCommand
-    return layout.unpack_from(data, body)
