@@ -56,7 +56,10 @@ NO_SESSION = 0
 
 
 class Administration:
-    """Implements `node.management.interfaces.AdminInterface`. `wake` makes the driver process what was submitted."""
+    """Changes on behalf of callers that are no clients. Methods raise AmqpError and UnansweredError.
+
+    `wake` makes the driver process what was submitted.
+    """
 
     def __init__(self, core: NodeCore, wake: Callable[[], None]) -> None:
         self._core = core
@@ -64,6 +67,7 @@ class Administration:
         self.drain_watch = DrainWatch(core.host.membership, core.host.clock)
 
     def caller(self, identity: Identity) -> Caller:
+        """Add the tags to an authenticated identity."""
         user, grant = identity
         if grant is not None:
             return Caller(user, grant.tags, grant)
@@ -71,6 +75,11 @@ class Administration:
         return Caller(user, record.tags if record is not None else ())
 
     async def require(self, version: Behaviour) -> None:
+        """Wait until the cluster has reached a behaviour version, as a new one does once all nodes have connected.
+
+        Raises:
+            PreconditionFailed: a node runs an older release, or is down.
+        """
         core, host = self._core, self._core.host
         # Of a relayed shard whose leader has not reported, nothing is known. It must not stop all changes.
         groups = [gid for gid, handle in host.handles.items() if gid not in core.relayed or handle.leader]
@@ -84,6 +93,12 @@ class Administration:
             await asyncio.sleep(POLL_S)
 
     async def change(self, caller: Caller, text: str, command: Callable[[int], commands.Parts]) -> Any:
+        """Commit a metadata command and return its reply. A changed policy has reached its queues by then.
+
+        Args:
+            text: describes the change, for the log.
+            command: builds the command for a request id; see `node.broker.metadata.changes`.
+        """
         try:
             parts = command(0)  # raises for what no command can carry, before anybody waits for a reply
         except UnicodeEncodeError:
@@ -105,6 +120,10 @@ class Administration:
         *,
         is_growth: bool = False,
     ) -> list[Any]:
+        """Like `change` for many commands, in order. An AmqpError among the replies is returned, not raised.
+
+        With `is_growth`, each command is charged as a new queue. Raises ResourceError at the first that has no room.
+        """
         logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
         replies: list[Any] = []
         for start in range(0, len(batch), SUBMIT_BATCH_MAX):
@@ -134,6 +153,7 @@ class Administration:
     async def change_queue(
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
     ) -> None:
+        """Change arguments of a live queue; in effect on return. None restores an argument's declared value."""
         await self.require(Behaviour.RELEASE_0_3)
         check_unframed(arguments)
         change = f"queue {queue!r} in vhost {vhost!r}: {dict(arguments)}"
@@ -187,10 +207,12 @@ class Administration:
     async def submit(
         self, caller: Caller, change: str, group: int, command: Callable[[int], commands.Parts]
     ) -> object:
+        """Commit a command in any group and return its reply. `change` describes it for the log."""
         logger.info("user %r requested a change: %s", caller.name, change[:LOGGED_MAX])
         return await self._request(group, command, caller.name)
 
     async def read(self, group: int, command: Callable[[int], commands.Parts]) -> object:
+        """Like `submit`, for a command that changes nothing, and so is not logged."""
         return await self._request(group, command)
 
     def send(self, command: commands.Parts) -> None:
@@ -199,6 +221,7 @@ class Administration:
         self._wake()
 
     async def await_metadata(self) -> None:
+        """Wait until this node's metadata is current. Times out silently: a cluster without quorum stays visible."""
         current, sync = asyncio.Event(), self._core.frontend.metadata_sync
         sync.wait(current, current.set)
         if not current.is_set():
@@ -208,6 +231,7 @@ class Administration:
             sync.cancel(current)
 
     async def read_barrier(self) -> bool:
+        """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
         host = self._core.host
         if host.membership.member is None or not host.health.availability.has_majority:
             return False
@@ -218,6 +242,7 @@ class Administration:
         return True
 
     async def change_roster(self, caller: Caller, text: str, change: Change) -> Roster:
+        """Commit a change of the members, and return a roster that has it. Also raises ChangeRefused."""
         logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
         host = self._core.host
         if not host.health.availability.has_majority:
@@ -241,9 +266,11 @@ class Administration:
         return outcome
 
     def watch_drain(self, draining: Collection[int]) -> None:
+        """The caller waits for the removal of these members, and is told the present roster; see drain_watch.py."""
         self.drain_watch.note_poll(draining)
 
     async def catch_up(self) -> None:
+        """Wait until this node has applied all metadata committed so far."""
         await self._request(METADATA_GROUP, lambda request_id: changes.close_session(request_id, NO_SESSION))
 
     async def catch_up_eventually(self) -> None:
@@ -253,10 +280,12 @@ class Administration:
                 return await self.catch_up()
 
     async def await_moves(self, uids: Collection[int]) -> None:
+        """Wait while one of these queues moves between shards. Look its record up afterwards."""
         while self._core.frontend.moves.holds_any(uids):
             await self._ask(METADATA_GROUP, self._core.frontend.moves.wait)
 
     async def query_queue(self, record: QueueRecord) -> object:
+        """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
         return await self._ask(record.group, partial(self._core.query_queue, record.group, record.uid))
 
     def _request(

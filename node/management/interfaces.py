@@ -4,15 +4,10 @@ The dataclasses are the JSON of `/status`, field by field: adding a field is fre
 All calls come from the event loop and must not block.
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import Literal, NamedTuple, Protocol
 
-from cluster.membership.roster_requests import Change
 from cluster.replication.histogram import Histogram
-from cluster.roster import Roster
-from node.broker.metadata.records import QueueRecord
-from node.broker.version import Behaviour
 from node.session.token_scopes import Grant, Identity
 
 
@@ -239,72 +234,3 @@ class Caller(NamedTuple):
 
 class UnansweredError(Exception):
     """No quorum responded in time. The change may still be applied."""
-
-
-class AdminInterface(Protocol):
-    """Changes on behalf of callers that are not AMQP clients. Methods raise AmqpError and UnansweredError."""
-
-    def caller(self, identity: Identity) -> Caller:
-        """Add the tags to an authenticated identity."""
-
-    async def require(self, version: Behaviour) -> None:
-        """Wait until the cluster has reached a behaviour version, as a new one does once all nodes have connected.
-
-        Raises:
-            PreconditionFailed: a node runs an older release, or is down.
-        """
-
-    async def change(self, caller: Caller, text: str, command: Callable[[int], tuple[bytes, ...]]) -> Any:
-        """Commit a metadata command and return its reply. A changed policy has reached its queues by then.
-
-        Args:
-            text: describes the change, for the log.
-            command: builds the command for a request id; see `node.broker.metadata.changes`.
-        """
-
-    async def await_metadata(self) -> None:
-        """Wait until this node's metadata is current. Times out silently: a cluster without quorum stays visible."""
-
-    async def read_barrier(self) -> bool:
-        """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
-
-    async def change_roster(self, caller: Caller, text: str, change: Change) -> Roster:
-        """Commit a change of the members, and return a roster that has it. Also raises ChangeRefused."""
-
-    def watch_drain(self, draining: Collection[int]) -> None:
-        """The caller waits for the removal of these members, and is told the present roster; see drain_watch.py."""
-
-    async def catch_up(self) -> None:
-        """Wait until this node has applied all metadata committed so far."""
-
-    async def submit(
-        self, caller: Caller, change: str, group: int, command: Callable[[int], tuple[bytes, ...]]
-    ) -> object:
-        """Commit a command in any group and return its reply. `change` describes it for the log."""
-
-    async def read(self, group: int, command: Callable[[int], tuple[bytes, ...]]) -> object:
-        """Like `submit`, for a command that changes nothing, and so is not logged."""
-
-    async def await_moves(self, uids: Collection[int]) -> None:
-        """Wait while one of these queues moves between shards. Look its record up afterwards."""
-
-    async def query_queue(self, record: QueueRecord) -> object:
-        """Wait until this node has applied all earlier operations on a queue; returns the queue's state."""
-
-    async def change_all(
-        self,
-        caller: Caller,
-        text: str,
-        batch: Sequence[Callable[[int], tuple[bytes, ...]]],
-        *,
-        is_growth: bool = False,
-    ) -> list[Any]:
-        """Like `change` for many commands, in order. An AmqpError among the replies is returned, not raised.
-
-        With `is_growth`, each command is charged as a new queue. Raises ResourceError at the first that has no room.
-        """
-
-    async def change_queue(
-        self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
-    ) -> None:
-        """Change arguments of a live queue; in effect on return. None restores an argument's declared value."""

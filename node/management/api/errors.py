@@ -4,6 +4,9 @@ RabbitMQ's tools expect 400, 401 and 404. Some crash on 403, so it is never used
 """
 
 from collections.abc import Mapping
+from typing import TypeVar
+
+T = TypeVar("T")
 
 REASON_SIZE_MAX = 2000
 """Characters of a reason. It may quote a value of the request, which can have megabytes."""
@@ -24,6 +27,13 @@ class ApiError(Exception):
 
 def not_found() -> ApiError:
     return ApiError(404, "Object Not Found", "Not Found")
+
+
+def found(entity: T | None) -> T:
+    """Raises 404 for None."""
+    if entity is None:
+        raise not_found()
+    return entity
 
 
 def bad_request(reason: str, fields: Mapping[str, str] | None = None) -> ApiError:

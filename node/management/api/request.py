@@ -14,11 +14,12 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.limits import HANDSHAKE_TIMEOUT_MS, REQUEST_TIMEOUT_MS
+from node.management.administration import Administration
 from node.management.api import errors
 from node.management.api.internal_client import InternalClient
 from node.management.api.parsing.models import Model
 from node.management.backups import Backups
-from node.management.interfaces import AdminInterface, Caller, StatusSource, UnansweredError
+from node.management.interfaces import Caller, StatusSource, UnansweredError
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
 
@@ -68,7 +69,7 @@ class ManagedNode:
 
     core: NodeCore
     status: StatusSource
-    changes: AdminInterface
+    changes: Administration
     names: Mapping[int, str]
     accept: Callable[..., asyncio.Protocol]
     ports: Sequence[OpenPort]
@@ -161,20 +162,27 @@ class ApiRequest:
     async def amqp(self, vhost: str) -> AsyncIterator[InternalClient]:
         """An internal AMQP client with the caller's permissions. Raises AmqpError, or UnansweredError on timeout."""
         client = InternalClient(self.node.accept(), self.host)
-        try:
-            async with asyncio.timeout(AMQP_TIMEOUT_S):
-                async with asyncio.timeout(OPEN_S_MAX):
-                    await client.open(self.caller.name, self.password, vhost)
-                yield client
-                await client.close_connection()
-        except TimeoutError:
-            raise UnansweredError("no quorum responded; the change may still be applied") from None
-        finally:
-            client.abort()
+        async with in_time(client):
+            async with asyncio.timeout(OPEN_S_MAX):
+                await client.open(self.caller.name, self.password, vhost)
+            yield client
+            await client.close_connection()
 
     async def require(self, version: Behaviour) -> None:
-        """See `AdminInterface.require`."""
+        """See `Administration.require`."""
         await self.node.changes.require(version)
 
     async def change(self, text: str, command: Callable[[int], Parts]) -> Any:
         return await self.node.changes.change(self.caller, text, command)
+
+
+@asynccontextmanager
+async def in_time(client: asyncio.WriteTransport) -> AsyncIterator[None]:
+    """Abort an internal client after its work. Raises UnansweredError if that takes too long."""
+    try:
+        async with asyncio.timeout(AMQP_TIMEOUT_S):
+            yield
+    except TimeoutError:
+        raise UnansweredError("no quorum responded; the change may still be applied") from None
+    finally:
+        client.abort()

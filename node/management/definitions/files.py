@@ -1,7 +1,8 @@
 """Parses a definitions file, and merges several."""
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import Any
 
 from node.config.textfile import TextError, decode
@@ -11,6 +12,8 @@ from node.message.nesting import is_deeper
 REPEATED = "warren_repeated_keys"
 """The field that `note_repeated` adds. It travels with the definitions from the CLI to the node."""
 
+OnRepeated = Callable[[str], None] | None
+
 
 def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     """The definitions in a file. Raises TextError, whose text begins with `name`, if it holds none."""
@@ -19,18 +22,8 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     if not text.strip():
         raise TextError(f"{name} is empty")
     repeated: list[str] = []
-
-    def make_object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        fields: dict[str, Any] = {}
-        for key, value in pairs:
-            if key in fields:
-                repeated.append(key)  # the first one wins, as in RabbitMQ
-            else:
-                fields[key] = value
-        return fields
-
     try:
-        definitions = json.loads(text, object_pairs_hook=make_object)
+        definitions = json.loads(text, object_pairs_hook=partial(make_object, repeated.append))
     except ValueError as error:
         raise TextError(f"{name} is not JSON: {error}") from None
     except RecursionError:
@@ -41,6 +34,17 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
         raise too_deep
     note_repeated(definitions, repeated)
     return definitions
+
+
+def make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """With `on_repeated`, the first value of a duplicate key wins, as in RabbitMQ. Without it, the last one."""
+    result: dict[str, Any] = {}
+    for key, value in pairs:
+        if on_repeated is not None and key in result:
+            on_repeated(key)
+        else:
+            result[key] = value
+    return result
 
 
 def note_repeated(definitions: object, keys: list[str]) -> None:

@@ -6,11 +6,12 @@ Python's scanner reads the scalars, and lists and objects are assembled here.
 
 import json
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from functools import partial
 from typing import Any, Final
 
 from node.limits import JSON_DEPTH_MAX
+from node.management.definitions.files import OnRepeated, make_object
 from node.message.nesting import is_deeper
 from node.system.cooperative import yield_if_due
 
@@ -23,7 +24,6 @@ VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 STEP: Final = 100
 """Values parsed between two checks of the time slice."""
 
-OnRepeated = Callable[[str], None] | None
 
 _blank = re.compile(r"[ \t\n\r]*")
 _value = json.JSONDecoder().scan_once  # type: ignore[attr-defined]  # typeshed does not know it
@@ -55,7 +55,7 @@ async def read_json(
     """
     if len(raw) <= SHORT_BYTES:
         try:
-            value = json.loads(raw, object_pairs_hook=partial(_make_object, on_repeated))
+            value = json.loads(raw, object_pairs_hook=partial(make_object, on_repeated))
         except RecursionError:
             raise TooDeep from None
         if is_deeper(value, JSON_DEPTH_MAX):
@@ -68,16 +68,6 @@ async def read_json(
         except StopIteration as end:
             return end.value
         await yield_if_due()
-
-
-def _make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    result: dict[str, Any] = {}
-    for key, value in pairs:
-        if on_repeated is not None and key in result:
-            on_repeated(key)
-        else:
-            result[key] = value
-    return result
 
 
 class _Container:

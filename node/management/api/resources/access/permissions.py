@@ -99,10 +99,7 @@ def user_and_vhost(request: ApiRequest) -> tuple[str, str]:
 
 
 def _find(request: ApiRequest) -> Permission:
-    permission = request.metadata.accounts.permission(request["user"], request["vhost"])
-    if permission is None:
-        raise errors.not_found()
-    return permission
+    return errors.found(request.metadata.accounts.permission(request["user"], request["vhost"]))
 
 
 def _list(rows: Iterable[Row]) -> Listing[Row]:

@@ -104,10 +104,7 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
 
 def find_user(request: ApiRequest) -> UserRecord:
     """The user of the path. Raises 404."""
-    user = request.metadata.accounts.user(request["user"])
-    if user is None:
-        raise errors.not_found()
-    return user
+    return errors.found(request.metadata.accounts.user(request["user"]))
 
 
 async def read_password(body: UserBody) -> tuple[bytes, bytes]:

@@ -119,10 +119,7 @@ def _list(parameters: Iterable[Parameter]) -> Listing[Parameter]:
 
 
 def _find(request: ApiRequest, vhost: str, component: str) -> Parameter:
-    parameter = request.metadata.parameters.get(vhost, component, request["name"])
-    if parameter is None:
-        raise errors.not_found()
-    return parameter
+    return errors.found(request.metadata.parameters.get(vhost, component, request["name"]))
 
 
 async def _set(request: ApiRequest, vhost: str, component: str) -> Created | None:

@@ -121,10 +121,9 @@ class OnePolicy(
         return "operator policy" if self.is_operator else "policy"
 
     def _find(self, request: ApiRequest) -> Policy:
-        policy = request.metadata.policies.get(request.vhost, request["policy"], is_operator=self.is_operator)
-        if policy is None:
-            raise errors.not_found()
-        return policy
+        return errors.found(
+            request.metadata.policies.get(request.vhost, request["policy"], is_operator=self.is_operator)
+        )
 
 
 class OperatorPolicies(Policies, path="operator-policies"):

@@ -92,9 +92,7 @@ async def open_queue(request: ApiRequest, *, action: str = "read", name: str | N
     record = metadata.topology.queue(vhost, name)
     if record is None:
         await request.node.changes.catch_up()
-        record = metadata.topology.queue(vhost, name)
-    if record is None:
-        raise errors.not_found()
+        record = errors.found(metadata.topology.queue(vhost, name))
     if record.exclusive:
         raise ResourceLocked(f"queue '{name}' is exclusive: only its own connection can use its messages")
     await request.node.changes.query_queue(record)

@@ -9,8 +9,7 @@ from urllib.parse import quote
 
 from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed
 from node.management.api.internal_transport import InternalTransport
-from node.management.api.request import AMQP_TIMEOUT_S, ApiRequest
-from node.management.interfaces import UnansweredError
+from node.management.api.request import ApiRequest, in_time
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
@@ -110,11 +109,6 @@ async def connected(request: ApiRequest, vhost: str) -> AsyncIterator[InternalMq
         request.node.accept(partial(MqttSession, service=request.node.core.service(MqttService))),
         request.host,
     )
-    try:
-        async with asyncio.timeout(AMQP_TIMEOUT_S):
-            await client.open(request.caller.name, request.password, vhost)
-            yield client
-    except TimeoutError:
-        raise UnansweredError("no quorum responded; the change may still be applied") from None
-    finally:
-        client.abort()
+    async with in_time(client):
+        await client.open(request.caller.name, request.password, vhost)
+        yield client

@@ -90,10 +90,7 @@ def exchange_name(request: ApiRequest) -> str:
 
 def find_exchange(request: ApiRequest) -> ExchangeRecord:
     """The exchange of the path. Raises 404 if there is none."""
-    record = request.metadata.topology.exchange(request.vhost, exchange_name(request))
-    if record is None:
-        raise errors.not_found()
-    return record
+    return errors.found(request.metadata.topology.exchange(request.vhost, exchange_name(request)))
 
 
 async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:

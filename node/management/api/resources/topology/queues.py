@@ -148,10 +148,7 @@ class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
 
 def find_queue(request: ApiRequest) -> QueueRecord:
     """The queue of the path. Raises 404 if there is none."""
-    record = request.metadata.topology.queue(request.vhost, request["queue"])
-    if record is None:
-        raise errors.not_found()
-    return record
+    return errors.found(request.metadata.topology.queue(request.vhost, request["queue"]))
 
 
 async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
