@@ -107,8 +107,11 @@ def test_restore_has_each_confirmed_message_once_and_ends_the_move(
         return any(map(has_reached, cluster.cores.values()))
 
     with monkeypatch.context() as stopping:
-        for actor in (MoveCoordinator, MovingQueues):
-            stopping.setattr(actor, "_submit", lambda *all_, go=actor._submit: is_stopped() or go(*all_))
+        for actor, script in ((MoveCoordinator, MoveCoordinator._ask), (MovingQueues, MovingQueues._reach)):
+            # A stopped script submits nothing, and waits for ever.
+            stopping.setattr(
+                actor, script.__name__, lambda *all_, go=script: iter([None]) if is_stopped() else go(*all_)
+            )
         source, target = begin(cluster)
         until(cluster, is_stopped)
         send(cluster, 3, "dying", b"1", b"2")
