@@ -4,38 +4,34 @@ The leader of the source queue's group reads the dead letters from the queue mac
 metadata. An `OutboxSender` for each queue sees that they arrive once.
 """
 
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.events import is_event_exchange
 from node.broker.exchanges.routable import DecodedMessage
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
-from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.topics.names import SHARE_HEADER
 from node.limits import NAME_BYTES_MAX
 from node.message import codec
 from node.message.field_types import Long
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
+from node.session.context import SessionContext
 from node.session.outbox_sender import BatchScript, OutboxSender, Outcome
 from node.session.pending_requests import NoReply, Runner, Script
 from node.session.publishing.route_cache import PlanCache, RoutePlan
 from node.session.publishing.topic_routes import Targets
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-
-    from node.broker.metadata.records import QueueRecord
-    from node.broker.queues.state.dead_letter_outbox import DeadLetter
-    from node.session.context import SessionContext
-
-    Outbox = Iterable[tuple[int, DeadLetter]]
-    """The outbox of one queue: runs, each with the sequence number of its first message."""
+Outbox = Iterable[tuple[int, DeadLetter]]
+"""The outbox of one queue: runs, each with the sequence number of its first message."""
 
 IN_FLIGHT_MAX = 512
 """Most dead letters of a queue in flight. Their targets must remember so many numbers."""
@@ -113,7 +109,7 @@ class DeadLetterBatch:
 class DeadLetterForwarder:
     """Forwards the dead letters of one queue, whose group this node leads."""
 
-    def __init__(self, context: "SessionContext", group: int, uid: int) -> None:
+    def __init__(self, context: SessionContext, group: int, uid: int) -> None:
         self._context = context
         self._group = group
         self._uid = uid
@@ -124,7 +120,7 @@ class DeadLetterForwarder:
         self._version = -1
         self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
 
-    def forward(self, outbox: "Outbox") -> None:
+    def forward(self, outbox: Outbox) -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
         sender = self.sender
         if sender.is_paused:
@@ -149,9 +145,7 @@ class DeadLetterForwarder:
             if not self._send(record, dead_letter, max(first, sender.sent + 1), first, low):
                 return
 
-    def _send(
-        self, record: "QueueRecord", dead_letter: "DeadLetter", number: int, first: int, low: int
-    ) -> bool:
+    def _send(self, record: QueueRecord, dead_letter: DeadLetter, number: int, first: int, low: int) -> bool:
         """Send the messages of a run, from sequence number `number` on. Returns whether more can be sent now."""
         index, command_offset, first_record, count = dead_letter.run[:4]
         try:
@@ -197,7 +191,7 @@ class DeadLetterForwarder:
             >= IN_FLIGHT_BYTES_MAX
         )
 
-    def _may_drop(self, record: "QueueRecord", dead_letter: "DeadLetter", number: int, last: int) -> bool:
+    def _may_drop(self, record: QueueRecord, dead_letter: DeadLetter, number: int, last: int) -> bool:
         """Whether to give up on the unroutable dead letter `number` now. If not, it is retried later."""
         if record.settings.keeps_dead_letters and not dead_letter.target:
             self.sender.pause()
@@ -216,7 +210,7 @@ class DeadLetterForwarder:
         self._awaits_barrier = False
 
     def _prepared(
-        self, record: "QueueRecord", dead_letter: "DeadLetter", data: bytes, offset: int, arrival: Arrival
+        self, record: QueueRecord, dead_letter: DeadLetter, data: bytes, offset: int, arrival: Arrival
     ) -> tuple[Prepared, bytes, int]:
         """Return the `Prepared` of the message at `offset`, its new record, and the offset after the message."""
         version = self._context.node.metadata.routes_version + self._context.topics.version
@@ -236,7 +230,7 @@ class DeadLetterForwarder:
         return prepared, joined_record(prepared.head, prepared.properties, body), end
 
     def _prepare(
-        self, record: "QueueRecord", dead_letter: "DeadLetter", message: Record, arrival: Arrival
+        self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
     ) -> Prepared:
         """Route a dead letter, and add its x-death headers."""
         node = self._context.node
@@ -279,7 +273,7 @@ class DeadLetterForwarder:
         return Targets(topology.route_all(vhost, exchange, keys, view) or ())
 
     def _prepare_moved(
-        self, record: "QueueRecord", dead_letter: "DeadLetter", message: Record, arrival: Arrival
+        self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
     ) -> Prepared:
         """Rewrite a moved message for its target queue."""
         properties, (exchange, key) = moved(
@@ -337,11 +331,11 @@ class DeadLetterForwarder:
 class DeadLetterForwarders:
     """One forwarder for each queue with dead letters, in the groups that this node leads."""
 
-    def __init__(self, context: "SessionContext") -> None:
+    def __init__(self, context: SessionContext) -> None:
         self._context = context
         self._by_group: dict[int, dict[int, DeadLetterForwarder]] = {}
 
-    def forward(self, group: int, outboxes: "Mapping[int, Outbox]") -> None:
+    def forward(self, group: int, outboxes: Mapping[int, Outbox]) -> None:
         """Forward the dead letters of a group. `outboxes` has them all, by the uid of their queue."""
         before = self._by_group.get(group, {})
         forwarders = {
