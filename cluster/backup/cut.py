@@ -14,7 +14,7 @@ from enum import Enum, auto
 
 from cluster.backoff import Backoff
 from cluster.backup.export import Pause
-from cluster.backup.hold import AnyHold, Step, positions_in
+from cluster.backup.pin_set import AnyPinSet, Step, positions_in
 from cluster.backup.stream import BackupFailed, Position
 from cluster.cluster_time import Clock
 from cluster.replication.envelope import FREEZE_MS_MAX, Freeze
@@ -39,21 +39,21 @@ class Phase(Enum):
 
 
 class Round:
-    """One step of all holds. `before`: the positions of the round that has just ended."""
+    """One step of all pin sets. `before`: the positions of the round that has just ended."""
 
-    def __init__(self, holds: Sequence[AnyHold], step: Step, before: Mapping[int, Position]) -> None:
+    def __init__(self, pin_sets: Sequence[AnyPinSet], step: Step, before: Mapping[int, Position]) -> None:
         self.positions: dict[int, Position] = {}
-        self.waiting = list(holds)
+        self.waiting = list(pin_sets)
         self._before = before
-        for hold in holds:
-            hold.ask(step, [before[gid].index for gid in hold.gids] if before else ())
+        for pin_set in pin_sets:
+            pin_set.ask(step, [before[gid].index for gid in pin_set.gids] if before else ())
 
     def poll(self) -> bool:
-        """Whether all holds have answered."""
-        for hold in list(self.waiting):
-            if not isinstance(answer := hold.poll(), Pause):
-                self.positions |= positions_in(hold, answer)
-                self.waiting.remove(hold)
+        """Whether all pin sets have answered."""
+        for pin_set in list(self.waiting):
+            if not isinstance(answer := pin_set.poll(), Pause):
+                self.positions |= positions_in(pin_set, answer)
+                self.waiting.remove(pin_set)
         return not self.waiting
 
     @property
@@ -65,25 +65,25 @@ class CutSearch:
     """Repeats rounds and freezes until one round succeeds. `pause_ms`: how long the last freeze lasted.
 
     Args:
-        holds: the search keeps its holds in this list. The owner releases those that are left.
+        pin_sets: the search keeps its pin sets in this list. The owner releases those that are left.
         choose: see `choose_holders`.
-        open_hold: makes a hold on a node for some groups.
+        open_pin_set: makes a pin set on a node for some groups.
         broadcast: sends to all nodes, also to this one.
     """
 
     def __init__(
         self,
-        holds: list[AnyHold],
+        pin_sets: list[AnyPinSet],
         clock: Clock,
         *,
         choose: Callable[[], dict[int, int]],
-        open_hold: Callable[[int, list[int]], AnyHold],
+        open_pin_set: Callable[[int, list[int]], AnyPinSet],
         broadcast: Callable[[Freeze], None],
     ) -> None:
-        self._holds = holds
+        self._pin_sets = pin_sets
         self._clock = clock
         self._choose = choose
-        self._open_hold = open_hold
+        self._open_pin_set = open_pin_set
         self._broadcast = broadcast
         self._deadline_ms = clock.now_ms + SEARCH_MS_MAX
         self._phase, self._since_ms = Phase.CHOOSING, clock.now_ms
@@ -96,7 +96,7 @@ class CutSearch:
         self.pause_ms = 0
 
     def step(self) -> list[Position] | None:
-        """Go on. Returns the cut by group, once the holds have pinned it. Raises BackupFailed."""
+        """Go on. Returns the cut by group, once the pin sets have pinned it. Raises BackupFailed."""
         try:
             if self._advance():
                 self.close()
@@ -140,9 +140,9 @@ class CutSearch:
         else:
             for node in dict.fromkeys(self._holders.values()):
                 gids = [gid for gid, holder in self._holders.items() if holder == node]
-                self._holds.append(self._open_hold(node, gids))
+                self._pin_sets.append(self._open_pin_set(node, gids))
             self._enter(Phase.SAVING)
-            self._round = Round(self._holds, Step.SAVE, {})
+            self._round = Round(self._pin_sets, Step.SAVE, {})
             self._round.poll()
 
     def _end_round(self) -> bool:
@@ -157,7 +157,7 @@ class CutSearch:
             self._failure = ""
             self._enter(Phase.FROZEN)
             self._broadcast(Freeze(self._freeze.delay_ms))
-        self._round = Round(self._holds, Step.PROBE, self._round.positions)
+        self._round = Round(self._pin_sets, Step.PROBE, self._round.positions)
         if self._phase is Phase.FROZEN:
             self._limit_freeze()
         return False
@@ -174,8 +174,8 @@ class CutSearch:
         self._release()
 
     def _release(self) -> None:
-        while self._holds:
-            self._holds.pop().release()
+        while self._pin_sets:
+            self._pin_sets.pop().release()
 
     def _why_not(self) -> str:
         failure = f"no consistent cut within {SEARCH_MS_MAX // 1000} s"
@@ -183,7 +183,7 @@ class CutSearch:
             return f"{failure}: {self._failure}"
         missing = [gid for gid, node in self._holders.items() if not node]
         if self._phase in (Phase.SAVING, Phase.CATCHING_UP) and not self._attempts:
-            missing = sorted([gid for hold in self._round.waiting for gid in hold.unanswered()])
+            missing = sorted([gid for pin_set in self._round.waiting for gid in pin_set.unanswered()])
         if missing:
             return (
                 f"{failure}: this node reaches no leader of, or lags behind in, groups "

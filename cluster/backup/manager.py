@@ -1,4 +1,4 @@
-"""The backups of one node. It serves one at a time, and holds its replicas for those that other nodes serve."""
+"""The backups of one node. It serves one at a time, and pins its replicas for those that other nodes serve."""
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -7,10 +7,10 @@ from cluster.backup import merge
 from cluster.backup.cut import CutSearch
 from cluster.backup.export import Pause
 from cluster.backup.freeze import Freezer
-from cluster.backup.hold import AnyHold, Hold, Replicas, low_on_disk
 from cluster.backup.holders import choose_holders
 from cluster.backup.merge import Base
-from cluster.backup.remote import HoldServer, RemoteHold
+from cluster.backup.pin_set import AnyPinSet, PinSet, Replicas, low_on_disk
+from cluster.backup.remote import PinSetServer, RemotePinSet
 from cluster.backup.stream import BackupFailed, Header, Position, Record
 from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
@@ -47,7 +47,7 @@ class Backup:
     base: Base | None
     generation: int
     read_ms: int
-    holds: list[AnyHold] = field(default_factory=list)
+    pin_sets: list[AnyPinSet] = field(default_factory=list)
     search: CutSearch | None = None
     records: Iterator[Record | Pause] | None = None
     failure: str = ""
@@ -55,7 +55,7 @@ class Backup:
 
 
 class BackupManager:
-    """`served`: the holds for other nodes. `collect` has no work without them, unless a backup is `running`."""
+    """`served`: the pin sets for other nodes. `collect` has no work without them, unless a backup is `running`."""
 
     def __init__(
         self,
@@ -80,9 +80,11 @@ class BackupManager:
         self._roster = roster
         self._messenger = messenger
         self._replicas = Replicas(groups, store, repair, clock)
-        self._server = HoldServer(self._replicas, peers, where=lambda: self._name(node), send=messenger.send)
+        self._server = PinSetServer(
+            self._replicas, peers, where=lambda: self._name(node), send=messenger.send
+        )
         self._freezer = Freezer(groups, clock, dispatch)
-        self._hold_count = 0
+        self._pin_set_count = 0
         self.served = self._server.served
         self.running: Backup | None = None
         messenger.on(BackupRequest, self._receive_request)
@@ -101,10 +103,10 @@ class BackupManager:
             cluster_id, cluster_name, base, self._roster().generation, self._clock.now_ms
         )
         backup.search = CutSearch(
-            backup.holds,
+            backup.pin_sets,
             self._clock,
             choose=self._choose,
-            open_hold=self._open_hold,
+            open_pin_set=self._open_pin_set,
             broadcast=self._broadcast,
         )
         self._request_turn()
@@ -124,8 +126,8 @@ class BackupManager:
             return
         if backup.search is not None:
             backup.search.close()
-        while backup.holds:
-            backup.holds.pop().release()
+        while backup.pin_sets:
+            backup.pin_sets.pop().release()
         backup.search = backup.records = self.running = None
         backup.failure = failure
 
@@ -135,8 +137,8 @@ class BackupManager:
         self._server.tick()
         if self.running is not None:
             self._check(self.running)
-        for hold in self._remote_holds():
-            hold.tick()
+        for pin_set in self._remote_pin_sets():
+            pin_set.tick()
         if self._server.is_working or (self.running is not None and self.running.search is not None):
             self._request_turn()
 
@@ -154,7 +156,7 @@ class BackupManager:
             return
         if positions is not None:
             header = self._header(backup, positions, backup.search.pause_ms)
-            backup.search, backup.records = None, merge.records(backup.holds, header, backup.base)
+            backup.search, backup.records = None, merge.records(backup.pin_sets, header, backup.base)
             backup.on_progress()
 
     def _header(self, backup: Backup, positions: list[Position], pause_ms: int) -> Header:
@@ -170,20 +172,20 @@ class BackupManager:
                 raise BackupFailed(f"the client has read nothing for {STALLED_MS_MAX // 1000} s")
             if self._roster().generation != backup.generation:
                 raise BackupFailed("the cluster was recovered during the backup: try again")
-            for hold in backup.holds if backup.search is None else ():  # a search chooses other holders
-                hold.check()
+            for pin_set in backup.pin_sets if backup.search is None else ():  # a search chooses other holders
+                pin_set.check()
         except BackupFailed as error:
             self.end(backup, str(error))
 
     def _choose(self) -> dict[int, int]:
         return choose_holders(self._node, self._roster(), self._handles, self._peers)
 
-    def _open_hold(self, node: int, gids: list[int]) -> AnyHold:
+    def _open_pin_set(self, node: int, gids: list[int]) -> AnyPinSet:
         if node == self._node:
-            return Hold(self._replicas, gids, HERE)
-        self._hold_count += 1
-        return RemoteHold(
-            self._hold_count,
+            return PinSet(self._replicas, gids, HERE)
+        self._pin_set_count += 1
+        return RemotePinSet(
+            self._pin_set_count,
             gids,
             self._peers[node],
             self._clock,
@@ -191,18 +193,18 @@ class BackupManager:
             send=lambda request: self._messenger.send(node, request),
         )
 
-    def _remote_holds(self) -> list[RemoteHold]:
-        holds = self.running.holds if self.running is not None else []
-        return [hold for hold in holds if isinstance(hold, RemoteHold)]
+    def _remote_pin_sets(self) -> list[RemotePinSet]:
+        pin_sets = self.running.pin_sets if self.running is not None else []
+        return [pin_set for pin_set in pin_sets if isinstance(pin_set, RemotePinSet)]
 
     def _receive_request(self, node: int, request: BackupRequest) -> None:
         self._server.receive(node, request)
         self._request_turn()
 
     def _receive_reply(self, _node: int, reply: BackupReply) -> None:
-        for hold in self._remote_holds():
-            if hold.number == reply.hold and self.running is not None:
-                hold.receive(reply)
+        for pin_set in self._remote_pin_sets():
+            if pin_set.number == reply.pin_set and self.running is not None:
+                pin_set.receive(reply)
                 self.running.on_progress()
                 self._request_turn()
 

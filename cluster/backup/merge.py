@@ -1,10 +1,10 @@
-"""Joins what the holds of a cut read to the one stream of a backup."""
+"""Joins what the pin sets of a cut read to the one stream of a backup."""
 
 from collections.abc import Generator, Iterator, Mapping
 from typing import NamedTuple
 
 from cluster.backup.export import Pause
-from cluster.backup.hold import Answer, AnyHold, Step, positions_in
+from cluster.backup.pin_set import Answer, AnyPinSet, Step, positions_in
 from cluster.backup.stream import End, Header, Position, Record
 
 
@@ -16,24 +16,24 @@ class Base(NamedTuple):
     indexes: Mapping[int, int]
 
 
-def records(holds: list[AnyHold], header: Header, base: Base | None) -> Iterator[Record | Pause]:
+def records(pin_sets: list[AnyPinSet], header: Header, base: Base | None) -> Iterator[Record | Pause]:
     """The whole stream but its end. Raises BackupFailed.
 
-    `header` lacks the counts. A hold is released and taken out of `holds` once it is read.
+    `header` lacks the counts. A pin set is released and taken out of `pin_sets` once it is read.
     """
     counted = None
     if base is not None and _may_extend(base, header):
-        counted = yield from _count(holds, base)
+        counted = yield from _count(pin_sets, base)
     is_incremental = counted is not None
     if counted is None:
-        counted = yield from _count(holds, Base("", 0, {}))
+        counted = yield from _count(pin_sets, Base("", 0, {}))
     assert counted is not None
     yield header._replace(is_incremental=is_incremental, groups=counted)
-    for hold in holds:
-        yield from _read(hold)
-    while holds:
-        yield from _read(holds[0])
-        holds.pop(0).release()
+    for pin_set in pin_sets:
+        yield from _read(pin_set)
+    while pin_sets:
+        yield from _read(pin_sets[0])
+        pin_sets.pop(0).release()
 
 
 def _may_extend(base: Base, header: Header) -> bool:
@@ -45,28 +45,28 @@ def _may_extend(base: Base, header: Header) -> bool:
     )
 
 
-def _count(holds: list[AnyHold], base: Base) -> Generator[Pause, None, tuple[Position, ...] | None]:
+def _count(pin_sets: list[AnyPinSet], base: Base) -> Generator[Pause, None, tuple[Position, ...] | None]:
     """None: the logs do not have the entries of the base."""
-    for hold in holds:
-        hold.ask(Step.COUNT, [base.indexes.get(gid, 0) for gid in hold.gids], base.time_ms)
+    for pin_set in pin_sets:
+        pin_set.ask(Step.COUNT, [base.indexes.get(gid, 0) for gid in pin_set.gids], base.time_ms)
     positions: dict[int, Position] = {}
     fits = True
-    for hold in holds:
-        answer = yield from _answer(hold)
-        positions |= positions_in(hold, answer)
+    for pin_set in pin_sets:
+        answer = yield from _answer(pin_set)
+        positions |= positions_in(pin_set, answer)
         fits = fits and isinstance(answer, Header) and answer.is_incremental
     return tuple([positions[gid] for gid in range(len(positions))]) if fits else None
 
 
-def _read(hold: AnyHold) -> Iterator[Record | Pause]:
+def _read(pin_set: AnyPinSet) -> Iterator[Record | Pause]:
     """Up to the next `End`. Another node reads the next record while the client gets this one."""
-    hold.ask(Step.READ)
-    while not isinstance(answer := (yield from _answer(hold)), End):
-        hold.ask(Step.READ)
+    pin_set.ask(Step.READ)
+    while not isinstance(answer := (yield from _answer(pin_set)), End):
+        pin_set.ask(Step.READ)
         yield answer
 
 
-def _answer(hold: AnyHold) -> Generator[Pause, None, Answer]:
-    while isinstance(answer := hold.poll(), Pause):
+def _answer(pin_set: AnyPinSet) -> Generator[Pause, None, Answer]:
+    while isinstance(answer := pin_set.poll(), Pause):
         yield answer
     return answer

@@ -1,8 +1,8 @@
-"""The holds of a backup on other nodes.
+"""The pin sets of a backup on other nodes.
 
-A hold has one numbered request in flight, which is repeated until it is answered. The holder keeps its last reply, so
-it takes each step once, and neither node has more than one record of a hold in memory. Each end gives the hold up when
-the other one falls silent.
+A pin set has one numbered request in flight, which is repeated until it is answered. The holder keeps its last reply,
+so it takes each step once, and neither node has more than one of its records in memory. Each end gives up when the
+other one falls silent.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from cluster.backoff import Backoff
 from cluster.backup.export import Pause
-from cluster.backup.hold import Answer, Hold, Replicas, Step
+from cluster.backup.pin_set import Answer, PinSet, Replicas, Step
 from cluster.backup.stream import Aborted, BackupFailed, decode, encode
 from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
@@ -24,11 +24,11 @@ SILENT_MS_MAX = 15 * KEEP_MS
 assert 2 * RESEND_MS_MAX < SILENT_MS_MAX, "one lost request must not end a backup"
 
 
-class RemoteHold:
-    """Implements `AnyHold` for the replicas of a peer.
+class RemotePinSet:
+    """Implements `AnyPinSet` for the replicas of a peer.
 
     Args:
-        number: greater than that of every earlier hold of this process.
+        number: greater than that of every earlier pin set of this process.
         where: what failures call the peer.
     """
 
@@ -110,19 +110,19 @@ class RemoteHold:
 
 @dataclass(slots=True)
 class _Served:
-    """A hold for the process `boot` of a peer. `reply` answers the step `seq`; it is empty until that is done."""
+    """A pin set for the process `boot` of a peer. `reply` answers the step `seq`; it is empty until that is done."""
 
     number: int
     boot: int
-    hold: Hold
+    pin_set: PinSet
     heard_ms: int
     seq: int = 0
     reply: bytes = b""
     failure: str = ""
 
 
-class HoldServer:
-    """The holds of this node for the backups that its peers serve. `served` has at most one for each peer."""
+class PinSetServer:
+    """The pin sets of this node for the backups that its peers serve. `served` has at most one for each peer."""
 
     def __init__(
         self,
@@ -150,11 +150,11 @@ class HoldServer:
         if served is None:
             if request.step != Step.RELEASE:
                 gone = Aborted(f"{self._where()} does not hold the cut any more: try again")
-                self._send(node, BackupReply(request.hold, 0, encode(gone)))
+                self._send(node, BackupReply(request.pin_set, 0, encode(gone)))
             return
         served.heard_ms = self._replicas.clock.now_ms
         if request.step == Step.RELEASE:
-            self.served.pop(node).hold.release()
+            self.served.pop(node).pin_set.release()
         elif served.failure:
             self._fail(node, served, served.failure)
         elif request.step == Step.KEEP:
@@ -167,19 +167,19 @@ class HoldServer:
     def _find(self, node: int, request: BackupRequest) -> _Served | None:
         self._expire()
         served = self.served.get(node)
-        if request.step == Step.SAVE and (served is None or served.number < request.hold):
+        if request.step == Step.SAVE and (served is None or served.number < request.pin_set):
             if served is not None:
-                served.hold.release()
-            hold = Hold(self._replicas, request.groups, self._where())
-            served = self.served[node] = _Served(request.hold, self._peers[node].boot, hold, 0)
-        return served if served is not None and served.number == request.hold else None
+                served.pin_set.release()
+            pin_set = PinSet(self._replicas, request.groups, self._where())
+            served = self.served[node] = _Served(request.pin_set, self._peers[node].boot, pin_set, 0)
+        return served if served is not None and served.number == request.pin_set else None
 
     def _begin(self, node: int, served: _Served, request: BackupRequest) -> None:
-        if request.step in (Step.PROBE, Step.COUNT) and len(request.indexes) != len(served.hold.gids):
+        if request.step in (Step.PROBE, Step.COUNT) and len(request.indexes) != len(served.pin_set.gids):
             raise PeerProtocolError("a step of a backup without an index for each group")
         served.seq, served.reply = request.seq, b""
         try:
-            served.hold.ask(Step(request.step), request.indexes, request.time_ms)
+            served.pin_set.ask(Step(request.step), request.indexes, request.time_ms)
         except BackupFailed as error:
             self._fail(node, served, str(error))
 
@@ -187,7 +187,7 @@ class HoldServer:
         self._expire()
         for node, served in self._alive():
             try:
-                served.hold.check()
+                served.pin_set.check()
             except BackupFailed as error:
                 self._fail(node, served, str(error))
 
@@ -197,7 +197,7 @@ class HoldServer:
         goes_on = False
         for node, served in self._alive():
             try:
-                answer = Pause.WAIT if served.reply else served.hold.poll()
+                answer = Pause.WAIT if served.reply else served.pin_set.poll()
             except BackupFailed as error:
                 self._fail(node, served, str(error))
                 continue
@@ -212,7 +212,7 @@ class HoldServer:
         return ((node, served) for node, served in self.served.items() if not served.failure)
 
     def _fail(self, node: int, served: _Served, failure: str) -> None:
-        served.hold.release()
+        served.pin_set.release()
         served.failure, served.reply = failure, b""
         self._send(node, BackupReply(served.number, 0, encode(Aborted(failure))))
 
@@ -221,4 +221,4 @@ class HoldServer:
             peer = self._peers.get(node)
             is_silent = self._replicas.clock.now_ms - served.heard_ms > SILENT_MS_MAX
             if peer is None or peer.ended or peer.boot != served.boot or is_silent:
-                self.served.pop(node).hold.release()
+                self.served.pop(node).pin_set.release()

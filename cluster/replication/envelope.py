@@ -232,9 +232,9 @@ class Freeze(NamedTuple):
 
 
 class BackupRequest(NamedTuple):
-    """A step of a hold: the receiver's share of a backup that the sender serves (backup/remote.py)."""
+    """A step of a pin set: the receiver's share of a backup that the sender serves (backup/remote.py)."""
 
-    hold: int
+    pin_set: int
     seq: int
     step: int
     groups: tuple[int, ...] = ()
@@ -243,9 +243,9 @@ class BackupRequest(NamedTuple):
 
 
 class BackupReply(NamedTuple):
-    """`payload` is a frame of backup/stream.py. With `seq` 0 it says why the hold has failed, or is empty."""
+    """`payload` is a frame of backup/stream.py. With `seq` 0 it says why the pin set has failed, or is empty."""
 
-    hold: int
+    pin_set: int
     seq: int
     payload: bytes
 

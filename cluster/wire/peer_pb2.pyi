@@ -247,28 +247,28 @@ class Freeze(_message.Message):
     def __init__(self, duration_ms: _Optional[int] = ...) -> None: ...
 
 class BackupRequest(_message.Message):
-    __slots__ = ("hold", "seq", "step", "groups", "indexes", "time_ms")
-    HOLD_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("pin_set", "seq", "step", "groups", "indexes", "time_ms")
+    PIN_SET_FIELD_NUMBER: _ClassVar[int]
     SEQ_FIELD_NUMBER: _ClassVar[int]
     STEP_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     INDEXES_FIELD_NUMBER: _ClassVar[int]
     TIME_MS_FIELD_NUMBER: _ClassVar[int]
-    hold: int
+    pin_set: int
     seq: int
     step: int
     groups: _containers.RepeatedScalarFieldContainer[int]
     indexes: _containers.RepeatedScalarFieldContainer[int]
     time_ms: int
-    def __init__(self, hold: _Optional[int] = ..., seq: _Optional[int] = ..., step: _Optional[int] = ..., groups: _Optional[_Iterable[int]] = ..., indexes: _Optional[_Iterable[int]] = ..., time_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, pin_set: _Optional[int] = ..., seq: _Optional[int] = ..., step: _Optional[int] = ..., groups: _Optional[_Iterable[int]] = ..., indexes: _Optional[_Iterable[int]] = ..., time_ms: _Optional[int] = ...) -> None: ...
 
 class BackupReply(_message.Message):
-    __slots__ = ("hold", "seq")
-    HOLD_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("pin_set", "seq")
+    PIN_SET_FIELD_NUMBER: _ClassVar[int]
     SEQ_FIELD_NUMBER: _ClassVar[int]
-    hold: int
+    pin_set: int
     seq: int
-    def __init__(self, hold: _Optional[int] = ..., seq: _Optional[int] = ...) -> None: ...
+    def __init__(self, pin_set: _Optional[int] = ..., seq: _Optional[int] = ...) -> None: ...
 
 class RosterProposal(_message.Message):
     __slots__ = ("roster",)

@@ -7,7 +7,7 @@ import pytest
 from cluster.backup import manager, restore
 from cluster.backup.cut import Round
 from cluster.backup.export import GroupCut
-from cluster.backup.hold import Hold
+from cluster.backup.pin_set import PinSet
 from cluster.replication import group, origin
 from cluster.replication.compactor import Compactor
 
@@ -16,13 +16,13 @@ Patch = pytest.MonkeyPatch
 
 def groups_are_cut_independently(patch: Patch) -> None:
     """Each replica is current, but they are not of one instant."""
-    patch.setattr(Hold, "is_at", lambda hold, indexes: True)
+    patch.setattr(PinSet, "is_at", lambda pin_set, indexes: True)
     patch.setattr(Round, "is_at_rest", True)
 
 
 def a_cut_trusts_the_freeze(patch: Patch) -> None:
     """No ReadIndex proves that nothing more was committed."""
-    patch.setattr(Hold, "unanswered", lambda hold: [])
+    patch.setattr(PinSet, "unanswered", lambda pin_set: [])
 
 
 def a_cut_has_only_the_shards_of_the_first_roster(patch: Patch) -> None:

@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from cluster.backup import hold
+from cluster.backup import pin_set
 from cluster.backup.cut import SEARCH_MS_MAX
 from cluster.backup.export import Pause
 from cluster.backup.manager import Backup
@@ -161,7 +161,7 @@ def test_backup_that_would_hold_the_disk_is_ended(reason: str, monkeypatch: pyte
     if reason == "low on disk":
         cluster.cores[1].host.health.set_shortage(Health.LOW_ON_DISK)
     elif reason == "logs grew":
-        monkeypatch.setattr(hold, "PINNED_BYTES_MAX", 100)
+        monkeypatch.setattr(pin_set, "PINNED_BYTES_MAX", 100)
         publish(cluster, client_of(cluster, 1), "q", 20)
     else:
         monkeypatch.setattr("cluster.backup.manager.STALLED_MS_MAX", 10_000)

@@ -1,6 +1,6 @@
-"""A hold: one node's share of a backup. It pins some of the node's replicas at the cut, and reads them.
+"""A pin set: one node's share of a backup. It pins some of the node's replicas at the cut, and reads them.
 
-The node that serves the backup asks for one step after the other, and polls for the answer. It uses its own hold
+The node that serves the backup asks for one step after the other, and polls for the answer. It uses its own pin set
 directly, and those of other nodes through remote.py.
 """
 
@@ -24,17 +24,17 @@ Answer = Record | End
 
 
 class Step(IntEnum):
-    """The first three are answered with a `Header` that has only the positions of the hold's groups."""
+    """The first three are answered with a `Header` that has only the positions of the pin set's groups."""
 
     SAVE = 1  # save the changed rows, so that few are left for the freeze
     PROBE = 2  # catch up to a ReadIndex; pin the replicas if they are at the given indexes then
     COUNT = 3  # count the live entries, and check the base that has the given indexes and time
     READ = 4  # the next record. An `End` follows the state of all groups, and another one their entries.
     KEEP = 5  # between nodes: the backup goes on
-    RELEASE = 6  # between nodes: it needs the hold no more
+    RELEASE = 6  # between nodes: it needs the pin set no more
 
 
-class AnyHold(Protocol):
+class AnyPinSet(Protocol):
     gids: Sequence[int]
 
     def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
@@ -47,15 +47,15 @@ class AnyHold(Protocol):
         """The groups for which the step waits."""
 
     def check(self) -> None:
-        """Raises BackupFailed if the backup cannot go on with this hold."""
+        """Raises BackupFailed if the backup cannot go on with this pin set."""
 
     def release(self) -> None:
-        """Give up all that is held. This may be repeated."""
+        """Unpin all replicas. This may be repeated."""
 
 
 @dataclass(slots=True)
 class Replicas:
-    """What holds need of their node."""
+    """What pin sets need of their node."""
 
     groups: Mapping[int, Group]
     store: LogStore
@@ -64,8 +64,8 @@ class Replicas:
     is_low_on_disk: bool = False
 
 
-class Hold:
-    """Implements `AnyHold` on this node. `where` is what failures call the node."""
+class PinSet:
+    """Implements `AnyPinSet` on this node. `where` is what failures call the node."""
 
     def __init__(self, replicas: Replicas, gids: Sequence[int], where: str) -> None:
         self.gids = gids
@@ -156,11 +156,11 @@ class Hold:
         return Header.of([position_of(group) for group in self._groups])
 
 
-def positions_in(hold: AnyHold, answer: Answer) -> dict[int, Position]:
+def positions_in(pin_set: AnyPinSet, answer: Answer) -> dict[int, Position]:
     """By group. Raises BackupFailed."""
-    if not isinstance(answer, Header) or len(answer.groups) != len(hold.gids):
-        raise BackupFailed(f"another node has sent no positions of groups {list(hold.gids)}: try again")
-    return dict(zip(hold.gids, answer.groups, strict=True))
+    if not isinstance(answer, Header) or len(answer.groups) != len(pin_set.gids):
+        raise BackupFailed(f"another node has sent no positions of groups {list(pin_set.gids)}: try again")
+    return dict(zip(pin_set.gids, answer.groups, strict=True))
 
 
 def low_on_disk(where: str) -> str:
