@@ -47,11 +47,11 @@ class Backup:
     base: Base | None
     generation: int
     read_ms: int
+    on_progress: Callable[[], None]
     pin_sets: list[AnyPinSet] = field(default_factory=list)
     search: CutSearch | None = None
     records: Iterator[Record | Pause] | None = None
     failure: str = ""
-    on_progress: Callable[[], None] = lambda: None
 
 
 class BackupManager:
@@ -91,7 +91,14 @@ class BackupManager:
         messenger.on(BackupReply, self._receive_reply)
         messenger.on(Freeze, self._freezer.receive)
 
-    def begin(self, *, cluster_id: str, cluster_name: str, base: Base | None = None) -> Backup:
+    def begin(
+        self,
+        *,
+        cluster_id: str,
+        cluster_name: str,
+        base: Base | None = None,
+        on_progress: Callable[[], None] = lambda: None,
+    ) -> Backup:
         """Begin to search for a cut. The caller must `end` the backup. Raises BackupFailed."""
         if self.running is not None:
             raise BackupBusy("this node is serving another backup: wait for its end, or use another node")
@@ -100,7 +107,7 @@ class BackupManager:
         if self._replicas.is_low_on_disk:
             raise BackupFailed(low_on_disk(HERE))
         backup = self.running = Backup(
-            cluster_id, cluster_name, base, self._roster().generation, self._clock.now_ms
+            cluster_id, cluster_name, base, self._roster().generation, self._clock.now_ms, on_progress
         )
         backup.search = CutSearch(
             backup.pin_sets,

@@ -32,9 +32,10 @@ class Backups:
         Raises:
             BackupFailed: only before the first frame. A later failure is the last frame.
         """
-        backup = self._manager.begin(cluster_id=self.cluster_id, cluster_name=self._cluster_name, base=base)
         progress = asyncio.Event()
-        backup.on_progress = progress.set
+        backup = self._manager.begin(
+            cluster_id=self.cluster_id, cluster_name=self._cluster_name, base=base, on_progress=progress.set
+        )
         sent_bytes, failure = 0, "its client has gone, or has stopped reading"
         try:
             while (record := await self._read(backup, progress)) is not None:
