@@ -14,18 +14,18 @@ from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import Expect, Health
-from cluster.replication.group import IDLE_TICKS, Group, Handle
+from cluster.replication.group import Group, Handle
 from cluster.replication.relay import Relay
 from cluster.replication.turn import GroupOutput
+from cluster.timeouts import RESEND_MS
 
-RESEND_MS = 1_000
-"""If the oldest batch of a stream makes no progress for this long, the stream is sent again."""
-# The effects for a gateway are kept for the session grace and `RESEND_MS`, rounded down to whole `IDLE_TICKS`.
-assert IDLE_TICKS * TICK_MS <= RESEND_MS, (
-    "a gateway that is silent within its grace finds its effects in the outbox"
-)
 STATUS_REPORTS = 4
 """A gateway knows no leader if it has had no status for so many periods of the health reports."""
+
+
+def outbox_ticks(grace_ms: int) -> int:
+    """How long a leader keeps effects for a gateway. One that is silent for longer is taken for dead."""
+    return (grace_ms + RESEND_MS) // TICK_MS
 
 
 class GroupRunner:

@@ -8,12 +8,11 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
-from cluster import group_runner
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS, Clock
 from cluster.directory import GroupDirectory
 from cluster.gateways import Gateways
-from cluster.group_runner import GroupRunner
+from cluster.group_runner import GroupRunner, outbox_ticks
 from cluster.health_monitor import HealthMonitor
 from cluster.interfaces import LogStore, Stream
 from cluster.membership.failure_detector import FailureDetector
@@ -46,10 +45,11 @@ from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Roster, State
+from cluster.timeouts import SESSION_GRACE_MS
 from cluster.transients import Transients
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 
-TICK_TASKS = 10
+TICK_TASKS = 500 // TICK_MS
 """Ticks between two rounds of the host's background tasks."""
 
 
@@ -73,7 +73,7 @@ class HostOptions:
     boot: int
     election_ticks: int = 20
     heartbeat_ticks: int = 2
-    silent_ms_max: int = 5_000
+    silent_ms_max: int = SESSION_GRACE_MS
     marks: Mapping[int, int] = field(default_factory=dict)
     version: int = FIRST
     dead_node_ms: int = 600_000
@@ -150,8 +150,7 @@ class Host:
             self.replicas.touched,
             gateway=gateway,
             newest=own.version,
-            # A gateway that is silent for longer is taken for dead.
-            outbox_ticks=(own.silent_ms_max + group_runner.RESEND_MS) // TICK_MS,
+            outbox_ticks=outbox_ticks(own.silent_ms_max),
         )
 
     def _open_repairs(self) -> None:

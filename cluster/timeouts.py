@@ -9,5 +9,7 @@ FAILOVER_MS_MAX = 2 * ELECTION_TIMEOUT_MS
 SESSION_GRACE_MS = 5_000
 """A node that is silent for longer loses its sessions, and one that lacks a leader for longer closes its clients."""
 SESSION_GRACE_MS_MIN = 2_000
+RESEND_MS = 1_000
+"""If the oldest batch of an origin stream makes no progress for this long, the stream is sent again."""
 
 assert FAILOVER_MS_MAX < SESSION_GRACE_MS, "the clients of the other nodes outlast an election"

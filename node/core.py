@@ -45,10 +45,8 @@ from node.session.frontend import Frontend
 from node.session.interfaces import Output
 from node.session.service import Service
 
-RECONCILE_TICKS = 20
-"""About once a second."""
-QUOTA_CHECK_TICKS = 5
-"""Four times a second."""
+RECONCILE_TICKS = 1_000 // TICK_MS
+QUOTA_CHECK_TICKS = 250 // TICK_MS
 
 S = TypeVar("S", bound=Service)
 

@@ -33,11 +33,11 @@ class Leases:
     def update(self) -> None:
         """Let leases lapse, and request those that can be renewed."""
         has_majority = self._detector.has_majority(self._groups[METADATA_GROUP].configuration.voters)
-        may_hold = has_majority and Health.STALLED not in self._detector.health
+        may_lease = has_majority and Health.STALLED not in self._detector.health
         for gid, group in self._groups.items():
             if isinstance(group, Group) and group.throttle.is_backing_off:
                 self.lapsed.setdefault(gid, 0)  # it falls behind, and its clients had better go elsewhere
-            if not (may_hold and self._follows_leader(group)):
+            if not (may_lease and self._follows_leader(group)):
                 self.lapsed[gid] = 0
             elif self.lapsed.get(gid) == 0:
                 self._request_id -= 1

@@ -135,7 +135,7 @@ class EntryRepair:
                     self._note_missing(gid, index)
         due = [key for key, repair in self._open.items() if now_ms - repair.requested_ms >= RETRY_MS]
         for gid, index in islice(due, REQUESTS_MAX):
-            # Put it at the end again: then an entry that nobody has does not hold up the others.
+            # Put it at the end again: then an entry that nobody has does not delay the others.
             repair = self._open.pop((gid, index))
             if now_ms - repair.needed_ms <= NEEDED_MS:
                 self._open[gid, index] = repair

@@ -1,6 +1,6 @@
 """The snapshots that a node receives: it stores their parts, sets their pace, and installs them.
 
-A sender has only a few parts in flight, so a receiver slows it down by holding back its replies: until the part is
+A sender has only a few parts in flight, so a receiver slows it down by deferring its replies: until the part is
 durable, and while the rate limit is exceeded. That bounds the sum over all senders, whatever release they run.
 A follow-up snapshot has no rate limit (snapshot_senders.py).
 """
@@ -14,6 +14,7 @@ from cluster.interfaces import DamagedRow, GroupWrite, LogStore
 from cluster.raft import catch_up_throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.repair.snapshot import SnapshotReceiver, part_bytes, rate_limit
+from cluster.repair.snapshot_senders import STALLED_MS_MAX
 from cluster.replication.checkpoint import is_state
 from cluster.replication.envelope import (
     PeerProtocolError,
@@ -28,7 +29,7 @@ from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
 from cluster.types import Entry
 
-KEEPALIVE_MS = 2_000
+KEEPALIVE_MS = STALLED_MS_MAX // 5
 """How often a sender that waits for the rate limit gets the accept again, so that it does not give up."""
 
 

@@ -21,6 +21,7 @@ from cluster.types import Entry
 SENDERS_MAX = 2
 """Transfers from one node at the same time. Each reads from the disk that also serves clients."""
 STALLED_MS_MAX = 10_000
+"""A sender gives up a transfer that has not moved for this long."""
 POSTPONE_MS_MAX = 3_000
 """A pin without a transfer lasts for this long after the member has last asked for a snapshot or gained on the log."""
 SKIPPED_CHECKPOINTS_MAX = 32

@@ -9,6 +9,7 @@ A leader takes batches through its intake (intake.py). The states of a replica a
 
 from typing import Any
 
+from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
 from cluster.raft import membership, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
@@ -32,7 +33,7 @@ from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
 
-IDLE_TICKS = 10
+IDLE_TICKS = 500 // TICK_MS
 """Ticks between two checks whether a group is idle."""
 
 

@@ -13,9 +13,9 @@ from cluster.cluster_time import LogTime
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, Origins, OriginStream, PendingBatch
 from cluster.replication.state_machine import Meta, RemoteReply, StateMachine
+from cluster.timeouts import RESEND_MS
 from cluster.types import owner_of, transient_group_of
 
-RESEND_MS = 1_000
 TURN_BYTES_MAX = 8 * 1024 * 1024
 """Commands of this node that one turn carries out, in bytes. The last batch may exceed it."""
 DIRTY_ENTRIES_MAX = 4_096

@@ -27,7 +27,7 @@ WAITING_MAX = 1000
 EXAMINED_MAX = 500
 """Queues of a shard that one pass examines."""
 PAUSE_MS = 10_000
-"""After an aborted move, which has held publishers for a second, no queue of the cluster moves for so long."""
+"""After an aborted move, which has paused publishers for a second, no queue of the cluster moves for so long."""
 BACKOFF_MS_MIN = 2 * PAUSE_MS
 BACKOFF_MS_MAX = 3_600_000
 """Until the same queue is tried again. It doubles with each abort."""
