@@ -14,7 +14,7 @@ from cluster.directory import GroupDirectory
 from cluster.gateways import Gateways
 from cluster.group_runner import GroupRunner, outbox_ticks
 from cluster.health_monitor import HealthMonitor
-from cluster.interfaces import LogStore, Stream
+from cluster.interfaces import LogStore
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leader_balancer import LeaderBalancer
 from cluster.membership.manager import MembershipManager
@@ -139,9 +139,10 @@ class Host:
         gateway: Gateway | None,
     ) -> Group:
         view, own = self._store.view(stream.group), self.options
-        options = RaftOptions(self.node, stream.group, own.heartbeat_ticks, own.election_ticks)
+        options = RaftOptions(
+            self.node, stream.group, own.heartbeat_ticks, own.election_ticks, first_tick=self._ticks
+        )
         raft = Raft(options, view, draw, view.snapshot_meta().index, self.clock)
-        raft.ticks = self._ticks  # so that the heartbeats of all groups leave together
         return Group(
             raft,
             machine,
@@ -290,13 +291,6 @@ class Host:
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit one command, in pieces, on this node's stream into any group; see `Group.submit`."""
         self.directory[group].submit(parts, is_deferred=is_deferred)
-
-    def stream(self, group: int) -> Stream:
-        return self.directory[group].stream
-
-    def barrier(self, group: int, request_id: int) -> None:
-        """Put the request id into `Turn.passed` once this replica of the group is current."""
-        self.handles[group].barrier(request_id)
 
     def set_clock(self, now_ms: int) -> None:
         """Take the present time. A tick or a turn does so, too."""
@@ -511,13 +505,8 @@ class Host:
 
     def has_pending_work(self) -> bool:
         """Whether a `flush` would do or send anything now. Often what came in changes nothing."""
-        if self.has_work():
-            return True
         turn = self.open.turn
-        output = (
+        return self.has_work() or bool(
             turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
-        )
-        output = output or turn.unreachable
-        return (
-            bool(output or turn.roster or turn.later_boot) or self.senders.is_busy or self.receivers.is_busy
-        )
+            or turn.unreachable or turn.roster or turn.later_boot or self.senders.is_busy or self.receivers.is_busy
+        )  # fmt: skip

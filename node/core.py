@@ -173,7 +173,7 @@ class NodeCore:
         if group in self.host.transients.links and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
             forwarded = self._forwarded.setdefault(group, deque())
-            forwarded.append((self.host.stream(group).submitted, request_ids))
+            forwarded.append((self.host.directory[group].stream.submitted, request_ids))
 
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         self.host.directory.submit_background(group, parts)
@@ -205,7 +205,7 @@ class NodeCore:
             group in self.relayed and not self.has_version(group, Behaviour.RELEASE_0_4)
         ):
             self._queue_queries[request_id] = (group, uid)
-            self.host.barrier(group, request_id)
+            self.host.handles[group].barrier(request_id)
         else:
             self.host.submit(group, commands.probe(request_id, uid))
 
@@ -220,7 +220,7 @@ class NodeCore:
         return self._transient.idle_consumer(uid) if group.applied == group.submitted else None
 
     def barrier(self, request_id: int) -> None:
-        self.host.barrier(METADATA_GROUP, request_id)
+        self.host.handles[METADATA_GROUP].barrier(request_id)
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Whether this node needs every metadata change at once, and so must not be a lazy follower."""
@@ -419,7 +419,7 @@ class NodeCore:
 
     def _reply_to_forwarded(self) -> None:
         for group, forwarded in list(self._forwarded.items()):
-            applied = self.host.stream(group).applied
+            applied = self.host.directory[group].stream.applied
             replies: list[Reply] = []
             while forwarded and forwarded[0][0] <= applied:
                 replies += [Reply(request_id, 0) for request_id in forwarded.popleft()[1]]

@@ -35,6 +35,7 @@ class RaftOptions:
         uncommitted_bytes_max: data that this leader has proposed and not handed out for applying yet.
         applying_bytes_max: data handed out for applying and not reported as applied. The last entry may exceed it.
         reads_max: reads that wait for a round of heartbeats.
+        first_tick: the node's ticks so far, so that the heartbeats of all its groups leave together.
     """
 
     id: int
@@ -47,6 +48,7 @@ class RaftOptions:
     uncommitted_bytes_max: int = 64 << 20
     applying_bytes_max: int = 4 << 20
     reads_max: int = 4096
+    first_tick: int = 0
 
 
 @dataclass(slots=True)
@@ -143,7 +145,7 @@ class RaftState:
         self.log = RaftLog(log, self.stored.commit, applied)
         self.clock = clock
         self.time = LogTime(clock)
-        self.ticks = 0
+        self.ticks = options.first_tick
         self.no_campaign_until = 0  # this member does not campaign before this tick; see damaged_entries.py
         self.awaits_winner_until = 0  # the tick until which the candidate that got its vote may need to win
         self.role = Role.FOLLOWER

@@ -162,7 +162,9 @@ class Cluster:
                 arrived = set(mine)
                 for boot, numbers in boots.items():
                     flags = [number in arrived for number in numbers]
-                    if not self.hosts[node].stream(group).epoch > (boot << 16):  # never reset, still alive
+                    if not self.hosts[node].directory[group].stream.epoch > (
+                        boot << 16
+                    ):  # never reset, still alive
                         assert all(flags), f"node {node} group {group} lost {numbers}"
                 for number in self.done.get((node, group), []):
                     assert number in arrived, f"{number} was reported done"
@@ -369,7 +371,7 @@ def test_barrier_passes_where_answers_take_longer_than_the_patience(monkeypatch:
         lambda sim, turn: passed.update((sim.id, request_id) for request_id in turn.passed)
     )
     for node, sim in hosts.world.nodes.items():
-        hosts.hosts[node].barrier(GROUPS[0], 7)
+        hosts.hosts[node].handles[GROUPS[0]].barrier(7)
         hosts.world.wake(sim)
     hosts.world.run(until_ms=hosts.world.now_ms + 3000)
     assert passed == {(node, 7) for node in hosts.world.nodes}
@@ -382,13 +384,13 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
     turns: dict[int, list[tuple[int, list[int]]]] = {node: [] for node in hosts.world.nodes}
 
     def note(sim: SimNode, turn: Any) -> None:
-        stream = hosts.hosts[sim.id].stream(GROUPS[0])
+        stream = hosts.hosts[sim.id].directory[GROUPS[0]].stream
         turns[sim.id].append((stream.submitted - stream.applied, list(turn.passed)))
 
     hosts.world.on_turn.append(note)
     for node in hosts.world.nodes:
         hosts.submit(node, GROUPS[0])
-        hosts.hosts[node].barrier(GROUPS[0], 7)
+        hosts.hosts[node].handles[GROUPS[0]].barrier(7)
     hosts.world.run(until_ms=hosts.world.now_ms + 3000)
     for reports in turns.values():
         assert next(passed for left, passed in reports if not left) == [7]

@@ -309,7 +309,7 @@ def test_barrier_that_was_lost_with_its_leader_is_repeated_to_the_next_at_once()
     asking, successor, leader = sorted(cluster.hosts.values(), key=lambda host: host.groups[gid].leads)
     passed: list[int] = []
     world.on_turn.append(lambda _, turn: passed.extend(turn.passed))
-    asking.barrier(gid, 7)
+    asking.handles[gid].barrier(7)
     turn = asking.flush(asking.clock.now_ms)
     turn.envelopes.clear()
     world.carry_out(world.nodes[asking.node], turn)

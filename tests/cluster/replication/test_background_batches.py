@@ -55,14 +55,14 @@ def test_it_goes_ahead_of_the_next_batch_of_any_node(origin: str) -> None:
 
 def test_a_barrier_does_not_wait_for_the_tick() -> None:
     scene = Scene()
-    scene.follower.barrier(GROUP, 7)
+    scene.follower.handles[GROUP].barrier(7)
     scene.turn(scene.follower)
     assert scene.proposed() == 2
 
 
 def test_it_goes_ahead_of_the_end_of_its_origin() -> None:
     scene = Scene()
-    scene.leader.groups[GROUP].propose_gone(scene.follower.node, scene.follower.stream(GROUP).epoch)
+    scene.leader.groups[GROUP].propose_gone(scene.follower.node, scene.follower.directory[GROUP].stream.epoch)
     scene.cluster.settle(2)
     assert [number for _, _, number in scene.cluster.machines[scene.leader.node][GROUP].reports] == [ACK]
 

@@ -15,7 +15,7 @@ def test_client_that_answers_at_once_joins_the_batch_of_those_who_waited(is_lead
     world = cluster.world
     world.run(until_ms=world.now_ms + 5000)
     host = next(host for host in cluster.hosts.values() if host.groups[GROUP].leads == is_leader)
-    stream, flush = host.stream(GROUP), host.flush
+    stream, flush = host.directory[GROUP].stream, host.flush
     first, sizes = stream.submitted + 1, {}
 
     def flush_and_answer(now_ms):

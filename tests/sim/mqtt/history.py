@@ -152,7 +152,7 @@ class MqttHistory:
         ):
             return False
         core = cores[span.socket.node]
-        stream = core.host.stream(transient_group_of(publisher.node))
+        stream = core.host.directory[transient_group_of(publisher.node)].stream
         interest = core.service(MqttService).interest
         is_sent = interest._followers.get(publisher.node) == publisher.boot and not interest._pages
         return is_sent and stream.applied == stream.submitted
