@@ -11,9 +11,10 @@ from cluster.types import Query
 from node.management.api.resources.messages.remote_search import MessageSearch
 from node.management.members import CopiedBytes
 from node.management.metrics.endpoints import Scrape
+from node.management.mqtt import queries as mqtt
 from node.management.queries import Queries
 from node.management.recovery import QueuesIn, RecoveryProgress
-from node.management.stats import local, mqtt, replicas
+from node.management.stats import local, replicas
 from node.management.status import LogSizes
 
 SEARCH: dict[str, Any] = {
