@@ -23,7 +23,7 @@ takes longer, the client is not read for as long again, because the request of a
 BEHIND_BYTES = 64 << 10
 """If more bytes than this wait for a client to read them, the client is behind. A fast client has less in one turn."""
 PING_BYTES = 2
-"""The size of MQTT's PINGREQ. Idle devices send nothing else, and a turn for each would cost as much as its IO."""
+"""Answered without a turn. Idle devices send nothing else, and a turn for each would cost as much as its IO."""
 GRACE_S = 3.0
 """After close-ok, the client has so much time to close the socket before it sees the end of the stream. The reader of
 amqp091-go takes an end that comes before its own close for a broken connection."""

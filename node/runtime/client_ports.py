@@ -33,12 +33,11 @@ class ClientPorts:
         tls: TlsContexts,
         sessions_of: Callable[[ClientPort], SessionFactory],
     ) -> None:
+        self._config = config
         self._listener = listener
         self._tls = tls
         self._sessions_of = sessions_of
-        self._websockets = WebSockets(config.web_mqtt_origins)
-        # Chromium gives up a WebSocket that asks for a certificate, even for an optional one, unless it has chosen one.
-        self._asks_browsers = config.mqtt_certificate_login or config.tls_client_certificate == "required"
+        self._websockets = WebSockets()
 
     async def start(self, bound: BoundPorts) -> None:
         for port, listening in bound.items():
@@ -49,12 +48,19 @@ class ClientPorts:
         self._websockets.unfinished.close()
 
     def _layers_of(self, port: ClientPort) -> Callable[[ProtocolFactory], ProtocolFactory]:
+        endpoint = port.websocket(self._config) if port.websocket else None
+        # Chromium gives up a WebSocket that asks for a certificate, even for an optional one, unless it has chosen one.
+        asks = (
+            endpoint is None
+            or endpoint.logs_in_by_certificate
+            or self._config.tls_client_certificate == "required"
+        )
+
         def wrap(factory: ProtocolFactory) -> ProtocolFactory:
-            if port.is_websocket:
-                factory = self._websockets.wrap(factory)
+            if endpoint is not None:
+                factory = self._websockets.wrap(factory, endpoint)
             if not port.has_tls:
                 return factory
-            asks = self._asks_browsers or not port.is_websocket
             return self._tls.for_clients(factory) if asks else self._tls.for_http(factory)
 
         return wrap

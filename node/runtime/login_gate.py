@@ -50,7 +50,7 @@ class LoginGate:
         result: Callable[[int, Identity | str], None],
         is_connected: Callable[[int], bool] = lambda _conn: True,
     ) -> None:
-        """For AMQP and MQTT, whose ports open only after `wait_for_users`."""
+        """For the client protocols, whose ports open only after `wait_for_users`."""
         address = request.address  # the callback must not keep the password
         self._authenticator.answer(
             request, lambda conn, answer: result(conn, self._admit(answer, address)), is_connected

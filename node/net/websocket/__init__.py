@@ -1,1 +1,1 @@
-"""WebSocket between a socket and a session of MQTT."""
+"""WebSocket between a socket and the session of a client."""

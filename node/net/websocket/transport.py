@@ -1,7 +1,7 @@
 """WebSocket between a socket and the protocol that it serves: the protocol sees a stream of bytes, as with TCP."""
 
 import asyncio
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from http import HTTPStatus
 from time import perf_counter
 from typing import Any, Final, cast
@@ -14,6 +14,7 @@ from node.net.client_socket import LINGER_S
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.tls.transport import HANDSHAKE_RECORD, ProtocolFactory
 from node.net.unfinished_handshakes import UnfinishedHandshakes
+from node.net.websocket.endpoint import Endpoint
 from node.net.websocket.fragmenter import Fragmenter
 from node.net.websocket.library import LIBRARY_LOG, dispose
 from node.net.websocket.upgrade import Answer, answer, refuse
@@ -24,22 +25,20 @@ FRAME_BYTES_MAX: Final = 64 << 10
 PARSE_S_MAX: Final = 0.01
 """After parsing frames for so long, a client is not read for as long again. One read can hold 40,000 empty frames."""
 _END_OF_REQUEST: Final = b"\r\n\r\n"
-_MQTT_CONNECT: Final = 0x10
 
 
 class WebSockets:
-    """What the WebSockets of a node share: the allowed origins, and those that are not open yet."""
+    """What the WebSockets of a node share: those that are not open yet."""
 
-    def __init__(self, origins: Collection[str]) -> None:
-        self.origins = origins
+    def __init__(self) -> None:
         self.unfinished = UnfinishedHandshakes(
             RejectionLog("clients with WebSocket"),
             evicted="it is the oldest of {count} that owe their request",
             late="its request for a WebSocket has not come within {seconds} s",
         )
 
-    def wrap(self, factory: ProtocolFactory) -> ProtocolFactory:
-        return lambda: WebSocketTransport(factory, self)
+    def wrap(self, factory: ProtocolFactory, endpoint: Endpoint) -> ProtocolFactory:
+        return lambda: WebSocketTransport(factory, endpoint, self)
 
 
 class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
@@ -47,6 +46,7 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     __slots__ = (
         "_client",
+        "_endpoint",
         "_factory",
         "_fragmenter",
         "_frames",
@@ -64,8 +64,9 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     _socket: asyncio.Transport
 
-    def __init__(self, factory: ProtocolFactory, shared: WebSockets) -> None:
+    def __init__(self, factory: ProtocolFactory, endpoint: Endpoint, shared: WebSockets) -> None:
         self._factory = factory
+        self._endpoint = endpoint
         self._shared = shared
         self._request = b""
         self._client: asyncio.Protocol | None = (
@@ -123,13 +124,13 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
 
     def _read_request(self, data: bytes) -> None:
         head, end, rest = (self._request + data).partition(_END_OF_REQUEST)
-        reply = _check_start(head + end)
+        reply = _check_start(head + end, self._endpoint)
         if reply is None and not end:
             self._request = head
             return
         self._request = b""
         self._shared.unfinished.remove(self)
-        reply = reply or answer(head + end, self._shared.origins)
+        reply = reply or answer(head + end, self._endpoint)
         self._socket.write(reply.response)
         if reply.refusal:
             self._shared.unfinished.log(self, reply.refusal)
@@ -155,8 +156,10 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
                 payloads.append(frame.data)
         self._charge(perf_counter() - began_s)
         if has_text:
-            frames.fail(CloseCode.UNSUPPORTED_DATA, "MQTT needs binary frames")
-            self._shared.unfinished.log(self, "it sends a text frame, and MQTT needs binary ones")
+            frames.fail(CloseCode.UNSUPPORTED_DATA, f"{self._endpoint.protocol} needs binary frames")
+            self._shared.unfinished.log(
+                self, f"it sends a text frame, and {self._endpoint.protocol} needs binary ones"
+            )
         elif frames.parser_exc is not None:
             self._shared.unfinished.log(self, f"it breaks the WebSocket protocol: {frames.parser_exc}")
         answers = frames.data_to_send()
@@ -253,14 +256,15 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         self._socket.abort()
 
 
-def _check_start(request: bytes) -> Answer | None:
+def _check_start(request: bytes, endpoint: Endpoint) -> Answer | None:
     """The refusal of what cannot become a request, however it goes on."""
     if request.startswith(PROXY_SIGNATURES) or request == _END_OF_REQUEST:  # so begins version 2
         return Answer(b"", UNTRUSTED_PROXY)
     if request[0] == HANDSHAKE_RECORD:
-        return Answer(b"", "it speaks TLS, and this port does not: see the setting web_mqtts")
-    if request[0] == _MQTT_CONNECT:
-        return Answer(b"", "it speaks MQTT without WebSocket: see the settings mqtt and mqtts")
+        return Answer(b"", f"it speaks TLS, and this port does not: see the setting {endpoint.tls_setting}")
+    if request[0] == endpoint.first_byte:
+        settings = " and ".join(endpoint.plain_settings)
+        return Answer(b"", f"it speaks {endpoint.protocol} without WebSocket: see the settings {settings}")
     if len(request) > REQUEST_BYTES_MAX:
         reason = f"its request is longer than {REQUEST_BYTES_MAX >> 10} KiB"
         return refuse(HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE, reason)

@@ -17,10 +17,9 @@ from websockets.typing import Subprotocol
 
 from node.auth.client_address import is_loopback
 from node.config.origins import ANY_ORIGIN, parse_origin
+from node.net.websocket.endpoint import Endpoint
 from node.net.websocket.library import LIBRARY_LOG, dispose
 
-PATHS: Final = ("/ws", "/mqtt")
-SUBPROTOCOLS: Final = (Subprotocol("mqtt"), Subprotocol("mqttv3.1"))
 QUOTED_CHARACTERS_MAX: Final = 200
 _PROXY_HEADERS: Final = ("Forwarded", "X-Forwarded-For", "X-Real-IP")
 
@@ -38,33 +37,34 @@ class Answer(NamedTuple):
     is_remote: bool = True
 
 
-def answer(head: bytes, origins: Collection[str]) -> Answer:
-    """Answer a whole request. `origins` are allowed besides those of the host that the request names."""
-    server = ServerProtocol(subprotocols=SUBPROTOCOLS, logger=LIBRARY_LOG)
+def answer(head: bytes, endpoint: Endpoint) -> Answer:
+    """Answer a whole request."""
+    server = ServerProtocol(subprotocols=list(map(Subprotocol, endpoint.subprotocols)), logger=LIBRARY_LOG)
     try:
-        return _answer(server, head, origins)
+        return _answer(server, head, endpoint)
     finally:
         dispose(server)
 
 
-def _answer(server: ServerProtocol, head: bytes, origins: Collection[str]) -> Answer:
+def _answer(server: ServerProtocol, head: bytes, endpoint: Endpoint) -> Answer:
     server.receive_data(head)
     request = next(iter(server.events_received()), None)
     if not isinstance(request, Request):
         return refuse(HTTPStatus.BAD_REQUEST, "its request is not a valid HTTP GET without a body")
     path = request.path.partition("?")[0]
-    if path not in PATHS:
-        return refuse(HTTPStatus.NOT_FOUND, f"it asks for {_quote(path)}: MQTT is at {' and '.join(PATHS)}")
+    if path not in endpoint.paths:
+        paths = " and ".join(endpoint.paths)
+        return refuse(HTTPStatus.NOT_FOUND, f"it asks for {_quote(path)}: {endpoint.protocol} is at {paths}")
     response = server.accept(request)
     if server.handshake_exc is not None:
         reason = (
-            f"it opens no WebSocket with the subprotocol {' or '.join(SUBPROTOCOLS)}: "
+            f"it opens no WebSocket with the subprotocol {' or '.join(endpoint.subprotocols)}: "
             f"{_quote(str(server.handshake_exc))}"
         )
         if response.status_code == HTTPStatus.BAD_REQUEST:
             return refuse(HTTPStatus.BAD_REQUEST, reason)
         return Answer(response.serialize(), reason)  # with the headers that its status needs
-    return _check_page(request.headers, server.origin, origins, response.serialize())
+    return _check_page(request.headers, server.origin, endpoint, response.serialize())
 
 
 def refuse(status: HTTPStatus, reason: str) -> Answer:
@@ -75,7 +75,7 @@ def refuse(status: HTTPStatus, reason: str) -> Answer:
     return Answer(response.serialize(), reason)
 
 
-def _check_page(headers: Headers, origin: str | None, origins: Collection[str], response: bytes) -> Answer:
+def _check_page(headers: Headers, origin: str | None, endpoint: Endpoint, response: bytes) -> Answer:
     """The owner of a DNS name can point it to 127.0.0.1 (DNS rebinding), and then Origin and Host agree.
 
     So a client is of this machine only if it calls the node by a name that DNS has no say in.
@@ -84,14 +84,14 @@ def _check_page(headers: Headers, origin: str | None, origins: Collection[str], 
     if len(hosts) != 1 or not (host := _host_of(f"//{hosts[0]}")):
         return refuse(HTTPStatus.BAD_REQUEST, "its request needs one valid header Host")
     is_remote = host != "localhost" or any(name in headers for name in _PROXY_HEADERS)
-    if origin is None or _host_of(origin) == host or _is_listed(origin, origins):
+    if origin is None or _host_of(origin) == host or _is_listed(origin, endpoint.origins):
         return Answer(response, is_remote=is_remote)
-    if ANY_ORIGIN in origins:
+    if ANY_ORIGIN in endpoint.origins:
         return Answer(response, is_remote=True)
     return refuse(
         HTTPStatus.FORBIDDEN,
         f"its page is from {_quote(origin)}, not from the host that it calls: "
-        "if the page is yours, add that origin to web_mqtt_origins",
+        f"if the page is yours, add that origin to {endpoint.origins_setting}",
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from node.config.settings import Config
+from node.net.websocket.endpoint import Endpoint
 
 if TYPE_CHECKING:
     from node.core import NodeCore
@@ -16,7 +17,7 @@ class ClientPort(NamedTuple):
 
     setting: str
     api_name: str
-    is_websocket: bool = False
+    websocket: Callable[[Config], Endpoint] | None = None
     has_tls: bool = False
 
 

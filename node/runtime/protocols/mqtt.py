@@ -4,6 +4,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from node.config.settings import Config
+from node.net.websocket.endpoint import Endpoint
 from node.protocols.mqtt.options import MqttOptions
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
@@ -25,7 +26,21 @@ def _sessions(_config: Config, core: "NodeCore", port: ClientPort) -> "SessionFa
     from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
     from node.protocols.mqtt.session.session import MqttSession  # noqa: PLC0415
 
-    return partial(MqttSession, service=core.service(MqttService), is_websocket=port.is_websocket)
+    return partial(MqttSession, service=core.service(MqttService), is_websocket=port.websocket is not None)
+
+
+def web_endpoint(config: Config) -> Endpoint:
+    return Endpoint(
+        "MQTT",
+        paths=("/ws", "/mqtt"),
+        subprotocols=("mqtt", "mqttv3.1"),
+        origins=config.web_mqtt_origins,
+        first_byte=0x10,  # CONNECT
+        logs_in_by_certificate=config.mqtt_certificate_login,
+        origins_setting="web_mqtt_origins",
+        tls_setting="web_mqtts",
+        plain_settings=("mqtt", "mqtts"),
+    )
 
 
 def _options(config: Config) -> MqttOptions:
@@ -48,8 +63,8 @@ MQTT: Final = ClientProtocol(
     (
         ClientPort("mqtt", "mqtt"),
         ClientPort("mqtts", "mqtt/ssl", has_tls=True),
-        ClientPort("web_mqtt", "http/web-mqtt", is_websocket=True),
-        ClientPort("web_mqtts", "https/web-mqtt", is_websocket=True, has_tls=True),
+        ClientPort("web_mqtt", "http/web-mqtt", websocket=web_endpoint),
+        ClientPort("web_mqtts", "https/web-mqtt", websocket=web_endpoint, has_tls=True),
     ),
     _sessions,
     lambda config, core: mqtt_services(_options(config), core),

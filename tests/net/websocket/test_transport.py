@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import gc
 from collections.abc import AsyncIterator
+from functools import partial
 from itertools import count
 
 import pytest
@@ -19,7 +20,7 @@ from tests.leftovers import nothing_left_of
 from tests.net.loops import run
 from tests.net.test_listener import Server
 from tests.net.test_proxy_protocol import HEADER, Streams, connected, until_cut
-from tests.net.websocket.test_upgrade import request
+from tests.net.websocket.test_upgrade import endpoint, request
 
 
 def frame(payload: bytes, opcode: Opcode = Opcode.BINARY) -> bytes:
@@ -35,8 +36,8 @@ async def frames_until_end(reader: asyncio.StreamReader) -> list[tuple[Opcode, b
 
 @contextlib.asynccontextmanager
 async def serving(proxies: str = "") -> AsyncIterator[Server]:
-    server, websockets = Server(proxies=proxies), WebSockets(())
-    await server.listener.start([server.socket], websockets.wrap)
+    server, websockets = Server(proxies=proxies), WebSockets()
+    await server.listener.start([server.socket], partial(websockets.wrap, endpoint=endpoint()))
     try:
         yield server
     finally:

@@ -3,7 +3,14 @@
 import pytest
 
 from node.config.origins import parse_origins
+from node.config.settings import Config
+from node.net.websocket.endpoint import Endpoint
 from node.net.websocket.upgrade import answer
+from node.runtime.protocols.mqtt import web_endpoint
+
+
+def endpoint(origins: str = "") -> Endpoint:
+    return web_endpoint(Config(web_mqtt_origins=origins))
 
 
 def request(*headers: str, path: str = "/ws", host: str = "localhost:15675", protocol: str = "mqtt") -> bytes:
@@ -16,7 +23,9 @@ def request(*headers: str, path: str = "/ws", host: str = "localhost:15675", pro
 @pytest.mark.parametrize("path", ["/ws", "/mqtt", "/mqtt?token=1"])
 @pytest.mark.parametrize(("offer", "choice"), [("mqtt", "mqtt"), ("stomp, mqttv3.1", "mqttv3.1")])
 def test_paths_and_subprotocols(path: str, offer: str, choice: str) -> None:
-    reply = answer(request("Sec-WebSocket-Extensions: permessage-deflate", path=path, protocol=offer), ())
+    reply = answer(
+        request("Sec-WebSocket-Extensions: permessage-deflate", path=path, protocol=offer), endpoint()
+    )
     assert reply.response.startswith(b"HTTP/1.1 101 ") and not reply.refusal
     assert f"Sec-WebSocket-Protocol: {choice}\r\n".encode() in reply.response
     assert b"deflate" not in reply.response
@@ -38,7 +47,7 @@ def test_paths_and_subprotocols(path: str, offer: str, choice: str) -> None:
     ],
 )
 def test_refusal_says_why_to_the_client_and_the_log(head: bytes, status: int, advice: str) -> None:
-    reply = answer(head, ())
+    reply = answer(head, endpoint())
     assert reply.response.startswith(f"HTTP/1.1 {status} ".encode())
     assert advice in reply.refusal and advice.encode() in reply.response
 
@@ -66,7 +75,7 @@ def test_refusal_says_why_to_the_client_and_the_log(head: bytes, status: int, ad
     ],
 )
 def test_origin_and_host_decide(host: str, header: str, setting: str, verdict: str) -> None:
-    reply = answer(request(header, host=host), parse_origins(setting))
+    reply = answer(request(header, host=host), endpoint(setting))
     assert ("refused" if reply.refusal else "remote" if reply.is_remote else "local") == verdict
 
 
