@@ -122,7 +122,7 @@ class Reconciler:
         return len(orphans)
 
     def _prune_sequence_window(self, group: int, machine: QueueMachine) -> None:
-        """A deleted queue sends no more dead letters, nor does its MQTT session publish: forget their numbers."""
+        """A deleted queue is the source of no more numbered messages: forget its numbers."""
         sources = machine.source_uids()
         start = self._passes * DELETIONS_MAX % len(sources) if len(sources) > DELETIONS_MAX else 0
         for source in sources[start : start + DELETIONS_MAX]:

@@ -198,6 +198,18 @@ def test_imports_form_no_circle() -> None:
     TopologicalSorter(graph).prepare()  # raises with the modules of a circle
 
 
+def test_core_knows_no_client_protocol() -> None:
+    """A protocol plugs in by its folders and by tables. Sessions know MQTT's topics, which every publish can reach."""
+    core = sources("cluster", "node/net", "node/relay", "node/storage", "node/message", "node/broker")
+    naming = [
+        name(file)
+        for file in (ROOT / "node/core.py", *core)
+        if not re.search(r"/(mqtt|topics)/|/parts\.py$", name(file))
+        and re.search(r"(?i)mqtt|node\.protocols", file.read_text())
+    ]
+    assert naming == []
+
+
 def test_proto_holds_no_python() -> None:
     """With an `__init__.py`, proto/ would hide another well-known package of that name."""
     assert [name(file) for file in (ROOT / "proto").rglob("*.py")] == []
