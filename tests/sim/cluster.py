@@ -126,6 +126,21 @@ class WatchedFrontend(Frontend):
         super().on_effects(group, effects)
 
 
+def divert_effects(core: NodeCore, gid: int, into: list[Any]) -> None:
+    """Collect the effects of one group at this node, in place of its sessions."""
+
+    class Diverted(WatchedFrontend):
+        __slots__ = ()
+
+        def on_effects(self, group: int, effects: Iterable[object]) -> None:
+            if group == gid:
+                into.extend(effects)
+            else:
+                super().on_effects(group, effects)
+
+    core.frontend.__class__ = Diverted
+
+
 class SimCluster:
     """Nodes of a `World` that are whole `NodeCore`s, and what their shells do.
 

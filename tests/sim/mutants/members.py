@@ -138,9 +138,9 @@ def the_planner_prefers_shared_hosts_and_zones(patch: Patch) -> None:
 def a_drain_closes_the_clients_of_all_nodes(patch: Patch) -> None:
     original = core.drain_clients
 
-    def drain_clients(host, frontend):
-        original(host, frontend)
-        for session in list(frontend.sessions()) if host.roster.ids(State.LEAVING) else ():
+    def drain_clients(health, membership, handles, frontend):
+        original(health, membership, handles, frontend)
+        for session in list(frontend.sessions()) if membership.roster.ids(State.LEAVING) else ():
             frontend.close(session.conn, "a node leaves")
 
     patch.setattr(core, "drain_clients", drain_clients)

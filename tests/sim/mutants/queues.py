@@ -26,6 +26,7 @@ from tests.cluster.raft.mutants import after
 
 Patch = pytest.MonkeyPatch
 
+
 def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
     """Run a method of queues under other settings; a change is made from the old value."""
     original = getattr(Queue, name)
@@ -41,6 +42,7 @@ def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
             queue.settings = settings
 
     patch.setattr(Queue, name, mutated)
+
 
 def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
     """A new leader takes the dead letters that it finds for forwarded."""
@@ -66,17 +68,21 @@ def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
 
     patch.setattr(DeadLetterForwarders, "forward", forward)
 
+
 def dead_letters_are_not_deduplicated(patch: Patch) -> None:
     """Nobody remembers which dead letters have come: what a new leader sends again is there twice."""
     patch.setattr(SequenceWindow, "accept", lambda source, low, first, count: [(first, first + count - 1)])
+
 
 def a_queue_keeps_one_too_many(patch: Patch) -> None:
     """The oldest is dropped when there are two more than the limit."""
     _with_settings(patch, "enforce_length_limits", length_max=lambda limit: limit + (limit >= 0))
 
+
 def a_full_queue_takes_one_more(patch: Patch) -> None:
     """A publish is refused when there is one more than the limit."""
     _with_settings(patch, "capacity", length_max=lambda limit: limit + (limit >= 0))
+
 
 def the_newest_is_dropped(patch: Patch) -> None:
     """A queue that is too long drops what came last."""
@@ -91,18 +97,22 @@ def the_newest_is_dropped(patch: Patch) -> None:
 
     patch.setattr(Queue, "enforce_length_limits", shorten)
 
+
 def refused_messages_are_confirmed(patch: Patch) -> None:
     """That a full queue has refused something is ignored."""
     original = RefusableReceipt.answered
     patch.setattr(RefusableReceipt, "answered", lambda receipt, _: original(receipt, None))
 
+
 def expired_messages_are_delivered(patch: Patch) -> None:
     """Expiry is checked half a second late."""
     _expire_by_another_clock(patch, -500)
 
+
 def messages_expire_early(patch: Patch) -> None:
     """The time to live is counted in whole seconds."""
     _expire_by_another_clock(patch, 1_500)
+
 
 def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
     """Dead letters still have the right time: that of the entry."""
@@ -113,6 +123,7 @@ def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
         dead_letter(queue, runs, reason, now - ahead_ms if reason is DeathReason.EXPIRED else now)
 
     patch.setattr(Queue, "dead_letter", mutated)
+
 
 def two_consumers_are_active(patch: Patch) -> None:
     """Whoever has credit is served, the only active consumer or not."""
@@ -125,6 +136,7 @@ def two_consumers_are_active(patch: Patch) -> None:
 
     patch.setattr(ConsumerSet, "serve", serve)
 
+
 def a_new_consumer_takes_over(patch: Patch) -> None:
     """A new consumer becomes the active one, though there is one."""
     original = ConsumerSet.attach
@@ -135,6 +147,7 @@ def a_new_consumer_takes_over(patch: Patch) -> None:
         original(consumers, consumer)
 
     patch.setattr(ConsumerSet, "attach", attach)
+
 
 def delays_are_over_twice(patch: Patch) -> None:
     """What was released is not deleted from the snapshot: after a restart it waits again."""
@@ -150,14 +163,17 @@ def delays_are_over_twice(patch: Patch) -> None:
 
     patch.setattr(QueueMachine, "checkpoint", checkpoint)
 
+
 def delays_are_over_early(patch: Patch) -> None:
     """With what is due goes what is due soon."""
     original = Queue.release_delayed
     patch.setattr(Queue, "release_delayed", lambda queue, now, most: original(queue, now + 200, most))
 
+
 def dedup_ids_are_forgotten_at_restore(patch: Patch) -> None:
     """A replica that restarts takes what it has seen before."""
     patch.setattr(DedupWindow, "read_chunk", lambda window, number, value: None)
+
 
 def dedup_ids_are_ignored(patch: Patch) -> None:
     """What is sent again is there twice."""
@@ -168,6 +184,7 @@ def dedup_ids_are_ignored(patch: Patch) -> None:
 
     patch.setattr(publishing, "admit", admit)
 
+
 def requeued_messages_lose_their_priority(patch: Patch) -> None:
     """Messages that come back wait behind all others."""
     original = lane.attempted
@@ -177,6 +194,7 @@ def requeued_messages_lose_their_priority(patch: Patch) -> None:
         return (*rest, (0, *traits[1:]))
 
     patch.setattr(lane, "attempted", attempted)
+
 
 def lanes_are_in_reverse_order(patch: Patch) -> None:
     """The lowest priority goes first."""
@@ -190,10 +208,12 @@ def lanes_are_in_reverse_order(patch: Patch) -> None:
 
     patch.setattr(Queue, "top", top)
 
+
 def failures_are_not_counted(patch: Patch) -> None:
     """A delivery that failed is as one that came back."""
     original = lane.attempted
     patch.setattr(lane, "attempted", lambda run, failed: original(run, failed=False))
+
 
 def one_more_failure_is_allowed(patch: Patch) -> None:
     """A message is given up when it has failed once more than it may."""
@@ -209,6 +229,7 @@ def one_more_failure_is_allowed(patch: Patch) -> None:
 
     patch.setattr(Queue, "requeue", requeue)
 
+
 def timers_are_forgotten_at_restore(patch: Patch) -> None:
     """A replica that restarts does not know what is due."""
     original = QueueMachine.restore
@@ -220,10 +241,12 @@ def timers_are_forgotten_at_restore(patch: Patch) -> None:
 
     patch.setattr(QueueMachine, "restore", restore)
 
+
 def consumers_time_out_early(patch: Patch) -> None:
     """Slow consumers lose their messages before the time has come."""
     original = Consumer.deadline
     patch.setattr(Consumer, "deadline", lambda consumer: max(0, original(consumer) - 80))
+
 
 def what_times_out_is_lost(patch: Patch) -> None:
     """What is taken from a slow consumer counts as settled."""
@@ -235,6 +258,7 @@ def what_times_out_is_lost(patch: Patch) -> None:
             original(machine, consumer, queue)
 
     patch.setattr(Engine, "time_out", time_out)
+
 
 def commits_come_in_pieces(patch: Patch) -> None:
     """Each command of a commit is submitted for itself: a crash in between leaves a part."""
@@ -264,6 +288,7 @@ def commits_come_in_pieces(patch: Patch) -> None:
 
     patch.setattr(tx, "submit", commit)
 
+
 def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
     """What a transaction settles is settled at once."""
 
@@ -276,9 +301,11 @@ def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
 
     patch.setattr(ClientChannel, "settle", settle_at_once)
 
+
 def argument_changes_are_not_reconciled(patch: Patch) -> None:
     """A queue's group learns of changed arguments only from the node that changed them."""
     patch.setattr(QueueMachine, "arguments_of", lambda *_: None)
+
 
 def messages_keep_their_time_to_live(patch: Patch) -> None:
     """Other settings hold for messages that come from then on."""
@@ -290,10 +317,12 @@ def messages_keep_their_time_to_live(patch: Patch) -> None:
 
     patch.setattr(reconfigure, "change", change)
 
+
 def message_operations_leave_the_messages(patch: Patch) -> None:
     """What is moved or deleted is still in its queue, too."""
     original = message_ops.split
     patch.setattr(message_ops, "split", lambda run, records: ([run], original(run, records)[1]))
+
 
 def moved_messages_are_forgotten(patch: Patch) -> None:
     """A queue forgets messages that somebody moves before the other queue has them."""
@@ -306,9 +335,11 @@ def moved_messages_are_forgotten(patch: Patch) -> None:
 
     patch.setattr(Queue, "send", send)
 
+
 def consumers_stay_paused(patch: Patch) -> None:
     """When a pause ends, only new consumers get messages."""
     patch.setattr(ConsumerSet, "resume", lambda consumers: setattr(consumers, "pause", None))
+
 
 MUTANTS: list[tuple[Any, int]] = [
     (dead_letters_of_another_leader_are_dropped, 4),

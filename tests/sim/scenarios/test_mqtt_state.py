@@ -8,6 +8,7 @@ from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt import pages
 from node.limits import MESSAGE_SIZE_BYTES_MAX_DEFAULT
 from tests.relay.test_record_cache import record
+from tests.sim.cluster import divert_effects
 from tests.sim.scenarios.test_relay import Scene, until
 
 
@@ -18,10 +19,7 @@ class Asker:
         self.scene, self.core = scene, scene.cluster.cores[node]
         self.vhost = self.core.metadata.vhosts.uid_of("/")
         self.effects: list[Any] = []
-        passed_on = self.core.frontend.on_effects
-        self.core.frontend.on_effects = lambda group, effects: (  # type: ignore[method-assign]
-            self.effects.extend(effects) if group == scene.gid else passed_on(group, effects)
-        )
+        divert_effects(self.core, scene.gid, self.effects)
 
     def ask(self, command: Parts) -> Any:
         self.effects.clear()

@@ -10,7 +10,7 @@ from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from tests.broker.queues.driver import enqueue
 from tests.relay.test_record_cache import record
-from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.cluster import SimClient, SimCluster, divert_effects
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import FULL, client_of, declare, flags, publish, wait
 
@@ -139,7 +139,7 @@ def test_next_leader_reports_an_overflow_that_asked_for_no_reply() -> None:
     cluster.retire(first)
     until(cluster, lambda: scene.leader)
     replies: list[object] = []
-    core.frontend.on_effects = lambda _, effects: replies.extend(effects)
+    divert_effects(core, scene.gid, replies)
     core.submit(scene.gid, enqueue([scene.uid], 1, record(1), request_id=7))
     wait(cluster, 1_000)
     assert replies == [Reply(7, Overflowed(()))]
