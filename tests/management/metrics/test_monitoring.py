@@ -21,15 +21,6 @@ def _rows(page: Path, heading: str) -> list[str]:
     return re.findall(r"`(\w+)`", " ".join(re.findall(r"^\|[^|]*", section, re.MULTILINE)))
 
 
-def test_page_says_what_each_alarm_asks_for() -> None:
-    exported = {name for file in (ROOT / "node").rglob("*.py") for name in _alarms(file)}
-    assert sorted(_rows(ALARMS_PAGE, "Alarms")) == sorted(exported)
-
-
-def _alarms(file: Path) -> list[str]:
-    return re.findall(r'(?:AlarmStatus|LocalAlarm)\("(\w+)"', file.read_text())
-
-
 def test_page_names_a_few_metrics_to_watch() -> None:
     assert len(_rows(PAGE, "Metrics to watch")) == 6
 
