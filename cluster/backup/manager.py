@@ -128,7 +128,7 @@ class BackupManager:
         return Pause.WAIT if backup.records is None else next(backup.records, None)
 
     def end(self, backup: Backup, failure: str = "the backup has ended") -> None:
-        """Release all that a backup holds. Nothing happens if it has ended already."""
+        """Release all that a backup pins. Nothing happens if it has ended already."""
         if backup is not self.running:
             return
         if backup.search is not None:

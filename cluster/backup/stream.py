@@ -53,7 +53,7 @@ class Header(NamedTuple):
     Args:
         lineage: backups of one lineage have the same entry at the same index.
         time_ms: the cluster's time at the cut. No entry in the cut is later.
-        pause_ms: how long the leaders were asked to hold commands back for this cut.
+        pause_ms: how long the leaders were asked to defer commands for this cut.
         groups: by group id.
     """
 

@@ -16,12 +16,13 @@ from array import array
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
+from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore, RepairPending
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.token_bucket import UNLIMITED, TokenBucket
 from cluster.types import Entry, SnapshotMeta
 
-BURST_MS = 100
+BURST_MS = 2 * TICK_MS
 """Unused time counts towards the rate up to this much. It exceeds a tick, after which a transfer looks again."""
 PART_BYTES_MAX = 128 * 1024
 """The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""

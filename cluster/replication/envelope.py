@@ -24,7 +24,7 @@ class Batch(NamedTuple):
 
     A batch for a transient group may travel through a third node (transient_group.py). `pending_from` is the oldest
     batch of such a stream whose `Expect` the origin still lacks; 0: its release does not say, and takes no replies.
-    The leader may hold a background batch until its next tick.
+    The leader may defer a background batch until its next tick.
     """
 
     group: int
