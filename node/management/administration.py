@@ -281,7 +281,7 @@ class Administration:
 
     async def await_moves(self, uids: Collection[int]) -> None:
         """Wait while one of these queues moves between shards. Look its record up afterwards."""
-        while self._core.frontend.moves.holds_any(uids):
+        while self._core.frontend.moves.is_any_moving(uids):
             await self._ask(METADATA_GROUP, self._core.frontend.moves.wait)
 
     async def query_queue(self, record: QueueRecord) -> object:

@@ -174,7 +174,7 @@ class DeadLetterForwarder:
                 break
             if dead_letter.target and not plan.groups:
                 plan = self._plans.to([record])  # its target is gone, so it goes back to its queue
-            if self._context.moves.holds_any(plan.uids):
+            if self._context.moves.is_any_moving(plan.uids):
                 more = False
                 break
             if batch is None or batch.plan is not plan or batch.options != options:

@@ -91,7 +91,7 @@ class EventPublisher:
         )
         if not queues:
             return
-        if self._held or self._moves.holds_any(record.uid for record in queues):
+        if self._held or self._moves.is_any_moving(record.uid for record in queues):
             if not self._held:
                 self._held_for = [record.uid for record in queues]
             if len(self._held) < HELD_MAX:
@@ -149,7 +149,7 @@ class EventPublisher:
 
     def tick(self) -> None:
         """Continue with the backlog, and report dropped events."""
-        if self._held and not self._moves.holds_any(self._held_for):
+        if self._held and not self._moves.is_any_moving(self._held_for):
             held, self._held = self._held, []
             for event, time_ms in held:
                 self.publish(event, time_ms)

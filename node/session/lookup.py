@@ -30,7 +30,7 @@ def await_metadata(script: Sequencer[Any]) -> Generator[None, Any, None]:
 def await_move(script: Sequencer[Any], record: QueueRecord) -> Generator[None, Any, QueueRecord]:
     """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
     session = script.session
-    while session.context.moves.holds(record.uid):
+    while session.context.moves.is_moving(record.uid):
         session.context.moves.wait(script.request(METADATA_GROUP))
         yield
     return session.node.metadata.topology.queue_by_uid(record.uid) or record

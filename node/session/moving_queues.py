@@ -32,7 +32,7 @@ class Progress(Enum):
 
 
 @dataclass(slots=True)
-class _Hold:
+class _LocalMove:
     """This node's part in one move. `is_waiting`: for the reply to a command."""
 
     move: Move
@@ -48,22 +48,22 @@ class MovingQueues:
         has_work: `step` is due even if the metadata has no active move.
     """
 
-    __slots__ = ("_consumers", "_holds", "_node", "_requests", "_waiting", "has_work", "transactions")
+    __slots__ = ("_consumers", "_local", "_node", "_requests", "_waiting", "has_work", "transactions")
 
     def __init__(self, node: NodeInterface, requests: PendingRequests, consumers: Consumers) -> None:
         self._node = node
         self._requests = requests
         self._consumers = consumers
-        self._holds: dict[int, _Hold] = {}
+        self._local: dict[int, _LocalMove] = {}
         self._waiting: list[int] = []
         self.transactions: dict[object, list[Bundle]] = {}
         self.has_work = False
 
-    def holds(self, uid: int) -> bool:
-        return uid in self._holds or uid in self._node.metadata.moves.active
+    def is_moving(self, uid: int) -> bool:
+        return uid in self._local or uid in self._node.metadata.moves.active
 
-    def holds_any(self, uids: Iterable[int]) -> bool:
-        return bool(self._holds or self._node.metadata.moves.active) and any(map(self.holds, uids))
+    def is_any_moving(self, uids: Iterable[int]) -> bool:
+        return bool(self._local or self._node.metadata.moves.active) and any(map(self.is_moving, uids))
 
     def wait(self, request_id: int) -> None:
         """Answer a request when some move has ended. The caller then looks its queues up again."""
@@ -72,33 +72,33 @@ class MovingQueues:
 
     def step(self) -> None:
         for uid, move in self._node.metadata.moves.active.items():
-            if uid not in self._holds:
-                self._holds[uid] = _Hold(move)
-        ended = [uid for uid, hold in list(self._holds.items()) if self._advance(uid, hold)]
+            if uid not in self._local:
+                self._local[uid] = _LocalMove(move)
+        ended = [uid for uid, local in list(self._local.items()) if self._advance(uid, local)]
         for uid in ended:
-            del self._holds[uid]
-        if ended or not self._holds:
+            del self._local[uid]
+        if ended or not self._local:
             waiting, self._waiting = self._waiting, []
             for request_id in waiting:
                 self._requests.answer(request_id, None)
-        self.has_work = bool(self._holds or self._waiting)
+        self.has_work = bool(self._local or self._waiting)
 
-    def _advance(self, uid: int, hold: _Hold) -> bool:
+    def _advance(self, uid: int, local: _LocalMove) -> bool:
         """Take the next step. Returns whether the queue may be used again."""
-        node, move = self._node, hold.move
+        node, move = self._node, local.move
         record, last = node.metadata.topology.queue_by_uid(uid), node.metadata.moves.last(uid)
         if last.id == move.id and last.phase is Phase.DRAINING:
-            self._stop_publishing(uid, hold)
+            self._stop_publishing(uid, local)
             return False
         is_ended = last.id != move.id or last.phase is Phase.ENDED
-        if hold.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
+        if local.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
             return is_ended
-        if hold.is_waiting or not (node.has_group(move.source) and node.has_group(move.target)):
+        if local.is_waiting or not (node.has_group(move.source) and node.has_group(move.target)):
             return False
-        if hold.progress is not Progress.FLUSHED:
-            self._requests.run(self._reach, hold, Progress.FLUSHED, move.source, commands.sync_point)
+        if local.progress is not Progress.FLUSHED:
+            self._requests.run(self._reach, local, Progress.FLUSHED, move.source, commands.sync_point)
         elif record is not None:
-            self._claim(uid, hold, record.group)
+            self._claim(uid, local, record.group)
         else:  # a sealed queue has been deleted, and no shard may know its consumers
             for consumer in self._consumers_of(uid):
                 assert consumer.writer is not None
@@ -106,9 +106,9 @@ class MovingQueues:
             return True
         return False
 
-    def _stop_publishing(self, uid: int, hold: _Hold) -> None:
-        node, move = self._node, hold.move
-        if hold.progress is not Progress.NOTHING or hold.is_waiting:
+    def _stop_publishing(self, uid: int, local: _LocalMove) -> None:
+        node, move = self._node, local.move
+        if local.progress is not Progress.NOTHING or local.is_waiting:
             return
         if any(uid in bundle.plan.uids for bundles in self.transactions.values() for bundle in bundles):
             return
@@ -118,20 +118,20 @@ class MovingQueues:
                 consumer.writer.join(move.target)  # the end of this node's epoch there ends the consumer
             self._requests.run(
                 self._reach,
-                hold,
+                local,
                 Progress.STOPPED,
                 move.source,
                 lambda number: moving.stop_publishing(number, uid, move.id),
             )
 
-    def _claim(self, uid: int, hold: _Hold, group: int) -> None:
+    def _claim(self, uid: int, local: _LocalMove, group: int) -> None:
         windows = [(consumer.id, consumer.move_to(group)) for consumer in self._consumers_of(uid)]
         self._requests.run(
             self._reach,
-            hold,
+            local,
             Progress.CLAIMED,
             group,
-            lambda number: moving.claim_consumers(number, uid, hold.move.id, windows),
+            lambda number: moving.claim_consumers(number, uid, local.move.id, windows),
         )
 
     def _consumers_of(self, uid: int) -> list[ClientConsumer]:
@@ -142,16 +142,16 @@ class MovingQueues:
     def _reach(
         self,
         runner: Runner,
-        hold: _Hold,
+        local: _LocalMove,
         goal: Progress,
         group: int,
         command: Callable[[int], commands.Parts],
     ) -> Script:
         """If the command is lost with its epoch, a later step repeats it."""
-        hold.is_waiting = True
+        local.is_waiting = True
         self._consumers.submit_settlements(group)
         self._node.submit(group, command(runner.request(group)))
         with suppress(NoReply):
             yield
-            hold.progress = goal
-        hold.is_waiting = False
+            local.progress = goal
+        local.is_waiting = False

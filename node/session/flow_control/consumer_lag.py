@@ -57,7 +57,7 @@ FLOOD_PER_S = 20_000
 """A publisher without confirms is read without delay up to so many messages a second."""
 BURST_MS: Final = 2 * TICK_MS
 """After a wait, a publisher may catch up on this much time. So it still reaches FREE_PER_S or FLOOD_PER_S."""
-HOLD_MS_MAX: Final = 3 * TICK_MS
+DEFERRAL_MS_MAX: Final = 3 * TICK_MS
 """After this time, a publisher goes on with the next tick. So no confirm and no socket waits for more than 200 ms."""
 DEFER_MS: Final = TICK_MS
 """A deferred command waits for a tick at most. That delays no message which would wait longer in its queue."""
@@ -78,12 +78,12 @@ class PacedPublisher(Protocol):
     def session(self) -> ClientConnection: ...
 
 
-class Hold(NamedTuple):
+class Deferral(NamedTuple):
     """A publisher that waits for a queue to fall below its target depth.
 
     Args:
         due_ms: from this time on, the next tick ends the wait, whatever the depth.
-        number: rises with each hold, so that holds with the same time keep their order.
+        number: rises with each deferral, so that deferrals with the same time keep their order.
         message_count: the publisher has sent so many messages, and will probably send as many again.
         resume: sends the confirms, or reads the socket again.
     """
@@ -104,7 +104,7 @@ class Lag:
     """
 
     __slots__ = (
-        "_capped", "_has_helped", "_hold_count", "_holds", "_is_lagging", "_passed_ms", "_probes",
+        "_capped", "_deferral_count", "_deferrals", "_has_helped", "_is_lagging", "_passed_ms", "_probes",
         "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms", "target_depth", "wait_ms",
     )  # fmt: skip
 
@@ -120,30 +120,30 @@ class Lag:
         self._passed_ms = self._settled = self._published = 0
         self._capped = 0  # the sum of settled messages times 1,000; TICK_CAP limits what each tick adds
         self._probes = Backoff(PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX)  # a probe begins with each delay
-        self._holds: list[Hold] = []  # a heap
-        self._hold_count = 0
+        self._deferrals: list[Deferral] = []  # a heap
+        self._deferral_count = 0
 
     def observe(self, flow: QueueFlow) -> None:
         """Lower the target depth, because consumers have settled messages. Resume publishers while there is credit."""
         self._waiting = flow.waiting
         if not self.target_depth:
             return
-        if self._holds and flow.is_drained:
+        if self._deferrals and flow.is_drained:
             self._target_delay_ms = min(self._target_delay_ms + TARGET_DELAY_STEP_MS, TARGET_DELAY_MS_MAX)
-        elif self._holds:
+        elif self._deferrals:
             self._has_helped = True
         depth_min = self._settled_in(self._target_delay_ms)
         # The target stays near the real depth. So publishers cannot save up credit for a burst, and they do not wait
         # long for a burst of others.
         highest = flow.waiting + flow.settled + depth_min
-        lowest = flow.waiting - self._settled_in(HOLD_MS_MAX)
+        lowest = flow.waiting - self._settled_in(DEFERRAL_MS_MAX)
         fall, self._remainder = divmod(self._remainder + flow.settled, FALL_RATIO)
         self.target_depth = max(min(self.target_depth - fall, highest), lowest, depth_min)
         credit = self.target_depth - flow.waiting
-        while self._holds and credit > 0:
-            hold = heappop(self._holds)
-            credit -= hold.message_count
-            hold.resume()
+        while self._deferrals and credit > 0:
+            deferral = heappop(self._deferrals)
+            credit -= deferral.message_count
+            deferral.resume()
 
     def tick(self, flow: QueueFlow, passed_ms: int, now_ms: int) -> None:
         """Measure the rate of the consumers, and decide whether the queue has a target depth until the next tick."""
@@ -175,17 +175,17 @@ class Lag:
         now_ms = publisher.session.node.now_ms()
         bucket = publisher.free_rate = publisher.free_rate or TokenBucket(free_per_s, BURST_MS)
         bucket.per_s = free_per_s  # it changes when the publisher turns confirms on
-        wait_ms = bucket.take(count, now_ms, HOLD_MS_MAX)
+        wait_ms = bucket.take(count, now_ms, DEFERRAL_MS_MAX)
         return now_ms + wait_ms if wait_ms else 0
 
-    def hold(self, due_ms: int, count: int, resume: Callable[[], None]) -> None:
-        self._hold_count += 1
-        heappush(self._holds, Hold(due_ms, self._hold_count, count, resume))
+    def defer(self, due_ms: int, count: int, resume: Callable[[], None]) -> None:
+        self._deferral_count += 1
+        heappush(self._deferrals, Deferral(due_ms, self._deferral_count, count, resume))
 
     def release(self, until_ms: int) -> None:
-        """End each hold that is due at `until_ms` or earlier."""
-        while self._holds and self._holds[0].due_ms <= until_ms:
-            heappop(self._holds).resume()
+        """End each deferral that is due at `until_ms` or earlier."""
+        while self._deferrals and self._deferrals[0].due_ms <= until_ms:
+            heappop(self._deferrals).resume()
 
     def _settled_in(self, time_ms: int) -> int:
         """How many messages the consumers settle in this time; at least one."""
@@ -250,7 +250,7 @@ class LagControl:
         lag = self._by_uid.get(uid)
         if lag is not None and (due_ms := lag.due_ms(publisher, count, FREE_PER_S)):
             publisher.session.slowed_until_ms = due_ms + FLOW_STATE_MS
-            lag.hold(due_ms, count, confirm)
+            lag.defer(due_ms, count, confirm)
         else:
             confirm()
 
@@ -265,13 +265,13 @@ class LagControl:
         due_ms = lag.due_ms(publisher, count, FLOOD_PER_S)
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + FLOW_STATE_MS
-            lag.hold(due_ms, count, self._pressure.pause_for_a_while(session))
+            lag.defer(due_ms, count, self._pressure.pause_for_a_while(session))
             return False
         if session.pending_bytes > DEFERRED_BYTES_MAX:
             return False
         # The consumers must not run out of messages before the next tick.
         if is_bulk and lag.wait_ms > LAG_MS_MIN and not session.consumes:
-            lag.hold(session.node.now_ms(), count, self._pressure.pause_for_a_while(session))
+            lag.defer(session.node.now_ms(), count, self._pressure.pause_for_a_while(session))
         return lag.wait_ms > DEFER_MS
 
     def release_all(self) -> None:

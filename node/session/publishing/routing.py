@@ -215,7 +215,7 @@ def _plan_for(session: ClientSession, messages: Messages, more_keys: tuple[str, 
         )
     else:
         records = metadata.topology.route(session.vhost, exchange, routing_key, messages) or ()
-    if session.context.moves.holds_any(record.uid for record in records):
+    if session.context.moves.is_any_moving(record.uid for record in records):
         raise QueueMoving
     for record in records:
         session.context.queue_creator.ensure(record)

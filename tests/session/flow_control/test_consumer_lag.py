@@ -152,7 +152,7 @@ def test_queue_lags_on_while_it_is_short_only_because_publishers_wait() -> None:
     """If the lag ended, the publishers would go at full speed and make the queue long again."""
     lag = _lag_with_target_depth()
     flow = QueueFlow(100, 5, is_drained=False)
-    lag.hold(200, 50, lambda: None)
+    lag.defer(200, 50, lambda: None)
     lag.observe(flow)
     lag.tick(flow, 50, 100)
     assert lag.seen_ms == 100
@@ -211,7 +211,7 @@ def test_confirm_that_waits_comes_before_the_end_of_its_channel() -> None:
     scene.publisher.take()
     scene.publisher.send(1, m.ChannelClose(200, "", 0, 0))
     assert scene.publisher.take() == []
-    scene.broker.tick(consumer_lag.HOLD_MS_MAX)
+    scene.broker.tick(consumer_lag.DEFERRAL_MS_MAX)
     assert scene.publisher.take_methods() == [
         m.BasicAck(scene.published + 100, multiple=True),
         m.ChannelCloseOk(),
@@ -290,5 +290,5 @@ def test_operators_see_that_a_publisher_is_slowed_down(window: int, confirms: bo
     session = scene.broker.frontend._sessions[scene.publisher.conn]
     scene.second()
     assert [row["state"] for row in session.rows("connections")] == [state]
-    scene.broker.tick(consumer_lag.HOLD_MS_MAX + consumer_lag.FLOW_STATE_MS)
+    scene.broker.tick(consumer_lag.DEFERRAL_MS_MAX + consumer_lag.FLOW_STATE_MS)
     assert [row["state"] for row in session.rows("connections")] == ["running"]

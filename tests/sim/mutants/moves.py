@@ -12,7 +12,7 @@ Patch = pytest.MonkeyPatch
 
 
 def publishers_are_not_held(patch: Patch) -> None:
-    patch.setattr(MovingQueues, "holds_any", lambda _moves, _uids: False)
+    patch.setattr(MovingQueues, "is_any_moving", lambda _moves, _uids: False)
 
 
 def a_queue_is_sealed_with_its_messages(patch: Patch) -> None:

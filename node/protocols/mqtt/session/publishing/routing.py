@@ -66,7 +66,7 @@ class Router:
         queues, inboxes = context.topics.with_subscribers(
             bound, self._vhost, topic, sender=sender, is_local=self._is_local
         )
-        if context.moves.holds_any(queue.uid for queue in queues):
+        if context.moves.is_any_moving(queue.uid for queue in queues):
             raise QueueMoving
         for queue in queues:
             context.queue_creator.ensure(queue)

@@ -28,7 +28,7 @@ class QueueExpiry:
         yield
         for uid in uids:
             record, queue = node.metadata.topology.queue_by_uid(uid), node.metadata.mqtt.queue(uid)
-            if record is None or queue is None or self._context.moves.holds(uid):
+            if record is None or queue is None or self._context.moves.is_moving(uid):
                 continue
             if not any(node.metadata.mqtt.kept_members(record.vhost, share) for share in queue.filters):
                 node.submit(record.group, mqtt_commands.expire_queue(uid))

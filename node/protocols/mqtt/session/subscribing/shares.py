@@ -72,7 +72,7 @@ class Shares:
                     request_id, session.vhost, share, group=shard, arguments=arguments
                 )
                 node.submit(METADATA_GROUP, command)
-            elif session.context.moves.holds(record.uid):
+            elif session.context.moves.is_moving(record.uid):
                 session.context.moves.wait(session.request(METADATA_GROUP))
             else:
                 return record
