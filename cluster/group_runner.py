@@ -14,13 +14,15 @@ from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import Expect, Health
-from cluster.replication.group import Group, Handle
+from cluster.replication.group import IDLE_TICKS, Group, Handle
 from cluster.replication.relay import Relay
 from cluster.replication.turn import GroupOutput
 from cluster.timeouts import RESEND_MS
 
 STATUS_REPORTS = 4
 """A gateway knows no leader if it has had no status for so many periods of the health reports."""
+# A group rounds `outbox_ticks` down to whole `IDLE_TICKS`.
+assert IDLE_TICKS * TICK_MS <= RESEND_MS, "a gateway that is silent within its grace finds its effects"
 
 
 def outbox_ticks(grace_ms: int) -> int:
