@@ -82,7 +82,7 @@ class HostOptions:
 
 
 class Host:
-    """Builds the parts, and hands each input to them in the right order. Others get the parts, never the host.
+    """Builds the parts, and hands each input to them in the right order. Control loops get parts, not the host.
 
     `groups` and `handles` are those of `replicas`.
     """

@@ -321,6 +321,7 @@ class DeadLetterForwarder:
         return Outcome.REFUSED if is_kept else Outcome.ARRIVED
 
     def _report(self, last: int) -> None:
+        """It needs no reply: the origin repeats it while this node leads, and the next leader sends all again."""
         self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
     def _is_at_least_once(self) -> bool:
