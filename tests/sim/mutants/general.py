@@ -296,7 +296,7 @@ def effects_run_on_replay(patch: Patch) -> None:
 
 def gone_streams_stay(patch: Patch) -> None:
     """Nobody ends the sessions of a process that is gone: what they hold stays with them."""
-    patch.setattr(SessionExpiry, "end_origins", lambda endings, roster, now_ms: [])
+    patch.setattr(SessionExpiry, "end_origins", lambda expiry, roster, now_ms, turn: None)
     for machine in (QueueMachine, MetadataMachine):
         patch.setattr(machine, "origin_gone", lambda _machine, _meta: [])
 

@@ -264,7 +264,7 @@ def commits_come_in_pieces(patch: Patch) -> None:
     """Each command of a commit is submitted for itself: a crash in between leaves a part."""
     original = tx.submit
 
-    def commit(which: Any, transaction: Any) -> Any:
+    def commit(which: Any, transaction: Any, request: Any) -> Any:
         node = which.session.node
         submit = node.submit
 
@@ -282,7 +282,7 @@ def commits_come_in_pieces(patch: Patch) -> None:
 
         node.submit = submit_pieces
         try:
-            return original(which, transaction)
+            return original(which, transaction, request)
         finally:
             del node.submit
 
