@@ -1,11 +1,14 @@
-"""Evens out the numbers of queues: chooses the shard of a new queue, and of one that leaves a crowded shard.
+"""Chooses the shard of a new queue, and of one that leaves a crowded shard.
 
 A new queue gets a shard that its client's node leads, until that node has clearly more than its share. How busy a
 queue is does not count here: that is for cluster/membership/trades.py.
+
+Where each member has every shard, a second shard adds no capacity to a leader, and splits its batches. So there a
+leader's queues are packed into one shard until that is full. A larger cluster evens out the numbers of queues.
 """
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 
 from cluster.membership.manager import MembershipManager
 from cluster.replication.group import Handle
@@ -21,6 +24,9 @@ SHARE_MAX = 1.25
 """Beyond these, it may lead so many times the mean. And a shard may have so many times the mean of the shards."""
 SHARE_MIN = 2 - SHARE_MAX
 """A shard with less gets queues from any that is above the mean."""
+PACKED_QUEUES_MAX = 500
+PACKED_BYTES_MAX = 1 << 30
+"""A shard is full with so many queues or stored bytes. Once the cluster grows, it is copied and placed as a whole."""
 MOVES_MAX = 8
 """Queues that move at once."""
 
@@ -44,9 +50,11 @@ class QueuePlacement:
             return record.group
         led = [shard for shard in counts if handles[shard].leader]
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
-        chosen = choose(
-            self._membership.roster, self._membership.node, counts, current or led or list(counts)
-        )
+        membership = self._membership
+        large = {
+            shard for shard, size in membership.lifecycle.usage.stored.items() if size >= PACKED_BYTES_MAX
+        }
+        chosen = choose(membership.roster, membership.node, counts, current or led or list(counts), large)
         counts[chosen] += 1
         return chosen
 
@@ -54,10 +62,13 @@ class QueuePlacement:
         self._queue_counts = {shard: len(self._topology.uids_in(shard)) for shard in self._handles if shard}
 
 
-def choose(roster: Roster, local: int, counts: dict[int, int], usable: list[int]) -> int:
-    """One of the `usable` shards, for a client of the member `local` (0: of none). `counts`: the queues of each shard.
+def choose(
+    roster: Roster, local: int, counts: dict[int, int], usable: list[int], large: Container[int] = ()
+) -> int:
+    """One of the `usable` shards, for a client of the member `local` (0: of none).
 
-    It goes by the wanted leaders, because a queue stays for longer than a leader that stands in for another.
+    `counts` are the queues of each shard, and the `large` shards store `PACKED_BYTES_MAX`. It goes by the wanted
+    leaders, because a queue stays for longer than a leader that stands in for another.
     """
     placements = roster.placements
     led: Counter[int] = Counter()
@@ -66,14 +77,22 @@ def choose(roster: Roster, local: int, counts: dict[int, int], usable: list[int]
         led[placements[shard].leader] += count
         for node in placements[shard].voters:
             stored[node] += count
-    own = [shard for shard in usable if placements[shard].leader == local]
-    if own and led[local] < local_queues_max(roster, led.total()):
-        return min(own, key=lambda shard: (counts[shard], shard))
+    is_packed = is_fully_replicated(roster)
+
+    def fill(shard: int) -> tuple[int, int, int]:
+        """The fullest shard that has room comes first, and otherwise the emptiest."""
+        count = counts[shard]
+        if is_packed and count < PACKED_QUEUES_MAX and shard not in large:
+            return 0, -count, shard
+        return 1, count, shard
 
     def rank(shard: int) -> tuple[int, ...]:
         voters, leader = placements[shard]
-        return led[leader], sum([stored[node] for node in voters]), counts[shard], shard
+        return led[leader], sum([stored[node] for node in voters]), *fill(shard)
 
+    own = [shard for shard in usable if placements[shard].leader == local]
+    if own and led[local] < local_queues_max(roster, led.total()):
+        return min(own, key=fill)
     return min(usable, key=rank)
 
 
@@ -103,5 +122,10 @@ def choose_moves(
 def local_queues_max(roster: Roster, queue_count: int) -> float:
     """From so many queues on, a member leads clearly more than its share of `queue_count`."""
     members = max(len(roster.ids(State.ACTIVE)), 1)
-    least = LOCAL_QUEUES if members > roster.voter_count else LOCAL_QUEUES_UNRELAYED
+    least = LOCAL_QUEUES_UNRELAYED if is_fully_replicated(roster) else LOCAL_QUEUES
     return max(least, SHARE_MAX * queue_count / members)
+
+
+def is_fully_replicated(roster: Roster) -> bool:
+    """Whether each member has a replica of every shard."""
+    return len(roster.ids(State.ACTIVE)) <= roster.voter_count

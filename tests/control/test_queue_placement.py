@@ -7,23 +7,35 @@ from collections.abc import Iterable
 import pytest
 
 from cluster.roster import Roster
-from node.control.queue_placement import MOVES_MAX, QueuePlacement, choose, choose_moves
+from node.control.queue_placement import (
+    MOVES_MAX,
+    PACKED_BYTES_MAX,
+    PACKED_QUEUES_MAX,
+    QueuePlacement,
+    choose,
+    choose_moves,
+)
 from tests.cluster.membership.test_planner import refined
 from tests.rosters import roster_of
+from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_cluster import ready_cluster
 
 NINE = refined(roster_of(9, 16))
 
 
-def leaders(roster: Roster, declarers: Iterable[int]) -> list[int]:
-    """The leader of each queue that clients of these members declare, one after the other."""
+def shards_of(roster: Roster, declarers: Iterable[int]) -> list[int]:
+    """The shard of each queue that clients of these members declare, one after the other."""
     counts = dict.fromkeys(range(1, roster.shard_count + 1), 0)
     chosen = []
     for node in declarers:
         shard = choose(roster, node, counts, list(counts))
         counts[shard] += 1
-        chosen.append(roster.placements[shard].leader)
+        chosen.append(shard)
     return chosen
+
+
+def leaders(roster: Roster, declarers: Iterable[int]) -> list[int]:
+    return [roster.placements[shard].leader for shard in shards_of(roster, declarers)]
 
 
 def test_queues_of_one_client_spread_over_all_nodes() -> None:
@@ -42,6 +54,30 @@ def test_three_nodes_spread_only_many_queues() -> None:
     chosen = leaders(roster_of(3, 16), [2] * 150)
     assert set(chosen[:64]) == {2}
     assert Counter(chosen) == {1: 43, 2: 64, 3: 43}
+
+
+@pytest.mark.parametrize("declarers", [[2] * 1000, [1, 2, 3] * 333], ids=["at one node", "at all nodes"])
+def test_three_nodes_pack_their_queues_into_a_shard_each(declarers: list[int]) -> None:
+    assert len(set(shards_of(roster_of(3, 16), declarers))) == 3
+
+
+def test_packed_shards_fill_one_after_the_other_and_then_evenly() -> None:
+    chosen = shards_of(roster_of(1, 4), [1] * (4 * PACKED_QUEUES_MAX + 8))
+    assert chosen == sorted([1, 2, 3, 4] * PACKED_QUEUES_MAX) + [1, 2, 3, 4] * 2
+
+
+def test_larger_cluster_uses_all_shards() -> None:
+    assert len(set(shards_of(NINE, list(NINE.members) * 3))) == NINE.shard_count
+
+
+def test_shard_with_a_large_backlog_gets_no_new_queue() -> None:
+    cluster = SimCluster(1, nodes=1)
+    cluster.world.run(until_ms=cluster.world.now_ms + 4000)
+    core = cluster.cores[1]
+    first = core.place("/", "a")
+    assert core.place("/", "b") == first
+    core.host.membership.lifecycle.usage.stored[first] = PACKED_BYTES_MAX
+    assert core.place("/", "c") != first
 
 
 def test_shard_without_a_leader_or_behind_in_version_is_the_last_choice() -> None:
