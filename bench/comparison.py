@@ -11,10 +11,27 @@ from bench.clusters import Cluster, cpu_s
 from bench.generator import Figures, LoadError, Settings
 from bench.workload import Plan, Workload
 
-TOPOLOGY = ("name", "queues", "exchange", "bindings", "kind", "ttl", "length", "priorities", "dead")
+TOPOLOGY = (
+    "name",
+    "queues",
+    "exchange",
+    "bindings",
+    "kind",
+    "ttl",
+    "length",
+    "priorities",
+    "dead",
+    "own_keys",
+)
 WITH_QUEUES = ("traffic", "get", "work")
 """The jobs of the load generator that expect their queues to be declared."""
 FILL_S_MAX = 300
+PROGRESS = {
+    "rate": "{:,.0f}/s",
+    "p50_ms": "p50 {:.1f}",
+    "p99_ms": "p99 {:.1f} ms",
+    "core_percent": "CPU {:.0f} %",
+}
 
 
 @dataclass(slots=True)
@@ -125,7 +142,7 @@ def measure(workload: Workload, cluster: Cluster, plan: Plan) -> Figures:
     if workload.job == "celery":
         figures = tasks.run(cluster.hosts, settings)
     else:
-        figures = generator.run(workload.job, cluster.hosts, settings)
+        figures = generator.run(workload.job, cluster.hosts, settings | generator.watching(cluster.pids()))
     stolen, ticks = machine.processor_ticks()
     figures["stolen_percent"] = 100 * (stolen - stolen_before) / max(ticks - ticks_before, 1)
     used_s = sum(cpu_s(pid) for pid in cluster.pids()) - before
@@ -168,7 +185,7 @@ def _recording_errors(series: Series) -> Iterator[None]:
 def _progress_line(workload: Workload, series: dict[str, Series]) -> str:
     parts = []
     for name, one in series.items():
-        rate, p99 = one.median("rate"), one.median("p99_ms")
-        text = one.error or f"{rate or 0:,.0f}/s" + ("" if p99 is None else f" p99 {p99:.1f} ms")
+        shown = [form.format(value) for key, form in PROGRESS.items() if (value := one.median(key))]
+        text = " ".join([*shown, *filter(None, [one.error])])
         parts.append(f"{name} {text}")
     return f"{workload.name:<10} " + "   ".join(parts)

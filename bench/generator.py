@@ -58,6 +58,11 @@ def arguments(job: str, hosts: list[str], settings: Settings) -> list[str]:
     ]
 
 
+def watching(pids: list[int]) -> Settings:
+    """The setting with which a job reports the CPU time of these processes."""
+    return {"pids": ",".join(map(str, pids))}
+
+
 def run(job: str, hosts: list[str], settings: Settings, *, timeout_s: float = 600.0) -> Figures:
     """Run a job to its end.
 

@@ -52,7 +52,40 @@ def _full(prefetch: int) -> Workload:
     )
 
 
+OWN_KEYS: Settings = {"exchange": "topic", "own_keys": 1, "headers": 1}
+ROUTED: Settings = {
+    **OWN_KEYS,
+    "size": 512,
+    "ack": 1,
+    "producers": 3,
+    "scatter": 1,
+    "window": 200,
+    "prefetch": 50,
+}
+"""Three publishers, each on another node, send to all queues in turn."""
+THIRTY: Settings = {**ROUTED, "queues": 30, "consumers": 30}
+ONE_QUEUE: Settings = {"size": 512, "ack": 1, "publish_at": 0, "consume_at": 1}
+
+APPLICATIONS: tuple[Workload, ...] = (
+    *[
+        # In the warm-up, each publisher must reach each queue once.
+        Workload(f"thirty{rate}", f"30 queues, {rate} a second", {**THIRTY, "rate": rate, "warmup": warmup})
+        for rate, warmup in ((100, 1.0), (250, 0.5), (500, 0.5))
+    ],
+    Workload("thirty", "30 queues, full speed", THIRTY),
+    Workload("plain", "1 queue, equal messages", ONE_QUEUE),
+    Workload("keys", "1 queue, own key and headers", ONE_QUEUE | OWN_KEYS),
+    Workload(
+        "expiring",
+        "1 queue, own headers and expiration",
+        {**ONE_QUEUE, "headers": 1, "expiration": 600_000, "expiration_spread": 60_000},
+    ),
+    Workload("ranked", "1 queue, own headers, priorities", {**ONE_QUEUE, "headers": 1, "priorities": 9}),
+)
+"""Traffic as applications make it."""
+
 WORKLOADS: tuple[Workload, ...] = (
+    *APPLICATIONS,
     Workload("one", "1 KiB messages", {}, queue_types=BOTH),
     Workload(
         "small",

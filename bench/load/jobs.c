@@ -39,7 +39,8 @@ static void bind_one(Conn *conn, int number) {
     char queue[NAME_BYTES_MAX], exchange[NAME_BYTES_MAX], key[NAME_BYTES_MAX];
     queue_name(queue, number % settings.queues);
     exchange_name(exchange);
-    snprintf(key, sizeof key, "plant.%d.*", number);
+    if (settings.own_keys) snprintf(key, sizeof key, "%s-%d.*.created", settings.name, number);
+    else snprintf(key, sizeof key, "plant.%d.*", number);
     size_t start = method_open(conn, 1, 50, 20);
     put16(conn, 0);
     put_short(conn, queue);
@@ -267,7 +268,7 @@ static void *rpc_client(void *argument) {
     char requests[NAME_BYTES_MAX], replies[NAME_BYTES_MAX];
     queue_name(requests, 2 * client->number);
     queue_name(replies, 2 * client->number + 1);
-    uint8_t *body = allocate((size_t)settings.size + 1);
+    const uint8_t *body = noise((uint64_t)client->number);
     Conn *asking = dial(settings.publish_at < 0 ? client->number : settings.publish_at);
     Conn *answering = dial(settings.consume_at < 0 ? client->number : settings.consume_at);
     declare_queue(asking, replies, true);
@@ -289,11 +290,13 @@ static void *rpc_client(void *argument) {
     pthread_join(thread, NULL);
     hang_up(asking);
     hang_up(answering);
-    free(body);
     return NULL;
 }
 
-void rpc_job(void) { run_clients(rpc_client); }
+void rpc_job(void) {
+    make_noise();
+    run_clients(rpc_client);
+}
 
 /* Opens connections with a consumer each, says so, and keeps them until stdin ends. */
 void idle_job(void) {
@@ -308,7 +311,6 @@ void idle_job(void) {
     report_number("seconds", (double)(now_ns() - began) / 1e9);
     report_number("done", settings.connections);
     report_end();
-    fflush(stdout);
     char byte;
     while (read(0, &byte, 1) > 0) {
     }

@@ -1,10 +1,12 @@
 /* The load generator of the benchmark: an AMQP 0-9-1 and MQTT client that costs little, so that the broker is measured.
  *
  *   wire.c     connections and frames, blocking: handshake, declarations, one answer at a time
- *   traffic.c  producers and consumers on epoll: pre-encoded runs, confirms and acks as ranges
+ *   message.c  what a producer publishes: keys, properties and bodies
+ *   traffic.c  producers and consumers on epoll: bursts, confirms and acks as ranges
  *   jobs.c     everything that is one answer at a time: declare, connect, get, rpc, idle
  *   work.c     jobs of known length for workers that do one after the other
  *   mqtt*.c    the same for MQTT: clients, traffic, and a fleet of devices
+ *   meters.c   CPU time and memory of the broker's processes
  *   main.c     settings (key=value), the choice of the job, the report (one JSON object on stdout)
  */
 #ifndef LOAD_H
@@ -48,13 +50,18 @@ typedef struct {
     const char *name;     /* prefix of every queue and exchange */
     const char *kind;     /* quorum, classic, or transient: exclusive, of the consumer's connection */
     const char *exchange; /* "": the default exchange; fanout; topic */
-    const char *pids;     /* MQTT: the processes of the broker, whose CPU time and memory are reported */
+    const char *pids;     /* the processes of the broker, whose CPU time and memory are reported */
     int producers, consumers, queues, bindings;
     int size, window, prefetch, ack;
     int publish_at, consume_at; /* first host of producers and consumers, -1: where the queue was declared */
     int clients, connections, threads;
-    int ttl, length, priorities; /* arguments of the queues, 0: none */
+    int ttl, length;             /* arguments of the queues, 0: none */
+    int priorities;              /* the highest of those that the messages have in turn, 0: none */
     int expiration;              /* of each message in ms, 0: none */
+    int expiration_spread;       /* each message gets up to so many ms more */
+    int scatter;                 /* 1: each producer sends to all queues in turn */
+    int own_keys;                /* 1: through a topic exchange, with a new routing key for each message */
+    int headers;                 /* 1: each message has an id, a time, a type and tracing headers */
     int dead;                    /* 1: publish to queues in which everything expires at once, and consume the dead letters */
     int tx;                      /* 1: each window of messages is a transaction */
     int ahead;                   /* most messages of a producer that its consumer has not got yet, 0: any number */
@@ -121,6 +128,7 @@ void put16(Conn *conn, unsigned value);
 void put32(Conn *conn, uint32_t value);
 void put64(Conn *conn, uint64_t value);
 void put_short(Conn *conn, const char *text);
+void put_text(Conn *conn, const char *name, const char *value);
 size_t frame_open(Conn *conn, unsigned type, unsigned channel);
 size_t method_open(Conn *conn, unsigned channel, unsigned class_id, unsigned method_id);
 void frame_close(Conn *conn, size_t start);
@@ -142,16 +150,31 @@ void source_name(char *into, int number);
 void declare_queue(Conn *conn, const char *name, bool is_exclusive);
 void purge_by(Conn *conn);
 void declare_source(Conn *conn, int number);
+void put_qos(Conn *conn, int prefetch);
+void put_consume(Conn *conn, const char *queue, bool no_ack);
 void start_consumer(Conn *conn, const char *queue, int prefetch, bool no_ack);
 void put_ack(Conn *conn, uint64_t tag, bool is_multiple);
 void select_confirms(Conn *conn);
 void select_transactions(Conn *conn);
+
+/* A number that looks random, and differs for each argument (SplitMix64). */
+uint64_t mix(uint64_t number);
+void make_noise(void);
+/* After `make_noise`: a body that does not compress, neither alone nor with those of the numbers near it. */
+const uint8_t *noise(uint64_t number);
+/* Appends message `sequence` of a producer, and returns where its body begins. */
+size_t put_numbered_message(Conn *into, int producer, uint64_t sequence, uint32_t run);
+
+/* Of the processes in the setting `pids`, together. */
+double broker_cpu_s(void);
+double broker_rss_bytes(void);
 
 /* Jobs; each prints the fields of its report. */
 void set_up(void);
 void tear_down(void);
 void purge(void);
 void traffic(void);
+void session(void);
 void declare_job(void);
 void connect_job(void);
 void get_job(void);
@@ -162,6 +185,9 @@ void mqtt_job(void);
 void devices_job(void);
 void retain_job(void);
 void replay_job(void);
+
+/* Takes KEY=VALUE. A text setting keeps pointing into it. */
+void set(char *pair);
 
 void report_start(void);
 void report_number(const char *key, double value);

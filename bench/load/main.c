@@ -67,6 +67,8 @@ static bool set_integer(const char *key, double value) {
         {"ttl", &settings.ttl},               {"length", &settings.length},
         {"priorities", &settings.priorities}, {"expiration", &settings.expiration},
         {"dead", &settings.dead},             {"tx", &settings.tx},
+        {"scatter", &settings.scatter},       {"own_keys", &settings.own_keys},
+        {"headers", &settings.headers},       {"expiration_spread", &settings.expiration_spread},
     };
     for (size_t i = 0; i < sizeof integers / sizeof *integers; i++) {
         if (strcmp(integers[i].key, key) != 0) continue;
@@ -94,7 +96,7 @@ static bool set_number(const char *key, double value) {
     return at != NULL;
 }
 
-static void set(char *pair) {
+void set(char *pair) {
     char *equals = strchr(pair, '=');
     if (equals == NULL) fail("%s is not key=value", pair);
     *equals = 0;
@@ -107,7 +109,10 @@ static void set(char *pair) {
 
 static bool is_first = true;
 
-void report_start(void) { putchar('{'); }
+void report_start(void) {
+    putchar('{');
+    is_first = true;
+}
 
 static void report_key(const char *key) {
     printf("%s\"%s\": ", is_first ? "" : ", ", key);
@@ -137,6 +142,7 @@ void report_end(void) {
     report_number("cpu_s", (double)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) +
                                1e-6 * (double)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec));
     puts("}");
+    fflush(stdout);
 }
 
 int main(int argc, char **argv) {
@@ -146,12 +152,14 @@ int main(int argc, char **argv) {
     } jobs[] = {
         {"setup", set_up},        {"teardown", tear_down},  {"purge", purge},   {"traffic", traffic},
         {"declare", declare_job}, {"connect", connect_job}, {"get", get_job},   {"rpc", rpc_job},
-        {"idle", idle_job},       {"work", work_job},      {"mqtt", mqtt_job},
+        {"idle", idle_job},       {"work", work_job},      {"mqtt", mqtt_job}, {"session", session},
         {"devices", devices_job}, {"retain", retain_job},   {"replay", replay_job},
     };
     if (argc < 2) fail("load JOB KEY=VALUE...");
     for (int i = 2; i < argc; i++) set(argv[i]);
     if (strlen(settings.name) > NAME_BYTES_MAX - 40) fail("name: too long");
+    if (settings.own_keys && (strcmp(settings.exchange, "topic") != 0 || settings.bindings > 0))
+        fail("own_keys: needs exchange=topic, without bindings");
     signal(SIGPIPE, SIG_IGN);
     struct rlimit files;
     getrlimit(RLIMIT_NOFILE, &files);

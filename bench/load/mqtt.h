@@ -34,8 +34,4 @@ void send_output(Client *client);
 /* Handles what arrives until `until_ns`, and returns after the first batch. Fails after `drain` seconds of silence. */
 void poll_clients(int64_t until_ns);
 
-/* Of the processes in the setting `pids`, together. */
-double broker_cpu_s(void);
-double broker_rss_bytes(void);
-
 #endif

@@ -2,6 +2,7 @@
 #include "mqtt.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 enum { PROBE_EVERY_NS = 2000000, SAMPLE_EVERY_NS = 5000000, TOPICS_PER_LEVEL = 100 };
 
@@ -88,6 +89,7 @@ void devices_job(void) {
 
 void retain_job(void) {
     if (settings.size < STAMP_BYTES) fail("size: at least %d", STAMP_BYTES);
+    make_noise();
     Client publisher;
     join(&publisher, "p", 0, 0, false, NULL);
     await_joins(0);
@@ -97,6 +99,7 @@ void retain_job(void) {
     while (publisher.acked < settings.count) {
         while (publisher.sent < settings.count && publisher.sent - publisher.acked < settings.window) {
             device_topic(topic, publisher.sent);
+            memcpy(payload, noise((uint64_t)publisher.sent), (size_t)settings.size);
             set64(payload + STAMP_SEQUENCE, (uint64_t)publisher.sent);
             put_publish(&publisher, topic, payload, 1, true);
         }

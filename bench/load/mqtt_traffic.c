@@ -6,6 +6,7 @@
 #include "mqtt.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 static Client *producers, *consumers;
 static int64_t *delivered; /* by producer */
@@ -38,14 +39,17 @@ static int64_t in_flight(int producer) {
 /* Publishes as many as the window allows, up to `count_max`; returns how many. */
 static int64_t publish(int producer, int64_t count_max) {
     static uint8_t *payload;
+    static uint64_t published;
     if (payload == NULL) payload = allocate((size_t)settings.size);
     int64_t room = settings.window - in_flight(producer), count = room < count_max ? room : count_max;
     if (count <= 0) return 0;
     char topic[NAME_BYTES_MAX];
     topic_name(topic, producer);
-    set64(payload + STAMP_TIME, (uint64_t)now_ns());
-    set32(payload + STAMP_PRODUCER, (uint32_t)producer);
+    int64_t now = now_ns();
     for (int64_t i = 0; i < count; i++) {
+        memcpy(payload, noise(published++), (size_t)settings.size);
+        set64(payload + STAMP_TIME, (uint64_t)now);
+        set32(payload + STAMP_PRODUCER, (uint32_t)producer);
         set64(payload + STAMP_SEQUENCE, (uint64_t)producers[producer].sent);
         put_publish(&producers[producer], topic, payload, settings.qos, false);
     }
@@ -96,6 +100,7 @@ void mqtt_job(void) {
     producers = allocate((size_t)settings.producers * sizeof *producers);
     consumers = allocate((size_t)settings.consumers * sizeof *consumers);
     delivered = allocate((size_t)settings.producers * sizeof *delivered);
+    make_noise();
     join_all();
     run_for(settings.warmup);
     deliveries = 0;

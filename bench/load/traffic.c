@@ -1,6 +1,6 @@
 /* Producers and consumers on epoll: one thread for all producers, one for all consumers.
  *
- * A producer writes from a buffer of publishes that was encoded once; only the stamp in each body changes:
+ * A producer encodes all that it may send, and writes it as one burst. Each body begins with a stamp:
  *   u64 time of sending in ns | u32 producer | u32 run | u64 sequence, from 1 (STAMP_... in load.h)
  * With a rate the stamp is the time when the message was due, so a broker that stalls the producer pays for it.
  * A consumer reads the clock once for all that one read brought, and acks what that read completed.
@@ -8,6 +8,7 @@
 #include "load.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,17 +17,16 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-enum { TEMPLATE_BYTES = 262144, EVENTS_MAX = 64, IDLE_MS = 20, AHEAD_POLL_MS = 5, PARTS = 6 };
+enum { BURST_BYTES = 262144, EVENTS_MAX = 64, IDLE_MS = 20, AHEAD_POLL_MS = 5, PARTS = 6 };
 
 typedef struct {
     Conn *conn;
     uint32_t number;
     int timer;                 /* with a rate: wakes when the next message is due */
-    uint8_t *template;
-    size_t *offset, *stamp;    /* of each message in the template; offset[count] is the end */
-    size_t count, cursor;
-    size_t pending, pending_end; /* of the template, encoded but not taken by the socket */
-    int64_t seq, done, limit;  /* published, confirmed without a gap, most to publish */
+    Conn burst;                /* its `out` has the encoded messages */
+    size_t taken;              /* of those bytes, by the socket */
+    int64_t seq, done;         /* published, confirmed without a gap */
+    int64_t limit;             /* most to publish in this run */
     int64_t *sent_ns;          /* by sequence modulo window */
     bool *is_open;
     int64_t began_ns;
@@ -38,6 +38,7 @@ typedef struct {
     Conn *conn;
     uint64_t tag, acked;
     uint64_t left;             /* bytes of the body still to come */
+    int awaited;               /* basic.consume-ok that are still to come */
     bool is_first;             /* the next body frame begins with the stamp */
     uint64_t *last;            /* newest sequence of each producer */
     volatile int64_t consumed, strays, disorder; /* strays: of those consumed, not from the producers of this run */
@@ -59,64 +60,6 @@ static pthread_barrier_t ready;
 
 /* -- producers -------------------------------------------------------------------------------------- */
 
-static void encode_properties(Conn *into, size_t number) {
-    bool is_persistent = strcmp(settings.kind, "transient") != 0;
-    char expiration[16];
-    snprintf(expiration, sizeof expiration, "%d", settings.expiration);
-    put16(into, (is_persistent ? 0x1000 : 0) | (settings.priorities > 0 ? 0x0800 : 0) | (settings.expiration > 0 ? 0x0100 : 0));
-    if (is_persistent) put8(into, 2);
-    if (settings.priorities > 0) put8(into, (unsigned)(number % (size_t)(settings.priorities + 1)));
-    if (settings.expiration > 0) put_short(into, expiration);
-}
-
-static void encode_publish(Conn *into, const char *exchange, const char *key, size_t number, size_t frame_bytes_max, size_t *stamp) {
-    size_t start = method_open(into, 1, 60, 40);
-    put16(into, 0);
-    put_short(into, exchange);
-    put_short(into, key);
-    put8(into, 0);
-    frame_close(into, start);
-    start = frame_open(into, FRAME_HEADER, 1);
-    put16(into, 60);
-    put16(into, 0);
-    put64(into, (uint64_t)settings.size);
-    encode_properties(into, number);
-    frame_close(into, start);
-    uint8_t *zeros = allocate((size_t)settings.size);
-    for (size_t left = (size_t)settings.size; left > 0;) {
-        size_t part = left < frame_bytes_max - FRAME_OVERHEAD ? left : frame_bytes_max - FRAME_OVERHEAD;
-        start = frame_open(into, FRAME_BODY, 1);
-        if (left == (size_t)settings.size) *stamp = start;
-        put(into, zeros, part);
-        frame_close(into, start);
-        left -= part;
-    }
-    free(zeros);
-}
-
-static void make_template(Producer *self) {
-    Conn into = {0};
-    char exchange[NAME_BYTES_MAX] = "", key[NAME_BYTES_MAX];
-    size_t fit = TEMPLATE_BYTES / ((size_t)settings.size + 100);
-    self->count = settings.bindings > 0 ? (size_t)settings.bindings : fit > 0 ? fit : 1;
-    self->offset = allocate((self->count + 1) * sizeof *self->offset);
-    self->stamp = allocate(self->count * sizeof *self->stamp);
-    if (*settings.exchange != 0) exchange_name(exchange);
-    for (size_t i = 0; i < self->count; i++) {
-        if (settings.bindings > 0) binding_key(key, (int)i);
-        else if (settings.dead) source_name(key, (int)self->number % settings.queues);
-        else queue_name(key, (int)self->number % settings.queues);
-        encode_publish(&into, exchange, key, i, self->conn->frame_bytes_max, &self->stamp[i]);
-        self->offset[i + 1] = into.out_end;
-    }
-    self->template = into.out;
-    for (size_t i = 0; i < self->count; i++) {
-        set32(self->template + self->stamp[i] + STAMP_PRODUCER, self->number);
-        set32(self->template + self->stamp[i] + STAMP_RUN, run_id);
-    }
-    self->cursor = settings.bindings > 0 ? self->number * self->count / (size_t)settings.producers : 0;
-}
-
 static void open_producer(Producer *self, int number) {
     self->number = (uint32_t)number;
     int queue = number % settings.queues;
@@ -124,47 +67,46 @@ static void open_producer(Producer *self, int number) {
     self->conn = dial(host);
     if (settings.tx) select_transactions(self->conn);
     else if (settings.window > 0) select_confirms(self->conn);
-    self->limit = settings.count > 0 ? settings.count / settings.producers + (number < settings.count % settings.producers) : INT64_MAX;
     self->sent_ns = allocate((size_t)(settings.window + 1) * sizeof *self->sent_ns);
     self->is_open = allocate((size_t)(settings.window + 1) * sizeof *self->is_open);
-    self->timer = -1;
-    make_template(self);
+    self->burst.frame_bytes_max = self->conn->frame_bytes_max;
 }
 
-/* How many messages may go now, at most up to the end of the template. */
+/* How many messages may go now. */
 static int64_t allowed(const Producer *self, int64_t now) {
     if (is_stopping) return 0;
-    int64_t can = (int64_t)(self->count - self->cursor);
+    int64_t can = 1 + BURST_BYTES / (settings.size + 100);
     if (settings.window > 0 && settings.window - (self->seq - self->done) < can) can = settings.window - (self->seq - self->done);
-    if (self->limit - self->seq < can) can = self->limit - self->seq;
+    if (self->limit - self->published < can) can = self->limit - self->published;
     if (settings.ahead > 0) {
-        int64_t room = settings.ahead - (self->seq - consumers[self->number].consumed);
+        int64_t room = settings.ahead - (self->published - consumers[self->number].consumed);
         if (room < can) can = room;
     }
     if (settings.rate > 0) {
-        int64_t due = (int64_t)((double)(now - self->began_ns) / 1e9 * settings.rate / settings.producers) - self->seq;
+        int64_t due = (int64_t)((double)(now - self->began_ns) / 1e9 * settings.rate / settings.producers) - self->published;
         if (due < can) can = due;
     }
     return can;
 }
 
-static void stamp_run(Producer *self, int64_t can, int64_t now) {
+static void encode_burst(Producer *self, int64_t count, int64_t now) {
     double gap_ns = settings.rate > 0 ? 1e9 * settings.producers / settings.rate : 0;
-    for (int64_t i = 0; i < can; i++) {
-        uint8_t *at = self->template + self->stamp[self->cursor + (size_t)i];
+    self->burst.out_end = self->taken = 0;
+    for (int64_t i = 0; i < count; i++) {
         self->seq++;
-        int64_t stamp = gap_ns > 0 ? self->began_ns + (int64_t)((double)self->seq * gap_ns) : now;
-        set64(at, (uint64_t)stamp);
+        self->published++;
+        size_t body = put_numbered_message(&self->burst, (int)self->number, (uint64_t)self->seq, run_id);
+        uint8_t *at = self->burst.out + body;
+        int64_t stamp = gap_ns > 0 ? self->began_ns + (int64_t)((double)self->published * gap_ns) : now;
+        set64(at + STAMP_TIME, (uint64_t)stamp);
+        set32(at + STAMP_PRODUCER, self->number);
+        set32(at + STAMP_RUN, run_id);
         set64(at + STAMP_SEQUENCE, (uint64_t)self->seq);
         if (settings.window > 0) {
             self->sent_ns[self->seq % settings.window] = stamp;
             self->is_open[self->seq % settings.window] = true;
         }
     }
-    self->pending = self->offset[self->cursor];
-    self->pending_end = self->offset[self->cursor + (size_t)can];
-    self->cursor = (self->cursor + (size_t)can) % self->count;
-    self->published = self->seq;
 }
 
 static void watch(int epoll, int operation, int fd, void *who, bool in, bool out) {
@@ -185,26 +127,29 @@ static void produce(Producer *self, int epoll) {
     bool is_full = false;
     /* A few rounds at most, so that confirms are read too. */
     for (int turn = 0; turn < 4 && !is_full; turn++) {
-        if (self->pending == self->pending_end) {
+        if (self->taken == self->burst.out_end) {
             int64_t now = now_ns(), can = allowed(self, now);
             if (can <= 0) break;
-            stamp_run(self, can, now);
+            encode_burst(self, can, now);
         }
-        ssize_t count = send(self->conn->fd, self->template + self->pending, self->pending_end - self->pending, MSG_NOSIGNAL | MSG_DONTWAIT);
+        ssize_t count = send(self->conn->fd, self->burst.out + self->taken, self->burst.out_end - self->taken, MSG_NOSIGNAL | MSG_DONTWAIT);
         if (count > 0) {
-            self->pending += (size_t)count;
-            if (self->pending == self->pending_end) commit_full_window(self);
+            self->taken += (size_t)count;
+            if (self->taken == self->burst.out_end) commit_full_window(self);
         }
         else if (errno == EAGAIN || errno == EWOULDBLOCK) is_full = true;
         else fail("a producer lost its connection: %s", strerror(errno));
     }
-    bool wants_out = self->pending < self->pending_end || (settings.rate <= 0 && allowed(self, 0) > 0);
+    bool wants_out = self->taken < self->burst.out_end || (settings.rate <= 0 && allowed(self, 0) > 0);
     if (wants_out != self->wants_out) {
         watch(epoll, EPOLL_CTL_MOD, self->conn->fd, self, true, wants_out);
         self->wants_out = wants_out;
     }
     if (self->timer != -1) {
-        int64_t due = self->began_ns + (int64_t)((double)(self->seq + 1) * 1e9 * settings.producers / settings.rate);
+        int64_t due = self->began_ns + (int64_t)((double)(self->published + 1) * 1e9 * settings.producers / settings.rate);
+        /* A timer in the past would spin, and take the broker's CPU, while only the broker can make room. */
+        bool is_blocked = is_stopping || is_full || (settings.window > 0 && self->seq - self->done >= settings.window);
+        if (is_blocked) due = 0;
         struct itimerspec at = {.it_value = {due / 1000000000, due % 1000000000}};
         timerfd_settime(self->timer, TFD_TIMER_ABSTIME, &at, NULL);
     }
@@ -252,6 +197,8 @@ static void *produce_all(void *argument) {
     for (int i = worker->first; i < settings.producers; i += worker->step) {
         Producer *self = &producers[i];
         self->began_ns = now_ns();
+        self->timer = -1;
+        self->wants_out = false;
         watch(epoll, EPOLL_CTL_ADD, self->conn->fd, self, true, false);
         if (settings.rate > 0) {
             self->timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK);
@@ -275,12 +222,14 @@ static void *produce_all(void *argument) {
         /* No event tells a producer that its consumer has made room. */
         for (int i = worker->first; settings.ahead > 0 && i < settings.producers; i += worker->step) produce(&producers[i], epoll);
     }
+    for (int i = worker->first; settings.rate > 0 && i < settings.producers; i += worker->step) close(producers[i].timer);
     close(epoll);
     return NULL;
 }
 
 /* -- consumers -------------------------------------------------------------------------------------- */
 
+/* With more queues than consumers, each takes several. */
 static void open_consumer(Consumer *self, int number) {
     char name[NAME_BYTES_MAX];
     int queue = number % settings.queues;
@@ -288,6 +237,11 @@ static void open_consumer(Consumer *self, int number) {
     self->conn = dial(settings.consume_at < 0 ? (settings.queues == 1 ? number : queue) : settings.consume_at + number);
     if (strcmp(settings.kind, "transient") == 0) declare_queue(self->conn, name, true);
     start_consumer(self->conn, name, settings.prefetch, settings.ack == 0);
+    for (queue += settings.consumers; queue < settings.queues; queue += settings.consumers, self->awaited++) {
+        queue_name(name, queue);
+        put_consume(self->conn, name, settings.ack == 0);
+    }
+    flush(self->conn);
     self->last = allocate((size_t)(settings.producers + 1) * sizeof *self->last);
 }
 
@@ -307,7 +261,7 @@ static void take_stamp(Consumer *self, const uint8_t *at, int64_t now) {
     Histogram *part = part_latency;
     if (is_measuring) latency.count[bucket]++;
     if (part != NULL) part->count[bucket]++;
-    if (producer >= (uint32_t)settings.producers || settings.consumers > settings.queues) return;
+    if (producer >= (uint32_t)settings.producers || settings.consumers != settings.queues) return;
     if (seq <= self->last[producer]) self->disorder++;
     else self->last[producer] = seq;
 }
@@ -325,6 +279,7 @@ static void consume(Consumer *self) {
     while (next_frame(self->conn, &frame)) {
         if (frame.type == FRAME_METHOD) {
             if (frame.method == BASIC_DELIVER) self->tag = get64(frame.payload + 5 + frame.payload[4]);
+            else if (frame.method == BASIC_CONSUME_OK) self->awaited--;
             else if (frame.method >> 16 != 10 || frame.method == CONNECTION_CLOSE) unexpected(&frame, "consumer");
         } else if (frame.type == FRAME_HEADER) {
             self->left = get64(frame.payload + 4);
@@ -478,21 +433,44 @@ static void report(Totals before, Totals after, Totals end, double seconds) {
     report_histogram("confirm_latency", &confirm_latency);
 }
 
-void traffic(void) {
+static void open_clients(void) {
     if (settings.size < STAMP_BYTES) fail("size: at least %d", STAMP_BYTES);
     bool is_paired = settings.producers == settings.queues && settings.consumers == settings.queues;
     if (settings.ahead > 0 && !is_paired) fail("ahead: needs one producer and one consumer for each queue");
-    run_id = (uint32_t)now_ns() ^ (uint32_t)getpid() << 16;
+    make_noise();
     producers = allocate((size_t)(settings.producers + 1) * sizeof *producers);
     consumers = allocate((size_t)(settings.consumers + 1) * sizeof *consumers);
     for (int i = 0; i < settings.consumers; i++) open_consumer(&consumers[i], i);
+    for (int i = 0; i < settings.consumers; i++)
+        while (consumers[i].awaited > 0) {
+            poll(&(struct pollfd){consumers[i].conn->fd, POLLIN, 0}, 1, IDLE_MS);
+            consume(&consumers[i]);
+        }
     for (int i = 0; i < settings.producers; i++) open_producer(&producers[i], i);
+}
+
+/* What an earlier run has left in the queues will count as strays. */
+static void reset_counts(void) {
+    run_id = (uint32_t)mix((uint64_t)now_ns());
+    is_stopping = is_over = false;
+    latency = confirm_latency = (Histogram){0};
+    memset(part_latencies, 0, sizeof part_latencies);
+    for (int i = 0; i < settings.consumers; i++) consumers[i].consumed = consumers[i].strays = consumers[i].disorder = 0;
+    for (int i = 0; i < settings.producers; i++) {
+        producers[i].published = producers[i].confirmed = producers[i].nacked = 0;
+        producers[i].limit = settings.count > 0 ? settings.count / settings.producers + (i < settings.count % settings.producers) : INT64_MAX;
+    }
+}
+
+static void run(void) {
+    reset_counts();
     Worker *workers = allocate((size_t)(settings.threads + 2) * sizeof *workers);
     start(workers);
     if (settings.count == 0) sleep_s(settings.warmup);
     Totals before = totals();
     if (settings.count > 0) before = (Totals){0};
     int64_t began = now_ns();
+    double used_s = broker_cpu_s();
     is_measuring = true;
     if (settings.count > 0) wait_until_complete(settings.seconds);
     else if (settings.backlog > 0) catch_up(settings.seconds);
@@ -501,12 +479,34 @@ void traffic(void) {
     is_measuring = false;
     Totals after = totals();
     double seconds = (double)(now_ns() - began) / 1e9;
+    if (*settings.pids != 0) report_number("core_percent", 100 * (broker_cpu_s() - used_s) / seconds);
     is_stopping = true;
     if (settings.producers > 0) wait_until_complete(settings.drain);
     is_over = true;
     for (int i = 0; i < (settings.threads > 1 ? settings.threads / 2 * 2 : 2); i++) pthread_join(workers[i].thread, NULL);
-    Totals end = totals();
-    report(before, after, end, seconds);
+    pthread_barrier_destroy(&ready);
+    free(workers);
+    report(before, after, totals(), seconds);
+}
+
+static void close_clients(void) {
     for (int i = 0; i < settings.consumers; i++) hang_up(consumers[i].conn);
     for (int i = 0; i < settings.producers; i++) hang_up(producers[i].conn);
+}
+
+void traffic(void) {
+    open_clients();
+    run();
+    close_clients();
+}
+
+/* Keeps its clients, and does one run for each line of stdin. A line sets `rate`, `count`, `seconds` or `warmup`. */
+void session(void) {
+    open_clients();
+    for (char line[NAME_BYTES_MAX]; fgets(line, sizeof line, stdin) != NULL; report_start()) {
+        for (char *pair = strtok(line, " \n"); pair != NULL; pair = strtok(NULL, " \n")) set(pair);
+        run();
+        report_end();
+    }
+    close_clients();
 }

@@ -304,7 +304,7 @@ static void put_number(Conn *conn, const char *name, int value) {
     put32(conn, (uint32_t)value);
 }
 
-static void put_text(Conn *conn, const char *name, const char *value) {
+void put_text(Conn *conn, const char *name, const char *value) {
     put_short(conn, name);
     put8(conn, 'S');
     put32(conn, (uint32_t)strlen(value));
@@ -322,7 +322,8 @@ static void declare(Conn *conn, const char *name, bool is_exclusive, const char 
     if (!is_exclusive) put_text(conn, "x-queue-type", settings.kind);
     if (settings.ttl > 0) put_number(conn, "x-message-ttl", settings.ttl);
     if (settings.length > 0) put_number(conn, "x-max-length", settings.length);
-    if (settings.priorities > 0) put_number(conn, "x-max-priority", settings.priorities);
+    /* A quorum queue has priorities without it, and refuses it. */
+    if (settings.priorities > 0 && strcmp(settings.kind, "quorum") != 0) put_number(conn, "x-max-priority", settings.priorities);
     if (heir != NULL) {
         put_number(conn, "x-message-ttl", 0);
         put_text(conn, "x-dead-letter-exchange", "");
@@ -343,22 +344,29 @@ void declare_source(Conn *conn, int number) {
     declare(conn, name, false, heir);
 }
 
-void start_consumer(Conn *conn, const char *queue, int prefetch, bool no_ack) {
+void put_qos(Conn *conn, int prefetch) {
     size_t start = method_open(conn, 1, 60, 10);
     put32(conn, 0);
     put16(conn, (unsigned)prefetch);
     put8(conn, 0);
     frame_close(conn, start);
-    flush(conn);
-    await(conn, BASIC_QOS_OK, "basic.qos");
-    start = method_open(conn, 1, 60, 20);
+}
+
+void put_consume(Conn *conn, const char *queue, bool no_ack) {
+    size_t start = method_open(conn, 1, 60, 20);
     put16(conn, 0);
     put_short(conn, queue);
     put_short(conn, "");
     put8(conn, no_ack ? 2 : 0);
     put32(conn, 0);
     frame_close(conn, start);
+}
+
+void start_consumer(Conn *conn, const char *queue, int prefetch, bool no_ack) {
+    put_qos(conn, prefetch);
+    put_consume(conn, queue, no_ack);
     flush(conn);
+    await(conn, BASIC_QOS_OK, "basic.qos");
     await(conn, BASIC_CONSUME_OK, "basic.consume");
 }
 

@@ -26,10 +26,7 @@ static int64_t last_start_ns;
 
 /* Most jobs are short, a few are long: half take at most 3 ms, one in ten more than 215 ms, the mean is 56 ms. */
 static int64_t job_ns(uint64_t number) {
-    uint64_t mixed = number * 0x9E3779B97F4A7C15;
-    mixed = (mixed ^ mixed >> 30) * 0xBF58476D1CE4E5B9;
-    mixed = (mixed ^ mixed >> 27) * 0x94D049BB133111EB;
-    double share = (double)((mixed ^ mixed >> 31) >> 11) / (double)(1ULL << 53);
+    double share = (double)(mix(number) >> 11) / (double)(1ULL << 53);
     for (int i = 0; i < 3; i++) share *= share;
     return (int64_t)((JOB_MS_MIN + (JOB_MS_MAX - JOB_MS_MIN) * share) * MS);
 }

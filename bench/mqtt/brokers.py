@@ -35,7 +35,7 @@ class Broker:
     pids: list[int]
 
     def run(self, job: str, settings: Settings) -> Figures:
-        return generator.run(job, self.hosts, {"pids": ",".join(map(str, self.pids)), **settings})
+        return generator.run(job, self.hosts, generator.watching(self.pids) | settings)
 
     def wait_until_at_rest(self) -> None:
         """Cleaning up after a thousand clients takes a broker seconds, which must not fall into another's turn."""
