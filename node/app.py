@@ -61,6 +61,7 @@ from node.runtime.resync import restart, resync
 from node.runtime.roster_follower import RosterFollower, admit
 from node.runtime.startup import Resources, claim_resources
 from node.session.interfaces import CheckLogin, Output
+from node.session.publishing import sorter
 from node.session.token_scopes import Identity
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
@@ -143,7 +144,7 @@ class Node:
         return self._bootstrap.local.roster.is_one_node
 
     async def main(self) -> None:
-        if not codec.COMPILED:
+        if not (codec.COMPILED and sorter.COMPILED):
             logger.warning("the compiled codec is missing: the slower reference codec is used")
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)

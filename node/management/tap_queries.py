@@ -6,7 +6,7 @@ from functools import lru_cache, partial
 from typing import Any, Final
 
 from cluster.types import Query
-from node.broker.exchanges.topic import TopicTrie
+from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.topics.names import matches, topic_of
 from node.core import NodeCore
 from node.errors import ResourceError

@@ -50,6 +50,19 @@ def are_records(bytes data not None, int64_t offset, int64_t count, int64_t end)
     return offset == end
 
 
+def totals(list runs not None):
+    """Messages, bytes and flags of published runs; see reference.totals."""
+    cdef int64_t count, total_count = 0, total_bytes = 0
+    cdef uint8_t flags = 0
+    cdef bytes args, packed
+    for args, count, packed in runs:
+        total_count += count
+        total_bytes += len(packed)
+        if args:
+            flags |= args[len(args) - 1]
+    return total_count, total_bytes, flags
+
+
 def check_header(bytes payload not None):
     """The body size that a content header announces; see reference.check_header."""
     cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(payload)

@@ -1,12 +1,37 @@
 """Records, content headers and field tables: the compiled codec if it was built, else `reference.py`."""
 
 try:
-    from node.message._codec import are_records, check_header, is_special, read_table, skip, write_table
+    from node.message._codec import (
+        are_records,
+        check_header,
+        is_special,
+        read_table,
+        skip,
+        totals,
+        write_table,
+    )
 
     COMPILED = True
 except ImportError:  # installed without a compiler
-    from node.message.reference import are_records, check_header, is_special, read_table, skip, write_table
+    from node.message.reference import (
+        are_records,
+        check_header,
+        is_special,
+        read_table,
+        skip,
+        totals,
+        write_table,
+    )
 
     COMPILED = False
 
-__all__ = ["COMPILED", "are_records", "check_header", "is_special", "read_table", "skip", "write_table"]
+__all__ = [
+    "COMPILED",
+    "are_records",
+    "check_header",
+    "is_special",
+    "read_table",
+    "skip",
+    "totals",
+    "write_table",
+]

@@ -7,8 +7,6 @@ from node.message.field_types import Reader
 PublishedRun: TypeAlias = tuple[bytes, int, bytes]
 """Arguments (`exchange | routing key | u8 flags`, as in basic.publish), number of messages, and their records."""
 
-PACKED: Final = 2
-"""The index of the records in a PublishedRun."""
 MANDATORY_FLAG: Final = 1
 SPECIAL_FLAG: Final = 0x80
 """The properties have directives for the broker; see `is_special`. In a run, all messages are special or none."""

@@ -11,8 +11,9 @@ from typing import Final
 from node.errors import AmqpError
 from node.message.content_header import check_header, is_special
 from node.message.field_types import FieldValue, Reader, Table, encode_table
+from node.message.published_run import PublishedRun
 
-__all__ = ["are_records", "check_header", "is_special", "read_table", "skip", "write_table"]
+__all__ = ["are_records", "check_header", "is_special", "read_table", "skip", "totals", "write_table"]
 
 RECORD_HEAD: Final = struct.Struct(">II")
 
@@ -36,6 +37,16 @@ def are_records(data: bytes, offset: int, count: int, end: int) -> bool:
     except (ValueError, AmqpError):
         return False
     return offset == end
+
+
+def totals(runs: list[PublishedRun]) -> tuple[int, int, int]:
+    """How many messages the runs have, the bytes of their records, and the flags that any of them has."""
+    total_count = total_bytes = flags = 0
+    for args, count, packed in runs:
+        total_count += count
+        total_bytes += len(packed)
+        flags |= args[-1]
+    return total_count, total_bytes, flags
 
 
 def read_table(data: bytes, offset: int, text_errors: str) -> tuple[Table, int]:

@@ -147,6 +147,17 @@ def topic_error(
     )
 
 
+def may_write_any_key(session: Principal, exchange: str) -> bool:
+    """Whether `topic_error` finds nothing in a publish to an existing exchange, whatever its keys."""
+    metadata, grant = session.node.metadata, session.grant
+    if grant is None:
+        pattern = metadata.accounts.topic_pattern(session.user, session.vhost, "write", exchange)
+        return pattern in (None, ".*", "^.*")  # `^.*$` refuses a key with a line break
+    record = metadata.topology.exchange(session.vhost, exchange)
+    rules: Sequence[TopicRule] = grant.topic_rules(session.vhost, "write", exchange, session.client_id)
+    return (record is not None and record.type != "topic") or any(rule.allows_all for rule in rules)
+
+
 class TopicRule(Protocol):
     """A stored pattern or a scope of a token, as it applies to MQTT's topics."""
 

@@ -13,6 +13,7 @@ import tempfile
 from itertools import pairwise
 from pathlib import Path
 
+from node.broker.exchanges.topic_trie import TopicTrie
 from node.errors import AmqpError
 from node.message.codec import skip
 from node.message.properties import BasicProperties, decode_header, encode_header
@@ -28,10 +29,15 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from node.protocols.amqp091.wire.scan_items import ERROR, HEADER, METHOD, PUBLISH, Item
-from tests.protocols.amqp091.wire.streams import CODECS, frames_meant, joined_bodies, message
+from node.session.publishing import sorter, sorter_reference
+from node.session.publishing.route_cache import Indexes
+from tests.protocols.amqp091.wire.streams import CODECS, MESSAGE_CODECS, frames_meant, joined_bodies, message
 
 FRAME_MAXES = (0, 64, 4096, 131072)
 RUN_MAXES = (0, 100, 262144)
+PATTERNS = TopicTrie[None]()
+for _pattern in ("", "#", "*", "q.*.#", "#.#..#.q", "*.*"):
+    PATTERNS.add(_pattern, 0, None).mark = _pattern
 
 SEEDS = (
     message(1, b"hello") * 3 + message(2, b""),
@@ -89,7 +95,10 @@ def _check_cut(stream: bytes, frame_max: int, run_max: int, piece: int, whole: l
 
 def _check_item(item: Item, frame_max: int) -> None:
     if item[0] == PUBLISH:
-        for _, count, packed in item[2]:
+        assert len({codec.totals(item[2]) for codec in MESSAGE_CODECS}) == 1
+        for args, count, packed in item[2]:
+            indexes: Indexes = {args[1 : 1 + args[0]]: (PATTERNS, {"q": "q"})}
+            assert sorter.key_class(args, indexes) == sorter_reference.key_class(args, indexes)
             assert skip(packed, 0, count) == len(packed)
             answers = [
                 codec.content_frames(packed, 0, count, item[1], b"\0\x3c\0\x3c", 1, b"\0", b"", frame_max)

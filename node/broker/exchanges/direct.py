@@ -1,27 +1,35 @@
 """direct: a message follows the bindings whose key is its routing key (AMQP 3.1.3.1)."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingT, ExchangeType, KeyIndex, mark_of
 from node.broker.exchanges.routable import RoutableMessage
 
 
 class Direct(ExchangeType[BindingT], name="direct"):
-    __slots__ = ("_by_key",)
+    __slots__ = ("_by_key", "_marks")
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
         self._by_key: dict[str, dict[int, BindingT]] = {}
+        self._marks: dict[str, Hashable] = {}
 
     def add(self, binding: BindingT) -> None:
-        self._by_key.setdefault(binding.routing_key, {})[binding.uid] = binding
+        bound = self._by_key.setdefault(binding.routing_key, {})
+        bound[binding.uid] = binding
+        self._marks[binding.routing_key] = mark_of(binding.routing_key, bound.values())
 
     def remove(self, binding: BindingT) -> None:
         bound = self._by_key[binding.routing_key]
         del bound[binding.uid]
-        if not bound:
-            del self._by_key[binding.routing_key]
+        if bound:
+            self._marks[binding.routing_key] = mark_of(binding.routing_key, bound.values())
+        else:
+            del self._by_key[binding.routing_key], self._marks[binding.routing_key]
+
+    def key_indexes(self) -> tuple[KeyIndex, ...]:
+        return (self._marks,)
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         by_key = self._by_key

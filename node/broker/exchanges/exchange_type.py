@@ -4,13 +4,18 @@ A type only matches the bindings of one exchange. `node/broker/metadata/vhost.py
 exchange, and caches the routes.
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 from node.broker.argument_tables import Arguments
 from node.broker.exchanges.routable import RoutableMessage
+from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.version import NEWEST
 from node.errors import PreconditionFailed
+
+KeyIndex = dict[str, Hashable] | TopicTrie[Any]
+"""Finds the marks (`mark_of`) of the binding keys that a routing key matches: by equality, or as patterns."""
+MARKED_DESTINATIONS_MAX = 8
 
 
 class BindingView(Protocol):
@@ -19,6 +24,9 @@ class BindingView(Protocol):
     uid: int
     routing_key: str
     arguments: bytes
+
+    @property
+    def destination(self) -> Hashable: ...
 
 
 BindingT = TypeVar("BindingT", bound=BindingView)
@@ -87,9 +95,27 @@ class ExchangeType(Generic[BindingT]):
     def remove(self, binding: BindingT) -> None:
         """Remove a binding from the index."""
 
+    def key_indexes(self) -> tuple[KeyIndex, ...] | None:
+        """Live indexes: messages whose routing keys find the same marks in them reach the same destinations.
+
+        None: the type has no such indexes, so each routing key is routed by itself.
+        """
+        return None
+
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings that a message follows, in a deterministic order, possibly with duplicates.
 
         `routing_keys` are the routing key of the message, then those in its headers CC and BCC.
         """
         raise NotImplementedError
+
+
+def mark_of(binding_key: str, bindings: Collection[BindingView]) -> Hashable:
+    """Stands for all bindings of an exchange that have one key. None: there are none.
+
+    Equal marks mean equal destinations. A mark names these if they are few, so that the keys of 100,000 devices that
+    lead to one queue share a plan.
+    """
+    if len(bindings) > MARKED_DESTINATIONS_MAX:
+        return binding_key
+    return tuple([binding.destination for binding in bindings]) or None

@@ -10,5 +10,8 @@ class Fanout(ExchangeType[BindingT], name="fanout"):
     __slots__ = ()
     uses_routing_key = False
 
+    def key_indexes(self) -> tuple[()]:
+        return ()
+
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         return self.bindings

@@ -7,12 +7,16 @@ patterns. The rules for patterns are the same.
 from collections.abc import Collection
 
 from node.broker.exchanges.exchange_type import BindingT
-from node.broker.exchanges.topic import Topic, TopicTrie, TrieNode, split_words
+from node.broker.exchanges.topic import Topic
+from node.broker.exchanges.topic_trie import TopicTrie, TrieNode, split_words
 from node.broker.version import Behaviour
 
 
 class ReverseTopic(Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3):
     __slots__ = ()
+
+    def key_indexes(self) -> None:
+        """The trie is searched the other way round."""
 
     def _reached(self, routing_key: str) -> Collection[TrieNode[BindingT]]:
         return _matching(self.trie, routing_key)

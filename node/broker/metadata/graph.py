@@ -26,9 +26,10 @@ class ExchangeNode:
     """An exchange, with the bindings that leave it and those that lead to it.
 
     `routes` caches the queues by routing key. If the exchange type ignores routing keys, "" is the only key.
+    `links` counts the bindings to each exchange.
     """
 
-    __slots__ = ("incoming", "matcher", "outgoing", "record", "routes")
+    __slots__ = ("incoming", "links", "matcher", "outgoing", "record", "routes")
 
     def __init__(self, record: ExchangeRecord) -> None:
         self.record = record
@@ -37,6 +38,7 @@ class ExchangeNode:
             record.arguments, self.outgoing.values()
         )
         self.incoming: dict[int, Binding] = {}
+        self.links: dict[ExchangeNode, int] = {}
         self.routes: dict[str, tuple[QueueRecord, ...]] = {}
 
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from node.broker.argument_tables import EMPTY
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST, is_event_exchange
+from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.metadata.graph import IMPLICIT_UID, Binding, ExchangeNode, QueueNode
 from node.broker.metadata.policies.definition import ALTERNATE
@@ -18,6 +19,8 @@ from node.broker.metadata.rows import MetadataRows, RowKind
 
 ROUTE_CACHE_WEIGHT_MAX = 1 << 18
 """The cached routes of a vhost take some 16 MiB at most. This limit counts routes, and the queues in them."""
+INDEXED_EXCHANGES_MAX = 16
+"""Each message is looked up in all `key_indexes` of its exchange, also in those of exchanges that it will not pass."""
 
 PREDECLARED = (
     ("amq.direct", "direct"),
@@ -168,7 +171,9 @@ class Vhost:
         source.outgoing[binding.key] = binding
         destination.incoming[uid] = binding
         source.matcher.add(binding)
-        self._links += binding.to_exchange
+        if isinstance(destination, ExchangeNode):
+            self._links += 1
+            source.links[destination] = source.links.get(destination, 0) + 1
         self._rows.put(RowKind.BINDING, uid, binding)
         self._invalidate(source)
         return True
@@ -208,6 +213,21 @@ class Vhost:
             return tuple(sorted(records.values(), key=lambda record: record.uid))
         node = self.exchanges.get(exchange)
         return self._walk(node, routing_keys, message)[0] if node is not None else None
+
+    def key_indexes(self, exchange: str) -> tuple[KeyIndex, ...] | None:
+        """Those of an exchange and of all that it may lead to; see `ExchangeType.key_indexes`."""
+        indexes: tuple[KeyIndex, ...] = ()
+        nodes = [self.exchanges[exchange]]
+        for node in nodes:  # which grow meanwhile
+            own = node.matcher.key_indexes() if node.record.name else None
+            if own is None or max(len(nodes), len(node.links)) > INDEXED_EXCHANGES_MAX:
+                return None
+            indexes += own
+            alternate = node.record.alternate
+            for target in (*node.links, None if alternate is None else self.exchanges.get(alternate)):
+                if target is not None and target not in nodes:
+                    nodes.append(target)
+        return indexes
 
     def may_lead_to(self, exchange: str) -> bool:
         """Whether a message can come to an exchange from another one."""
@@ -315,7 +335,12 @@ class Vhost:
         binding.source.matcher.remove(binding)
         self._rows.drop(RowKind.BINDING, binding.uid)
         self._invalidate(binding.source)
-        self._links -= binding.to_exchange
+        if isinstance(binding.destination, ExchangeNode):
+            self._links -= 1
+            links = binding.source.links
+            links[binding.destination] -= 1
+            if not links[binding.destination]:
+                del links[binding.destination]
 
     def _detach_exchange(self, node: ExchangeNode) -> list[Binding]:
         """Remove an exchange and its bindings. Returns those that led to it."""

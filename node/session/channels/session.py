@@ -14,6 +14,7 @@ from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.errors import AmqpError, InternalError, ResourceError
 from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
+from node.message.codec import totals
 from node.session import client_events, login
 from node.session.channels import events
 from node.session.channels.channel import ClientChannel
@@ -21,7 +22,7 @@ from node.session.client import ClientSession, Row
 from node.session.connection import ProtocolCore
 from node.session.context import SessionContext
 from node.session.flow_control import charges
-from node.session.flow_control.accounting import charged_bytes
+from node.session.flow_control.accounting import RUN_BYTES
 from node.session.pending_requests import Runner, Script
 from node.session.stats import consumer_row
 
@@ -96,10 +97,9 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
                 if channel is None:
                     continue
                 if kind is Publish:
-                    runs, published = event.runs, 0
-                    for _, count, _ in runs:
-                        published += count
-                    if not self.context.pressure.charge(self, charged_bytes(runs), published=published):
+                    published, size_bytes, _ = totals(event.runs)
+                    size_bytes += RUN_BYTES * len(event.runs)
+                    if not self.context.pressure.charge(self, size_bytes, published=published):
                         break
                 else:
                     self.bulk_detector = None

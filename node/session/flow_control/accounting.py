@@ -2,7 +2,8 @@
 
 from typing import Final
 
-from node.message.published_run import PACKED, PublishedRun
+from node.message.codec import totals
+from node.message.published_run import PublishedRun
 
 RUN_BYTES: Final = 256
 """Each run counts for so many bytes more than its messages. So empty messages are bounded too."""
@@ -11,7 +12,4 @@ EVENT_BYTES: Final = 256
 
 
 def charged_bytes(runs: list[PublishedRun]) -> int:
-    size_bytes = RUN_BYTES * len(runs)
-    for run in runs:
-        size_bytes += len(run[PACKED])
-    return size_bytes
+    return totals(runs)[1] + RUN_BYTES * len(runs)

@@ -13,7 +13,6 @@ from node.session.publishing.bundle import Bundle
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.receipt import Receipt, RefusableReceipt
 from node.session.publishing.route_cache import RETURN_PLAN, RoutePlan
-from node.session.publishing.routing import Part
 
 
 class Bundler:
@@ -21,14 +20,19 @@ class Bundler:
 
     Attributes:
         next_seq: of the next message. Raise it for messages that are confirmed elsewhere.
+        bundles: those that are open. `_sorter.pyx` extends them as `add` does.
+        size_bytes: what all its messages count for in flow control. It sees to their release.
     """
 
-    __slots__ = ("_bundles", "_lanes", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "next_seq")
+    __slots__ = (
+        "_lanes", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "bundles", "next_seq", "size_bytes",
+    )  # fmt: skip
 
     def __init__(self, publisher: Publisher, first_seq: int) -> None:
         self._publisher = publisher
         self.next_seq = first_seq
-        self._bundles: dict[RoutePlan, tuple[Bundle, Receipt]] = {}
+        self.size_bytes = 0
+        self.bundles: dict[RoutePlan, tuple[Bundle, Receipt]] = {}
         self._receipts: list[Receipt] = []
         self._receipt_by_groups: dict[tuple[int, ...], Receipt] = {}  # those that any bundle may join
         self._uids: set[int] = set()  # of all bundles, once there are two
@@ -41,10 +45,11 @@ class Bundler:
 
         The plan leads to at least one queue. The arguments are the fields of a `Part`.
         """
-        if not self._bundles and self._try_bypass(plan, count, packed):
+        self.size_bytes += size_bytes
+        if not self.bundles and self._try_bypass(plan, count, packed):
             self._confirm_unstored(count, size_bytes)
             return
-        entry = self._bundles.get(plan)
+        entry = self.bundles.get(plan)
         if entry is None or entry[0].packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
             entry = self._begin(plan)
         bundle, receipt = entry
@@ -62,17 +67,18 @@ class Bundler:
             else:
                 receipt.ranges.append((first_seq, first_seq + count - 1))
 
-    def drop(self, part: Part) -> None:
+    def drop(self, plan: RoutePlan, count: int, packed: bytes, size_bytes: int) -> None:
         """No queue takes the next messages of the burst: the broker is done with them."""
+        self.size_bytes += size_bytes
         publisher = self._publisher
         for traffic in (publisher.traffic, publisher.session.traffic):
-            if part.plan is RETURN_PLAN:
-                traffic.return_unroutable += part.count
+            if plan is RETURN_PLAN:
+                traffic.return_unroutable += count
             else:
-                traffic.drop_unroutable += part.count
-        if part.plan is RETURN_PLAN:
-            publisher.return_unroutable(part.count, part.packed)
-        self._confirm_unstored(part.count, part.size_bytes)
+                traffic.drop_unroutable += count
+        if plan is RETURN_PLAN:
+            publisher.return_unroutable(count, packed)
+        self._confirm_unstored(count, size_bytes)
 
     def submit(self) -> None:
         for receipt in self._receipts:
@@ -103,9 +109,9 @@ class Bundler:
             if plan.lane not in self._lanes:
                 self._submit_if_overlapping(plan)
                 self._lanes[plan.lane] = None
-        elif self._bundles and plan not in self._bundles:
+        elif self.bundles and plan not in self.bundles:
             self._submit_if_overlapping(plan)
-        bundle, receipt = self._bundles[plan] = Bundle(plan), self._receipt(plan)
+        bundle, receipt = self.bundles[plan] = Bundle(plan), self._receipt(plan)
         receipt.bundles.append(bundle)
         return bundle, receipt
 
@@ -123,10 +129,10 @@ class Bundler:
     def _submit_if_overlapping(self, plan: RoutePlan) -> None:
         """Submit what there is if another bundle has a queue of this plan: its messages came before."""
         if not self._uids:
-            self._uids.update(*[earlier.uids for earlier in self._bundles])
+            self._uids.update(*[earlier.uids for earlier in self.bundles])
         if not self._uids.isdisjoint(plan.uids):
             self.submit()
-            self._bundles.clear()
+            self.bundles.clear()
             self._receipts.clear()
             self._receipt_by_groups.clear()
             self._uids.clear()

@@ -1,14 +1,15 @@
 """From a burst of messages to commands for the groups of their queues.
 
-A run whose plan is cached needs nothing but a look-up; `routing.py` finds the plan of any other. `bundler.py` joins
-what goes the same way, and `receipt.py` confirms it when the groups have it.
+A run whose plan is cached needs nothing but a look-up (`sorter.py`); `routing.py` finds the plan of any other.
+`bundler.py` joins what goes the same way, and `receipt.py` confirms it when the groups have it.
 """
 
 from node.message.published_run import PublishedRun, exchange_of
-from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
+from node.session.flow_control.accounting import charged_bytes
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.routing import route
+from node.session.publishing.sorter import sort_runs
 
 
 def publish(
@@ -33,35 +34,23 @@ def publish(
         PreconditionFailed: 406, a property of a message is wrong. All messages before it were submitted.
     """
     session = publisher.session
-    cached = session.plans.known(session.node.metadata.routes_version)
+    plans = session.plans
+    cached = plans.known(session.node.metadata.routes_version)
     bundler = Bundler(publisher, first_seq)
-    add_size = session.context.counters.sizes.add
-    done = partial_bytes = published = 0
+    sizes = session.context.counters.sizes
+    done = published = 0
     try:
-        for run in runs:
-            args, count, packed = run
-            entry = cached.get(args)
-            if entry is not None:
-                entry.count += count
-                bundler.add(entry.plan, count, packed, len(packed) + RUN_BYTES)
-            else:
-                parts, error = route(publisher, run, is_current=is_current)
-                for part in parts:
-                    session.plans.sent(exchange_of(args), part.plan, part.count)
-                    if part.plan.groups:
-                        bundler.add(*part)
-                    else:
-                        bundler.drop(part)
-                if error is not None:
-                    partial_bytes = sum([part.size_bytes for part in parts])
-                    raise error
-                if not parts:
-                    break
+        while True:
+            done, count = sort_runs(runs, done, cached, plans.indexes, bundler, sizes)
             published += count
-            add_size(len(packed) / count, count)
+            if done == len(runs) or not _add_routed(publisher, runs[done], bundler, is_current=is_current):
+                break
+            _, count, packed = runs[done]
+            published += count
+            sizes.add(len(packed) / count, count)
             done += 1
     except Exception:
-        session.release(charged_bytes(runs[done:]) - partial_bytes)
+        session.release(charged_bytes(runs) - bundler.size_bytes)
         raise
     finally:
         if published:
@@ -70,6 +59,20 @@ def publish(
         if session.context.taps.open:
             session.context.taps.observe_records(session.vhost, [run[1:] for run in runs[:done]])
     return done
+
+
+def _add_routed(publisher: Publisher, run: PublishedRun, bundler: Bundler, *, is_current: bool) -> bool:
+    """Route a run whose plan is not cached, and add it. False: it must wait; see `route`."""
+    parts, error = route(publisher, run, is_current=is_current)
+    for part in parts:
+        publisher.session.plans.sent(exchange_of(run[0]), part.plan, part.count)
+        if part.plan.groups:
+            bundler.add(*part)
+        else:
+            bundler.drop(part.plan, part.count, part.packed, part.size_bytes)
+    if error is not None:
+        raise error
+    return bool(parts)
 
 
 def _count(publisher: Publisher, published: int, first_seq: int) -> None:

@@ -1,12 +1,14 @@
 """The route cache. A plan is the result of routing: it is computed once, and cached until the routes change.
 
-All clients of a user in a vhost share a cache, whose keys are the destinations of publishes. Destinations that lead
-to the same queues share one plan. So the plans sort the messages of a burst into bundles.
+All clients of a user in a vhost share a cache, whose keys are the destinations of publishes or, where that is possible,
+their key classes (`sorter_reference.py`). Destinations that lead to the same queues share one plan. So the plans sort
+the messages of a burst into bundles.
 """
 
 from collections.abc import Callable, Hashable, Sequence
 from copy import copy
 
+from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.version import Behaviour
@@ -132,25 +134,31 @@ class CacheEntry:
         self.count = 0
 
 
+Indexes = dict[bytes, tuple[KeyIndex, ...] | None]
 Account = Callable[[str, frozenset[int], int], None]
 """Takes an exchange, the uids of queues, and how many messages went that way."""
 
 
 class PlanCache:
-    """The plans of one user in one vhost. `account` gets the counts of published messages."""
+    """The plans of one user in one vhost. `account` gets the counts of published messages.
 
-    __slots__ = ("_account", "_by_key", "_by_route", "_version")
+    Attributes:
+        indexes: by the encoded name of an exchange. None: its plans are cached by the routing key.
+    """
+
+    __slots__ = ("_account", "_by_key", "_by_route", "_version", "indexes")
 
     def __init__(self, account: Account = lambda _exchange, _uids, _count: None) -> None:
         self._account = account
         self._version = -1
         self._by_key: dict[Hashable, CacheEntry] = {}
         self._by_route: dict[Route, RoutePlan] = {}
+        self.indexes: Indexes = {}
 
     def known(self, version: int) -> dict[Hashable, CacheEntry]:
         """The entries for this version of the routes. The caller counts its messages in the entry that it uses.
 
-        Those of plain messages have the encoded destination as their key.
+        Those of plain messages have the encoded destination or its key class as their key.
         """
         if version != self._version:
             self.clear()
@@ -161,6 +169,7 @@ class PlanCache:
         self.account()
         self._by_key.clear()
         self._by_route.clear()
+        self.indexes.clear()
 
     def account(self) -> None:
         """Flush the hit counts to the node's counters."""

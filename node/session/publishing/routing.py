@@ -17,7 +17,14 @@ from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.message.field_types import shown_text
 from node.message.published_run import PublishedRun
 from node.session import direct_reply
-from node.session.access_control import TopicRights, check_access, check_topic, topic_error, topic_rights
+from node.session.access_control import (
+    TopicRights,
+    check_access,
+    check_topic,
+    may_write_any_key,
+    topic_error,
+    topic_rights,
+)
 from node.session.client import ClientSession
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.moving_queues import QueueMoving
@@ -25,6 +32,7 @@ from node.session.publishing.directives import directives_of, stored_header, wit
 from node.session.publishing.messages import Messages
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, RoutePlan, options_for
+from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.remote_checks import is_decided
 from node.session.token_scopes import Identity
@@ -107,14 +115,15 @@ def try_permissions(session: ClientSession, runs: list[PublishedRun]) -> None:
 def _parts(
     publisher: Publisher, run: PublishedRun, messages: Messages
 ) -> tuple[list[Part], AmqpError | None]:
-    if messages.is_special:
-        return _special_parts(publisher, messages)
     args, count, packed = run
     session = publisher.session
+    shared_key = _key_class(session, args, messages.destination.exchange)
+    if messages.is_special:
+        return _special_parts(publisher, messages, shared_key or messages.destination)
     plan = _plan_for(session, messages, ())
     if not messages.was_inspected:
         if plan.groups:
-            _keep(session, args, messages, plan)
+            _keep(session, shared_key or args, messages, plan)
         return [Part(plan, count, packed, len(packed))], None
     parts: list[Part] = []
     size = 0  # messages that follow each other and go by `plan`
@@ -131,8 +140,10 @@ def _parts(
         plan, size = following, 0
 
 
-def _special_parts(publisher: Publisher, messages: Messages) -> tuple[list[Part], AmqpError | None]:
-    """Each message is a part: the `Bundler` joins those of one plan."""
+def _special_parts(
+    publisher: Publisher, messages: Messages, plain_key: Hashable
+) -> tuple[list[Part], AmqpError | None]:
+    """Each message is a part: the `Bundler` joins those of one plan. `plain_key`: in the cache, without CC and BCC."""
     session = publisher.session
     cached = session.plans.known(session.node.metadata.routes_version)
     parts: list[Part] = []
@@ -143,7 +154,7 @@ def _special_parts(publisher: Publisher, messages: Messages) -> tuple[list[Part]
             header = stored_header(publisher, header) if directives.is_rewritten else b""
         except PreconditionFailed as invalid:
             return parts, invalid
-        key = (messages.destination, directives.keys) if directives.keys else messages.destination
+        key = (messages.destination, directives.keys) if directives.keys else plain_key
         if key in cached:
             plan = cached[key].plan
         else:
@@ -174,6 +185,18 @@ def _special_parts(publisher: Publisher, messages: Messages) -> tuple[list[Part]
             Part(plan, 1, stored, len(record), (directives.dedup_id,) if directives.dedup_id else ())
         )
     return parts, None
+
+
+def _key_class(session: ClientSession, args: bytes, exchange: str) -> tuple[Hashable, ...] | None:
+    """The cache key that a run shares with other routing keys. None: its own key must be checked or routed."""
+    if session.context.topics.concerns(session.vhost, exchange):
+        return None
+    indexes, name = session.plans.indexes, args[1 : 1 + args[0]]
+    if name not in indexes:
+        topology = session.node.metadata.topology
+        is_free = may_write_any_key(session, exchange)
+        indexes[name] = topology.key_indexes(session.vhost, exchange) if is_free else None
+    return key_class(args, indexes)
 
 
 def _keep(session: ClientSession, key: Hashable, messages: Messages, plan: RoutePlan) -> None:

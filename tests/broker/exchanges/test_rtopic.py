@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.replication.version import FIRST
-from node.broker.exchanges.topic import split_words
+from node.broker.exchanges.topic_trie import split_words
 from tests.broker.exchanges.driver import LoneExchange
 from tests.broker.exchanges.test_topic import naive_match
 from tests.broker.metadata.driver import MetadataDriver, exchange

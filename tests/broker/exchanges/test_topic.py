@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.broker.exchanges.topic import TopicTrie, split_words
+from node.broker.exchanges.topic_trie import TopicTrie, split_words
 from tests.counting import counted
 
 

@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.broker.exchanges.headers import HeadersPattern
-from node.broker.exchanges.topic import split_words
+from node.broker.exchanges.topic_trie import split_words
 from node.broker.metadata import changes as commands
 from node.broker.metadata.vhost import ROUTE_CACHE_WEIGHT_MAX
 from tests.broker.exchanges.test_topic import naive_match

@@ -10,6 +10,7 @@ from typing import Any
 
 from node.broker.argument_tables import decode_table
 from node.broker.events import EVENT_EXCHANGE, EVENT_VHOST
+from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.metadata.declare_checks import describe_exchange, describe_queue, locked_error
 from node.broker.metadata.effects import QueueDeleted, QueueEnd
@@ -158,6 +159,10 @@ class Topology(MetadataPart):
         """As `route`, for a message with several routing keys (CC, BCC). The result is not cached."""
         host = self._vhosts.get(vhost)
         return host.route_all(exchange, routing_keys, message) if host is not None else None
+
+    def key_indexes(self, vhost: str, exchange: str) -> tuple[KeyIndex, ...] | None:
+        """See `Vhost.key_indexes`. The exchange must exist. They hold until `routes_version` changes."""
+        return self._vhosts[vhost].key_indexes(exchange)
 
     def may_lead_to(self, vhost: str, exchange: str) -> bool:
         """Whether a message can come to a predeclared exchange from another one."""

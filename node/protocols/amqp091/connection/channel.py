@@ -19,10 +19,11 @@ from node.errors import (
 )
 from node.limits import LEAVING_TIMEOUT_MS
 from node.message.channel_events import ACKED, ChannelClosing, Disposition, Publish, Request, Settle
+from node.message.codec import totals
 from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection import states
 from node.protocols.amqp091.connection.confirms import Confirms
-from node.protocols.amqp091.connection.content import Assembly, AssemblyBudget, check_publish, parse_publish
+from node.protocols.amqp091.connection.content import IMMEDIATE, Assembly, AssemblyBudget, parse_publish
 from node.protocols.amqp091.connection.events import Event
 from node.protocols.amqp091.connection.states import ChannelState
 from node.protocols.amqp091.connection.unacked import UnackedWindow, unknown_tag
@@ -221,10 +222,15 @@ class Channel:
     def _receive_publish(self, runs: list[PublishedRun], events: list[Event]) -> None:
         budget = self._shared.budget
         size_bytes_max = budget.message_size_bytes_max
+        total, size_bytes, flags = totals(runs)
+        if size_bytes <= size_bytes_max and not flags & IMMEDIATE:
+            self._published(runs, total, events)
+            return
         taken = total = 0
         try:
             for args, count, packed in runs:
-                check_publish(args)
+                if args[-1] & IMMEDIATE:
+                    parse_publish(args)
                 if count == 1 and len(packed) > size_bytes_max:
                     # A run of several messages has no oversized one: see Connection's run_bytes_max.
                     budget.check_size(int.from_bytes(packed[_BODY_LENGTH], "big"))

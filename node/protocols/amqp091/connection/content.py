@@ -16,7 +16,7 @@ from node.protocols.amqp091.wire.scan_items import publish_args
 _RECORD: Final = struct.Struct(">II")
 _BASIC: Final = 60
 _FLAGS_BYTES: Final = 1
-_IMMEDIATE: Final = 2
+IMMEDIATE: Final = 2
 PIECE_BYTES_MIN: Final = 1024
 """A body frame with fewer bytes than this is joined with its neighbours. So thousands of small frames do not become
 thousands of objects."""
@@ -25,16 +25,10 @@ thousands of objects."""
 def parse_publish(args: bytes) -> Destination:
     """Decode the arguments of basic.publish without the ticket. Raises 501 if malformed, 540 for `immediate`."""
     destination = parse_destination(args)
-    if args[-1] & _IMMEDIATE:
+    if args[-1] & IMMEDIATE:
         msg = "immediate=true"
         raise AmqpNotImplemented(msg)
     return destination
-
-
-def check_publish(args: bytes) -> None:
-    """Raise what `parse_publish` would for the arguments of a run, without decoding them in the usual case."""
-    if args[-1] & _IMMEDIATE or not args[:-_FLAGS_BYTES].isascii():
-        parse_publish(args)
 
 
 class AssemblyBudget:

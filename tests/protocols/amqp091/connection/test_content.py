@@ -12,8 +12,6 @@ from node.protocols.amqp091.connection.content import (
     PIECE_BYTES_MIN,
     Assembly,
     AssemblyBudget,
-    check_publish,
-    parse_publish,
 )
 
 ARGS = b"\x01x\x01k\x00"
@@ -49,18 +47,6 @@ def test_tiny_frames_are_no_object_each() -> None:
     for at in range(len(BODY)):
         assembly.add_body(BODY[at : at + 1])
     assert len(assembly._pieces) == 1
-
-
-names = st.binary(max_size=6) | st.text(max_size=6).map(str.encode) | st.just(b"a" * 200)
-
-
-@given(names, names, st.integers(0, 255))
-def test_check_publish_agrees_with_parse_publish(exchange: bytes, routing_key: bytes, flags: int) -> None:
-    """The check is made for each run, so it decodes only where something may be wrong."""
-    args = b"".join(
-        [bytes((len(exchange),)), exchange, bytes((len(routing_key),)), routing_key, bytes((flags,))]
-    )
-    assert error_of(check_publish, args) == error_of(parse_publish, args)
 
 
 def error_of(read: Callable[[bytes], object], args: bytes) -> str:

@@ -10,7 +10,7 @@ from pydantic import Field
 
 from cluster.roster import node_name_of
 from node.broker.events import is_event_exchange
-from node.broker.exchanges.topic import split_words
+from node.broker.exchanges.topic_trie import split_words
 from node.errors import ResourceError
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors

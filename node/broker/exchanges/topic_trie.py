@@ -1,0 +1,93 @@
+"""The patterns of a topic exchange, in a trie, word by word.
+
+A lookup follows all paths at once, like an NFA, so it takes at most words times nodes steps. Backtracking would be
+exponential in the number of `#`. `node/session/publishing/_sorter.pyx` walks the same nodes in the same way.
+"""
+
+import sys
+from collections.abc import Collection, Hashable
+from typing import Generic, TypeVar
+
+T = TypeVar("T")
+
+
+class TrieNode(Generic[T]):
+    """`mark` is for the trie's owner: see `mark_of`."""
+
+    __slots__ = ("bound", "children", "is_hash", "mark")
+
+    def __init__(self, *, is_hash: bool = False) -> None:
+        self.children: dict[str, TrieNode[T]] = {}
+        self.bound: dict[int, T] = {}
+        self.is_hash = is_hash
+        self.mark: Hashable = None
+
+
+class TopicTrie(Generic[T]):
+    __slots__ = ("root",)
+
+    def __init__(self) -> None:
+        self.root: TrieNode[T] = TrieNode()
+
+    def add(self, pattern: str, uid: int, bound: T) -> TrieNode[T]:
+        """Bind `bound` to a pattern, and return the pattern's node. `remove` finds it by `uid`."""
+        node = self.root
+        for word in split_words(pattern):
+            child = node.children.get(word)
+            if child is None:
+                child = node.children[word] = TrieNode(is_hash=word == "#")
+            node = child
+        node.bound[uid] = bound
+        return node
+
+    def remove(self, pattern: str, uid: int) -> TrieNode[T]:
+        """Undo `add`, and prune the nodes that become empty."""
+        path: list[tuple[TrieNode[T], str]] = []
+        node = self.root
+        for word in split_words(pattern):
+            path.append((node, word))
+            node = node.children[word]
+        del node.bound[uid]
+        for parent, word in reversed(path):
+            child = parent.children[word]
+            if child.bound or child.children:
+                break
+            del parent.children[word]
+        return node
+
+    def reached(self, routing_key: str) -> Collection[TrieNode[T]]:
+        """The nodes of all patterns that match the routing key."""
+        return self.reached_within(routing_key, sys.maxsize) or ()
+
+    def reached_within(self, routing_key: str, paths_max: int) -> Collection[TrieNode[T]] | None:
+        """The same. None: the lookup would have to follow more paths at once."""
+        reached: dict[TrieNode[T], None] = {}
+        _reach(reached, self.root)
+        for word in split_words(routing_key):
+            if len(reached) > paths_max:
+                return None
+            following: dict[TrieNode[T], None] = {}
+            for node in reached:
+                if node.is_hash:
+                    _reach(following, node)
+                child = node.children.get(word)
+                if child is not None:
+                    _reach(following, child)
+                child = node.children.get("*")
+                if child is not None:
+                    _reach(following, child)
+            if not following:
+                return ()
+            reached = following
+        return reached if len(reached) <= paths_max else None
+
+
+def split_words(key: str) -> list[str]:
+    return key.split(".") if key else []
+
+
+def _reach(reached: dict[TrieNode[T], None], node: TrieNode[T] | None) -> None:
+    """Add a node to the reached ones. If `#` follows, add that node too, because `#` needs no word."""
+    while node is not None and node not in reached:
+        reached[node] = None
+        node = node.children.get("#")
