@@ -118,6 +118,13 @@ class Raft(RaftState):
         """A client of the peer waits for the entry at `index`."""
         leader.peer_waits(self, peer, index)
 
+    def set_lazy(self, *, is_lazy: bool) -> None:
+        """Whether no client of this member waits for the commits of others. The leader learns at once that one does."""
+        if self.is_lazy and not is_lazy and self.leader not in (0, self.id) and not self.recovering:
+            self.is_lazy = False
+            follower.acknowledge(self, self.log.commit)
+        self.is_lazy = is_lazy
+
     def broadcast_if_stalled(self) -> bool:
         """Send entries to all members if a commit is late (lazy_followers.py). Returns whether to call again soon."""
         return leader.broadcast_if_stalled(self)

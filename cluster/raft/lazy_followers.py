@@ -85,4 +85,4 @@ def _is_idle(raft: RaftState, progress: Progress) -> bool:
     lead = raft.leadership
     assert lead is not None
     is_needed = progress.wants_echo or progress.recovering or progress.id == lead.transferee
-    return progress.is_lazy and not is_needed and lead.pending_change <= progress.commit_sent
+    return not (is_needed or progress.is_awaited) and lead.pending_change <= progress.commit_sent

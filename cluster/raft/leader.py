@@ -8,7 +8,8 @@ committed in one turn.
 Each node answers its own clients from what it has applied. So a peer with waiting clients, even a learner, learns of a
 new commit index at once. Two kinds of peers learn of it later:
 
-- A peer at which nobody waits (`AppendReply.lazy`) learns the new commit index with the next append or heartbeat.
+- A peer at which nobody waits learns the new commit index with the next append or heartbeat. The peer says whether it
+  has consumers (`AppendReply.lazy`), and the leader knows of its batches and reads (`peer_waits`).
 - A peer with a batch of its own still uncommitted learns the new commit index together with that batch.
 
 `lazy_followers` says which peers also get new entries later, and `commit_offers` which learn of a commit sooner.
@@ -260,7 +261,7 @@ def _needs_commit(raft: RaftState, progress: Progress) -> bool:
     lead = raft.leadership
     assert lead is not None
     index = offer_for(raft, progress) or raft.log.commit
-    is_deferred = progress.is_lazy or index < progress.awaited_index
+    is_deferred = index < progress.awaited_index or not progress.is_awaited
     return progress.commit_sent < index and (not is_deferred or lead.pending_change > progress.commit_sent)
 
 
@@ -412,7 +413,7 @@ def _answer_reads(raft: RaftState, lead: Leadership) -> None:
             if node == raft.id:
                 raft.read_states.append(ReadState(token, confirmed.commit))
             else:
-                peer_waits(raft, node)  # a client there waits until this index is applied
+                peer_waits(raft, node, confirmed.commit)
                 raft.messages.append(ReadIndexReply(raft.id, node, raft.term, token, confirmed.commit))
 
 
@@ -427,15 +428,14 @@ def broadcast_if_stalled(raft: RaftState) -> bool:
     return True
 
 
-def peer_waits(raft: RaftState, peer: int, index: int = 0) -> None:
-    """A client of this peer waits for commits. `index`: the entry that the client waits for, if it is known."""
+def peer_waits(raft: RaftState, peer: int, index: int) -> None:
+    """A client of this peer waits until the entry at `index` is committed."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
     if lead is None or progress is None:
         return
     progress.awaited_index = max(progress.awaited_index, index)
-    if progress.is_lazy:
-        progress.is_lazy = False
+    if progress.is_lazy and progress.is_awaited:
         lead.wants_broadcast = True
 
 

@@ -49,7 +49,7 @@ class Progress:
         self.next_index = next_index
         self.is_active = is_active
         self.recovering = False  # the entries of the peer do not count (see recovering.py)
-        self.is_lazy = False  # no client waits at the peer for commits
+        self.is_lazy = False  # no client waits at the peer for commits, except up to `awaited_index`
         self.is_paused = False  # PROBE: the one message is sent and not answered
         self.wants_echo = False  # send an append even without entries: its answer shows what was lost
         self.awaited_index = 0  # the newest entry for which a client of the peer waits
@@ -59,6 +59,12 @@ class Progress:
         self.snapshot_index = 0
         self.inflights: deque[tuple[int, int]] = deque()  # (last index, bytes) of each append not answered
         self.inflight_bytes = 0
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether a client of the peer waits for entries or a commit that were not sent yet."""
+        index = self.awaited_index
+        return not self.is_lazy or self.commit_sent < index or self.next_index <= index
 
     def reset(self, index: int) -> None:
         """The peer has lost entries that it acknowledged. Its first answer since then names `index`."""

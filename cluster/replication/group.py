@@ -300,7 +300,11 @@ class Group:
         if not self.installing:
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
         self.raft.has_next_batch = stream.is_awaited
-        self.raft.is_lazy = not (stream.pending or barriers.waiting or self.machine.serves())
+        is_lazy = not self.machine.serves() and (
+            self.machine.version >= version.RELEASE_0_5 or not (stream.pending or barriers.waiting)
+        )
+        if is_lazy is not self.raft.is_lazy:
+            self.raft.set_lazy(is_lazy=is_lazy)
         if self.raft.has_ready():
             self.touch()
 
@@ -488,6 +492,7 @@ class Group:
                 self.propose_gone(node, epoch)
         for node in membership.members(self.raft.configuration):
             output.expects.append((node, self.intake.expect_of(node)))
+            self.raft.peer_waits(node, self.applied)  # it may have given batches to an earlier leader
 
     def compact_soon(self) -> None:
         """Take one of the two steps towards a log without applied entries, because a disk is nearly full."""

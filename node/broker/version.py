@@ -21,7 +21,7 @@ class Behaviour(IntEnum):
     Checkpoints store runs in packed blocks, and save unreported overflows. Due retries wait while very many returned
     runs are ready. Arguments, headers and permission patterns are accepted as in RabbitMQ 4.2. Shards and the metadata
     keep the state of a second protocol, and transient groups have an inbox."""
-    RELEASE_0_5 = 19
+    RELEASE_0_5 = version.RELEASE_0_5
     """A connection ends another user's stored session only if it names that session. A consumer can wait for the
     node of its predecessor, and a connection for the owner of its stored session."""
 

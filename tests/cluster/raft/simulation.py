@@ -280,7 +280,7 @@ class Simulation:
         return member.id == self.slow and self.rng.random() < 0.9
 
     def _doze(self, member: Member) -> None:
-        member.raft.is_lazy = not member.raft.is_lazy
+        member.raft.set_lazy(is_lazy=not member.raft.is_lazy)
 
     def _cut(self, _: Member) -> None:
         size = self.rng.choice([0, 0, 1, 2])

@@ -37,12 +37,21 @@ def test_lazy_member_learns_of_a_commit_with_the_next_heartbeat() -> None:
 
 
 def test_member_that_waits_again_is_told_at_once() -> None:
-    """Its next reply says that someone waits there."""
     group = group_with_lazy_2()
-    group[2].raft.is_lazy = False
-    group[1].propose(b"second")
+    group[2].raft.set_lazy(is_lazy=False)
     group.settle()
     assert group[2].raft.commit == group[1].raft.commit
+
+
+def test_lazy_member_is_told_of_its_own_entry_and_not_of_the_next() -> None:
+    group = group_with_lazy_2()
+    own = group[1].propose(b"of member 2")
+    group[1].raft.peer_waits(2, own)
+    group.settle()
+    assert group[2].raft.commit == own
+    group[1].propose(b"of another")
+    group.settle()
+    assert (group[1].raft.commit, group[2].raft.commit) == (own + 1, own)
 
 
 def test_lazy_member_that_reads_is_told_at_once() -> None:
