@@ -30,7 +30,7 @@ help: ## show this list
 
 install: $(STAMP) $(PAGE_STAMP) ## make .venv with Warren, its compiled parts, its page and the developers' tools
 
-$(STAMP): requirements.lock pyproject.toml $(wildcard node/message/*.pxi node/message/*.pyx node/protocols/*/wire/*.pyx node/storage/journal/*.pyx)
+$(STAMP): requirements.lock pyproject.toml $(shell find node cluster -name '*.pyx' -o -name '*.pxi')
 	@test -x $(BIN)/python || $(PYTHON) -m venv .venv || \
 		{ echo "cannot make .venv: on Debian, apt-get install python3-venv" >&2; exit 1; }
 	$(PIP) install --quiet --only-binary=:all: --require-hashes -r requirements.lock || { \

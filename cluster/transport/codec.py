@@ -1,6 +1,7 @@
 """Converts between envelopes and protobuf frames. It checks only their shape, and does no IO.
 
-Sender, boot, source and target are not encoded: they follow from the stream.
+Sender, boot, source and target are not encoded: they follow from the stream. The frames of a round of consensus take
+a shortcut through `_round_codec.pyx`, if that was built.
 """
 
 from collections.abc import Callable, Iterable
@@ -35,11 +36,30 @@ from cluster.transport.released import notes
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 
+try:
+    from cluster.transport import _round_codec
+
+    COMPILED = True
+except ImportError:  # installed without a compiler
+    COMPILED = False
+
 NextPayload = Callable[[], bytes]
 """The data of the next entry or batch; IndexError if there is none."""
 
 
 def to_bytes(envelope: Envelope) -> bytes:
+    return (COMPILED and _round_codec.encode(envelope)) or serialize(envelope)
+
+
+def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope:
+    """The envelope in a frame from a process of `sender`. Raises ValueError if the bytes are no such frame."""
+    return (COMPILED and _round_codec.decode(raw, sender, boot, receiver)) or parse(
+        raw, sender, boot, receiver
+    )
+
+
+def serialize(envelope: Envelope) -> bytes:
+    """`to_bytes`, through the generated classes."""
     frame = pb.Frame()
     data: list[bytes] = []
     out = frame.envelope
@@ -63,8 +83,8 @@ def to_bytes(envelope: Envelope) -> bytes:
     return join(frame, data)
 
 
-def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope:
-    """The envelope in a frame from a process of `sender`. Raises ValueError if the bytes are no such frame."""
+def parse(raw: bytes, sender: int, boot: int, receiver: int) -> Envelope:
+    """`from_bytes`, through the generated classes."""
     frame, data = split(raw)
     if not frame.HasField("envelope"):
         raise ValueError("a frame without an envelope")

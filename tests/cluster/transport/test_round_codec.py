@@ -1,0 +1,78 @@
+"""The compiled shortcut for the frames of a round writes and reads exactly what the generated classes do."""
+
+from dataclasses import replace
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from cluster.raft import rpc
+from cluster.replication.envelope import Batch, Envelope
+from cluster.transport.codec import parse, serialize
+from cluster.types import Entry
+from tests.cluster.transport.test_codec import MESSAGES, full_envelope
+
+compiled = pytest.importorskip("cluster.transport._round_codec")
+
+U64 = st.one_of(st.just(0), st.integers(0, 64).flatmap(lambda bits: st.integers(0, (1 << bits) - 1)))
+U32 = U64.map(lambda number: number & 0xFFFF_FFFF)
+FLAG = st.booleans()
+DATA = st.one_of(st.binary(max_size=8), st.sampled_from([127, 128, 20_000]).map(bytes))
+ENDS = (st.just(1), st.just(2))
+ENTRIES = st.lists(st.builds(Entry, U64, U64, U32, U64, DATA), max_size=5).map(tuple)
+APPENDS = st.builds(rpc.AppendEntries, *ENDS, U64, U64, U64, U64, ENTRIES, FLAG, U64)
+REPLIES = st.builds(rpc.AppendReply, *ENDS, U64, U64, FLAG, U64, U64, FLAG, FLAG, FLAG)
+ENVELOPES = st.builds(
+    Envelope,
+    st.just(1),
+    st.just(77),
+    U64,
+    st.lists(st.tuples(U32, APPENDS | REPLIES), max_size=3),
+    st.lists(st.builds(Batch, U32, DATA, U64, FLAG), max_size=3),
+    mark=U64,
+    clock_ms=U64,
+)
+
+
+@given(ENVELOPES)
+def test_round_has_the_same_bytes_and_comes_back(envelope: Envelope) -> None:
+    raw = compiled.encode(envelope)
+    assert raw == serialize(envelope)
+    assert compiled.decode(raw, 1, 77, 2) == envelope
+
+
+def test_every_field_of_a_round_is_known() -> None:
+    """`MESSAGES` has each field set somewhere, also one that is added later."""
+    known = [(1, message) for message in MESSAGES if type(message) in (rpc.AppendEntries, rpc.AppendReply)]
+    envelope = replace(full_envelope(), messages=known, expects=[], peer_messages=[])
+    assert compiled.encode(envelope) == serialize(envelope)
+    assert compiled.decode(serialize(envelope), 1, 77, 2) == envelope
+
+
+@pytest.mark.parametrize("kept", ["messages", "expects", "peer_messages"])
+def test_other_content_is_left_to_the_generated_classes(kept: str) -> None:
+    envelope = Envelope(1, 77, 0, **{kept: getattr(full_envelope(), kept)})
+    assert compiled.encode(envelope) is None
+    assert compiled.decode(serialize(envelope), 1, 77, 2) is None
+
+
+def test_largest_numbers_fit_the_buffer() -> None:
+    most = (1 << 64) - 1
+    append = rpc.AppendEntries(1, 2, most, most, most, most, quiet=True, commit_offer=most)
+    envelope = Envelope(1, 77, most, [((1 << 32) - 1, append)] * 1000, mark=most, clock_ms=most)
+    assert compiled.encode(envelope) == serialize(envelope)
+
+
+def test_damaged_frame_is_read_alike_or_not_at_all() -> None:
+    entries = (Entry(300, 3, 1, 1 << 63, b"abc"), Entry(301, 3, 0, 0, b""))
+    messages = [(2, rpc.AppendEntries(1, 2, 3, 299, 2, 1, entries)), (1 << 31, rpc.AppendReply(1, 2, 3, 4))]
+    raw = serialize(Envelope(1, 77, 5, messages, [Batch(3, b"batch", 7)], mark=9, clock_ms=1 << 40))
+    damaged = [raw[:at] for at in range(len(raw))] + [
+        raw[:at] + bytes([byte]) + raw[at + skipped :]
+        for at in range(len(raw) + 1)
+        for byte in range(256)
+        for skipped in (0, 1)
+    ]
+    read = {each: envelope for each in damaged if (envelope := compiled.decode(each, 1, 77, 2)) is not None}
+    assert 1000 < len(read) < len(damaged) / 2
+    assert read == {each: parse(each, 1, 77, 2) for each in read}
