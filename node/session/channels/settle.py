@@ -18,8 +18,9 @@ class Settler(Protocol):
 
 
 def ack(channel: Settler, deliveries: Deliveries) -> None:
-    """Free the prefetch credit at once. The acks reach the groups later, in batches."""
+    """Free the prefetch credit at once. The acks reach the groups in batches, also the urgent ones."""
     consumers, limit = channel.session.context.consumers, channel.limit
+    urgent: dict[int, None] = {}  # groups
     for consumer_id, first_id, last_id in deliveries:
         holder = channel.holders.get(consumer_id)
         if holder is None:
@@ -32,12 +33,14 @@ def ack(channel: Settler, deliveries: Deliveries) -> None:
             consumers.ack_batcher.add(holder.group, consumer_id, first_id, last_id)
             if holder.getter is not None:
                 holder.getter.unacked -= count
-        else:
-            consumer.ack(first_id, last_id)
+        elif consumer.batch_ack(first_id, last_id):
+            urgent[consumer.group] = None
         if limit is not None:
             limit.settled(consumer_id, count)
         elif consumer is not None and consumer.read_ahead.count:
             consumer.flush()
+    for group in urgent:
+        consumers.submit_settlements(group, is_deferred=False)
     if limit is not None:
         limit.flush()
 

@@ -320,7 +320,12 @@ class ClientConsumer:
     # From the client to the group
 
     def ack(self, first_id: int, last_id: int) -> None:
-        """Settle deliveries. The acks are submitted at once only if the client would otherwise run dry.
+        """Settle deliveries, and submit the batched acks if they are urgent."""
+        if self.batch_ack(first_id, last_id):
+            self._consumers.submit_settlements(self.group, is_deferred=False)
+
+    def batch_ack(self, first_id: int, last_id: int) -> bool:
+        """Settle deliveries. True: the caller must submit the acks at once, or the client would run dry.
 
         There is time as long as half of the read-ahead is still here. There is also time as long as the group could
         assign as many messages again without these acks.
@@ -332,12 +337,13 @@ class ClientConsumer:
         self._batched_acks += count
         left = self.read_ahead.count - count
         if left > self._low_water or not self.window:
-            return
+            return False
         held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
         # A client that has run dry has a right to the read-ahead of others, so its window alone counts.
         if held * 2 >= self.window + (self._depth if left >= 0 else 0) or self.state is PARKED:
             self._batched_acks, self._low_water = 0, max(left, 0) // 2
-            self._consumers.submit_settlements(self.group, is_deferred=False)
+            return True
+        return False
 
     def settled(self, count: int, *, is_returned: bool) -> None:
         """Record that the client no longer holds `count` messages. The caller has submitted that to the group.

@@ -26,7 +26,7 @@ from node.protocols.amqp091.connection.confirms import Confirms
 from node.protocols.amqp091.connection.content import IMMEDIATE, Assembly, AssemblyBudget, parse_publish
 from node.protocols.amqp091.connection.events import Event
 from node.protocols.amqp091.connection.states import ChannelState
-from node.protocols.amqp091.connection.unacked import UnackedWindow, unknown_tag
+from node.protocols.amqp091.connection.unacked import UnackedWindow, merged, unknown_tag
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicNack,
@@ -269,8 +269,11 @@ class Channel:
     ) -> None:
         """Resolve tags. Raises 406 for an unknown one, after those before it were settled."""
         unknown: int | None = None
-        if multiple:
-            deliveries = self.unacked.take_through(last_tag)
+        if multiple and first_tag != self.unacked.oldest_tag:
+            deliveries = self.unacked.take_through(first_tag)
+            if first_tag < last_tag:  # nothing is left before these tags, so each settles itself alone
+                following, unknown = self.unacked.take(first_tag + 1, last_tag)
+                deliveries = merged(deliveries + following)
         else:
             deliveries, unknown = self.unacked.take(first_tag, last_tag)
         if deliveries:

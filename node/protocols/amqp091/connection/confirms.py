@@ -7,7 +7,6 @@ leader.
 """
 
 import struct
-from bisect import bisect_left
 from typing import Final
 
 _FRAME: Final = struct.Struct(">BHIHHQBB")
@@ -21,18 +20,22 @@ _REQUEUE: Final = 2
 class Confirms:
     """The confirm sequence of one channel. `next_seq` is the number of the next published message, from 1."""
 
-    __slots__ = ("_pending", "_sent", "_settled", "channel", "next_seq")
+    __slots__ = ("_firsts", "_lasts", "_pending", "_settled", "channel", "next_seq")
 
     def __init__(self, channel: int) -> None:
         self.channel = channel
         self.next_seq = 1
         self._settled = 0  # every number up to this one is confirmed
-        self._sent: list[tuple[int, int]] = []  # confirmed ranges above `_settled`; sorted, never adjacent
+        # The confirmed ranges above `_settled`, never adjacent: each end by the other.
+        self._lasts: dict[int, int] = {}
+        self._firsts: dict[int, int] = {}
         self._pending: list[tuple[int, int, bool]] = []
 
     @property
     def open_count(self) -> int:
-        return self.next_seq - 1 - self._settled - sum([last - first + 1 for first, last in self._sent])
+        return (
+            self.next_seq - 1 - self._settled - sum([last - first + 1 for first, last in self._lasts.items()])
+        )
 
     def number(self, count: int) -> int:
         """Take numbers for `count` published messages. Returns the first of them."""
@@ -60,9 +63,8 @@ class Confirms:
         self._pending = []
         parts: list[bytes] = []
         beyond = self._confirm_prefix(pending, parts)
-        for first, last, ok in pending[beyond:]:
-            self._remember(first, last)
-            parts.extend([self._frame(seq, ok=ok, multiple=False) for seq in range(first, last + 1)])
+        if beyond < len(pending):
+            self._confirm_singly(pending[beyond:], parts)
         return parts[0] if len(parts) == 1 else b"".join(parts)
 
     def _confirm_prefix(self, pending: list[tuple[int, int, bool]], parts: list[bytes]) -> int:
@@ -75,26 +77,25 @@ class Confirms:
                 first, last_open, _ = pending[at]
                 open_count += last_open - first + 1
                 self._settled = last_open
-                self._close_gap()
+                if last_open + 1 in self._lasts:  # the gap has closed
+                    self._settled = self._lasts.pop(last_open + 1)
+                    del self._firsts[self._settled]
                 at += 1
             parts.append(self._frame(last_open, ok=ok, multiple=open_count > 1))
         return at
 
-    def _close_gap(self) -> None:
-        """Advance `_settled` over an adjacent range that is confirmed already."""
-        if self._sent and self._sent[0][0] == self._settled + 1:
-            self._settled = self._sent.pop(0)[1]
+    def _confirm_singly(self, pending: list[tuple[int, int, bool]], parts: list[bytes]) -> None:
+        """Confirm ranges beyond the gap, and merge each with its neighbours there.
 
-    def _remember(self, first: int, last: int) -> None:
-        """Record a range that was confirmed beyond the gap, and merge it with its neighbours."""
-        sent = self._sent
-        at = bisect_left(sent, (first, last))
-        if at < len(sent) and sent[at][0] == last + 1:
-            last = sent.pop(at)[1]
-        if at > 0 and sent[at - 1][1] == first - 1:
-            at -= 1
-            first = sent.pop(at)[0]
-        sent.insert(at, (first, last))
+        A publisher that sends to the queues of several groups in turn has a range for each message.
+        """
+        firsts, lasts, pack, channel = self._firsts, self._lasts, _FRAME.pack, self.channel
+        for first, last, ok in pending:
+            method_id, bits = (_ACK, 0) if ok else (_NACK, _REQUEUE)
+            for seq in range(first, last + 1):
+                parts.append(pack(1, channel, _PAYLOAD_BYTES, _BASIC, method_id, seq, bits, 0xCE))  # noqa: PERF401
+            low, high = firsts.pop(first - 1, first), lasts.pop(last + 1, last)
+            lasts[low], firsts[high] = high, low
 
     def _frame(self, seq: int, *, ok: bool, multiple: bool) -> bytes:
         # basic.ack and basic.nack have the same layout: a tag, then bits. `requeue` means nothing to a publisher. But

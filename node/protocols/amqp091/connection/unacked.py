@@ -107,7 +107,7 @@ class UnackedWindow:
         first, _, consumer, first_id = self._runs[at]
         self._cut(at, first, tag)
         taken.append((consumer, first_id, first_id + tag - first))
-        return _merged(taken)
+        return merged(taken)
 
     def take(self, first_tag: int, last_tag: int) -> tuple[Deliveries, int | None]:
         """Take the deliveries from `first_tag` to `last_tag`. Each of them should be unacknowledged.
@@ -127,13 +127,13 @@ class UnackedWindow:
         while tag <= last_tag:
             at = self._index_of(tag)
             if at is None:
-                return _merged(taken), tag
+                return merged(taken), tag
             first, last, consumer, first_id = self._runs[at]
             until = min(last, last_tag)
             self._cut(at, tag, until)
             taken.append((consumer, first_id + tag - first, first_id + until - first))
             tag = until + 1
-        return _merged(taken), None
+        return merged(taken), None
 
     def take_all(self) -> Deliveries:
         """Take all unacknowledged deliveries. Those that an open transaction has settled are not among them."""
@@ -144,7 +144,7 @@ class UnackedWindow:
         self._runs.clear()
         self._head = 0
         self.count = 0
-        return _merged(taken)
+        return merged(taken)
 
     def _index_of(self, tag: int) -> int | None:
         at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG) - 1
@@ -181,18 +181,18 @@ def unknown_tag(tag: int) -> PreconditionFailed:
     return PreconditionFailed(f"unknown delivery tag {tag}")
 
 
-def _merged(taken: Deliveries) -> Deliveries:
+def merged(taken: Deliveries) -> Deliveries:
     """Join neighbours that belong to the same consumer."""
     if len(taken) < 2:
         return taken
-    merged: Deliveries = [taken[0]]
+    joined: Deliveries = [taken[0]]
     for consumer, first_id, last_id in taken[1:]:
-        before_consumer, before_first, before_last = merged[-1]
+        before_consumer, before_first, before_last = joined[-1]
         if before_consumer == consumer and before_last + 1 == first_id:
-            merged[-1] = (consumer, before_first, last_id)
+            joined[-1] = (consumer, before_first, last_id)
         else:
-            merged.append((consumer, first_id, last_id))
-    return merged
+            joined.append((consumer, first_id, last_id))
+    return joined
 
 
 def _joined(ascending: list[Run]) -> list[Run]:

@@ -256,17 +256,15 @@ cdef int64_t scan_acks(const uint8_t* data, int64_t size, Frame* method, list it
     cdef uint64_t first = get64(data + method.start + 4)
     cdef uint64_t last = first
     cdef int64_t pos = method.end + 1
-    if data[method.start + 12] & 1:
-        items.append((ACK, method.channel, first, first, True))
-        return pos
+    cdef bint multiple = data[method.start + 12] & 1
     while size - pos >= ACK_FRAME_BYTES and memcmp(data + pos, head, 11) == 0:
-        if data[pos + 19] & 1 or data[pos + 20] != FRAME_END:
+        if (data[pos + 19] & 1) != multiple or data[pos + 20] != FRAME_END:
             break
         if last == <uint64_t> 18446744073709551615 or get64(data + pos + 11) != last + 1:
             break
         last += 1
         pos += ACK_FRAME_BYTES
-    items.append((ACK, method.channel, first, last, False))
+    items.append((ACK, method.channel, first, last, multiple))
     return pos
 
 

@@ -273,22 +273,25 @@ def _unfinished(data: bytes, pos: int, channel: int, frame_type: int, bytes_max:
 
 
 def _scan_acks(data: bytes, method: _Frame, items: list[Item]) -> int:
-    """Add the acknowledgement `method`, and those that follow it without a gap. Returns the offset of the next item."""
+    """Add the acknowledgement `method`, and those of its kind that follow without a gap. Returns the next offset."""
     _, channel, start, end = method
     first, bits = _ACK_ARGS.unpack_from(data, start + 4)
     pos = end + 1
-    if bits & 1:
-        items.append((ACK, channel, first, first, True))
-        return pos
+    multiple = bool(bits & 1)
     head = data[start - 7 : start + 4]
     last = first
     while len(data) - pos >= FRAME_OVERHEAD_BYTES + _ACK_PAYLOAD_BYTES and data.startswith(head, pos):
         tag, bits = _ACK_ARGS.unpack_from(data, pos + 11)
-        if bits & 1 or last == _DELIVERY_TAG_MAX or tag != last + 1 or data[pos + 20] != FRAME_END:
+        if (
+            bits & 1 != multiple
+            or last == _DELIVERY_TAG_MAX
+            or tag != last + 1
+            or data[pos + 20] != FRAME_END
+        ):
             break
         last = tag
         pos += FRAME_OVERHEAD_BYTES + _ACK_PAYLOAD_BYTES
-    items.append((ACK, channel, first, last, False))
+    items.append((ACK, channel, first, last, multiple))
     return pos
 
 

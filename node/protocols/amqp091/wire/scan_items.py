@@ -25,7 +25,7 @@ Item: TypeAlias = (
     tuple[Literal[0], int, int, bytes]
     # PUBLISH, channel, runs
     | tuple[Literal[1], int, list[PublishedRun]]
-    # ACK, channel, first delivery tag, last delivery tag, multiple
+    # ACK, channel, first delivery tag, last delivery tag, multiple: one frame for each of these tags
     | tuple[Literal[2], int, int, int, bool]
     # HEADER, BODY or HEARTBEAT, channel, payload
     | tuple[Literal[3, 4, 5], int, bytes]

@@ -159,6 +159,18 @@ def test_acks_settle_runs() -> None:
     assert channel.unacked.count == 0
 
 
+@pytest.mark.parametrize("first_tag", [1, 3])
+def test_multiple_acks_that_follow_each_other_are_one_range_up_to_an_unknown_tag(first_tag: int) -> None:
+    pair = Pair().opened(1)
+    channel = pair.channel(1)
+    channel.unacked.record(7, 11, 5)
+    for tag in range(first_tag, 8):
+        pair.client.ack(1, tag, multiple=True)
+    settle, _ = pair.to_server()
+    assert settle == Settle(channel, Disposition.ACK, [(7, 11, 15)])
+    assert pair.to_client() == [ChannelGone(1, 406, "PRECONDITION_FAILED - unknown delivery tag 6")]
+
+
 def test_reject_and_nack_set_the_disposition() -> None:
     pair = Pair().opened(1)
     channel = pair.channel(1)

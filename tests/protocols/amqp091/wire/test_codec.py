@@ -171,13 +171,13 @@ def test_scan_leaves_a_broken_header_to_the_channel(codec: ModuleType, payload: 
 
 @both
 def test_scan_joins_acknowledgements_that_follow_each_other(codec: ModuleType) -> None:
-    tags = [(1, False), (2, False), (3, False), (5, False), (9, True), (10, False)]
+    tags = [(1, False), (2, False), (3, False), (5, False), (8, True), (9, True), (10, False)]
     stream = b"".join(method_frame(1, BasicAck(delivery_tag=tag, multiple=many)) for tag, many in tags)
     stream += method_frame(2, BasicAck(delivery_tag=11))
     assert codec.scan(stream, 131072, RUN_MAX)[0] == [
         (ACK, 1, 1, 3, False),
         (ACK, 1, 5, 5, False),
-        (ACK, 1, 9, 9, True),
+        (ACK, 1, 8, 9, True),
         (ACK, 1, 10, 10, False),
         (ACK, 2, 11, 11, False),
     ]
