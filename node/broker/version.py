@@ -23,7 +23,8 @@ class Behaviour(IntEnum):
     keep the state of a second protocol, and transient groups have an inbox."""
     RELEASE_0_5 = version.RELEASE_0_5
     """A connection ends another user's stored session only if it names that session. A consumer can wait for the
-    node of its predecessor, and a connection for the owner of its stored session."""
+    node of its predecessor, and a connection for the owner of its stored session. The times of messages can be
+    columns of an enqueue command, and consumers share its runs as one."""
 
 
 NEWEST = max(Behaviour)

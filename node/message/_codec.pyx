@@ -76,6 +76,85 @@ def is_special(bytes payload not None):
     return header_kind(<const uint8_t*> PyBytes_AS_STRING(payload), PyBytes_GET_SIZE(payload)) == SPECIAL
 
 
+def split(list pieces not None):
+    """The single records in some pieces; see reference.split."""
+    cdef list records = []
+    cdef bytes data
+    cdef const uint8_t* raw
+    cdef int64_t offset, end
+    for data in pieces:
+        offset = 0
+        while offset < len(data):
+            raw = <const uint8_t*> PyBytes_AS_STRING(data)
+            end = record_end(raw, PyBytes_GET_SIZE(data), offset)
+            if end < 0:
+                raise ValueError(f"record at {offset} ends beyond the data of {len(data)} bytes")
+            records.append(PyBytes_FromStringAndSize(<const char*> raw + offset, end - offset))
+            offset = end
+    return records
+
+
+def option_columns(list pieces not None, uint8_t priority_max):
+    """The priority and the time to live of each record; see reference.option_columns."""
+    cdef list priorities = None, ttls_ms = None
+    cdef bytes data
+    cdef const uint8_t* raw
+    cdef int64_t offset, end, head_bytes, exrk_bytes, ttl_ms, count = 0
+    cdef uint8_t priority
+    for data in pieces:
+        offset = 0
+        while offset < len(data):
+            raw = <const uint8_t*> PyBytes_AS_STRING(data)
+            end = record_end(raw, PyBytes_GET_SIZE(data), offset)
+            if end < 0:
+                raise ValueError(f"record at {offset} ends beyond the data of {len(data)} bytes")
+            head_bytes = get32(raw + offset)
+            exrk_bytes = exrk_size(raw + offset + 8, head_bytes)
+            if exrk_bytes < 0 or header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == MALFORMED:
+                raise ValueError("malformed content header")
+            ttl_ms = priority_and_ttl(raw + offset + 8 + exrk_bytes, &priority)
+            priority = min(priority, priority_max)
+            if priority and priorities is None:
+                priorities = [0] * count
+            if priorities is not None:
+                priorities.append(priority)
+            if ttl_ms >= 0 and ttls_ms is None:
+                ttls_ms = [-1] * count
+            if ttls_ms is not None:
+                ttls_ms.append(ttl_ms)
+            count += 1
+            offset = end
+    return None if priorities is None and ttls_ms is None else (priorities or [], ttls_ms or [])
+
+
+cdef int64_t priority_and_ttl(const uint8_t* header, uint8_t* priority) noexcept nogil:
+    """Set the priority of a valid content header, and return its expiration; see content_header.priority_and_ttl."""
+    cdef uint32_t flags = get16(header + 12), flag = 0x8000
+    cdef const uint8_t* at = header + HEADER_BYTES_MIN
+    priority[0] = 0
+    while flag > 0x0100:
+        if flags & flag:
+            if flag == 0x0800:
+                priority[0] = at[0]
+            at += 4 + <int64_t> get32(at) if flag == 0x2000 else 1 if flag & 0x1800 else 1 + at[0]
+        flag >>= 1
+    return expiration_ms(at + 1, at + 1 + at[0]) if flags & 0x0100 else -1
+
+
+cdef int64_t expiration_ms(const uint8_t* at, const uint8_t* end) noexcept nogil:
+    cdef int64_t ttl_ms = 0
+    if at < end and (at[0] == c"+" or at[0] == c"-"):
+        at += 1
+    if at == end:
+        return -1
+    while at < end:
+        if not c"0" <= at[0] <= c"9" or ttl_ms >= 100000000000000000LL:
+            return -1
+        ttl_ms = 10 * ttl_ms + (at[0] - 48)
+        at += 1
+    return ttl_ms
+
+
 # Field tables. A frame holds up to 131,000 values, and Python takes a microsecond for each.
 # What is malformed goes to `field_types`, so that the errors and their texts exist once.
 

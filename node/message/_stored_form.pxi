@@ -10,7 +10,8 @@ from node.message.field_types import TABLE_DEPTH_MAX
 
 cdef enum:
     HEADER_BYTES_MIN = 14
-    DIRECTIVE_FLAGS = 0x0110
+    USER_ID_FLAG = 0x0010
+    EXPIRATION_DIGITS_MAX = 11
     REPLY_TO_BYTES = 22
 
 # A content header is malformed, plain, or special: it has directives for the broker.
@@ -132,6 +133,17 @@ cdef inline int64_t skip_headers(const uint8_t* data, int64_t pos, int64_t end, 
     return pos
 
 
+cdef inline bint is_plain_expiration(const uint8_t* data, int64_t pos, int64_t end) noexcept nogil:
+    """Whether the shortstr at `pos` is a few digits, and so a valid expiration."""
+    cdef int64_t at
+    if pos >= end or not 0 < data[pos] <= EXPIRATION_DIGITS_MAX or end - pos <= data[pos]:
+        return False
+    for at in range(pos + 1, pos + 1 + data[pos]):
+        if not c"0" <= data[at] <= c"9":
+            return False
+    return True
+
+
 cdef int header_kind(const uint8_t* header, int64_t size) noexcept nogil:
     """MALFORMED unless class basic, weight 0, and properties that match their flags; else PLAIN or SPECIAL."""
     cdef uint32_t flags, flag
@@ -142,7 +154,7 @@ cdef int header_kind(const uint8_t* header, int64_t size) noexcept nogil:
     flags = get16(header + 12)
     if flags & 3:
         return MALFORMED
-    is_special = (flags & DIRECTIVE_FLAGS) != 0
+    is_special = (flags & USER_ID_FLAG) != 0
     flag = 0x8000
     while flags:
         if flags & flag:
@@ -151,16 +163,14 @@ cdef int header_kind(const uint8_t* header, int64_t size) noexcept nogil:
                 pos = skip_headers(header, pos, size, &is_special)
                 if pos < 0:
                     return MALFORMED
-            elif flag == 0x1000:
-                pos += 1
-            elif flag == 0x0800:
-                if pos < size and header[pos] != 0:
-                    is_special = True
+            elif flag == 0x1000 or flag == 0x0800:
                 pos += 1
             elif flag == 0x0040:
                 pos += 8
             else:
                 if flag == 0x0200 and size - pos >= REPLY_TO_BYTES and memcmp(header + pos, REPLY_TO, REPLY_TO_BYTES) == 0:
+                    is_special = True
+                if flag == 0x0100 and not is_plain_expiration(header, pos, size):
                     is_special = True
                 pos = skip_shortstr(header, pos, size)
             if pos > size:

@@ -5,8 +5,10 @@ try:
         are_records,
         check_header,
         is_special,
+        option_columns,
         read_table,
         skip,
+        split,
         totals,
         write_table,
     )
@@ -17,8 +19,10 @@ except ImportError:  # installed without a compiler
         are_records,
         check_header,
         is_special,
+        option_columns,
         read_table,
         skip,
+        split,
         totals,
         write_table,
     )
@@ -30,8 +34,10 @@ __all__ = [
     "are_records",
     "check_header",
     "is_special",
+    "option_columns",
     "read_table",
     "skip",
+    "split",
     "totals",
     "write_table",
 ]

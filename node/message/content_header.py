@@ -5,6 +5,7 @@ Part of the reference codec: every message passes here, so it builds no objects.
 
 from __future__ import annotations
 
+import re
 import struct
 from typing import Final
 
@@ -20,10 +21,11 @@ _PROPERTY_SIZES: Final = (
     *(_SHORTSTR, _SHORTSTR, 8, _SHORTSTR, _SHORTSTR, _SHORTSTR, _SHORTSTR),
 )
 """Bytes of each basic property in the order of its flag, highest bit first (AMQP 1.8.1)."""
-_DIRECTIVE_FLAGS: Final = 0x0110
-"""The flags of `expiration` and `user-id`. These properties are always directives."""
-_HEADERS, _PRIORITY, _REPLY_TO = 2, 4, 6
-"""The positions of the properties that are directives only with some values."""
+_HEADERS, _PRIORITY, _REPLY_TO, _EXPIRATION, _USER_ID = 2, 4, 6, 7, 11
+"""The positions of the properties that the broker acts on."""
+_PLAIN_EXPIRATION: Final = re.compile(rb"[0-9]{1,11}")
+"""So few digits are within the limit, and need no check."""
+_VALID_EXPIRATION: Final = re.compile(rb"[+-]?0*([0-9]{1,18})")
 REPLY_TO: Final = b"amq.rabbitmq.reply-to"
 """The name that a client writes into `reply-to` to get direct replies."""
 DIRECTIVE_HEADERS: Final = frozenset((b"CC", b"BCC", b"x-delay", b"x-deliver-at", b"x-dedup-id"))
@@ -52,21 +54,29 @@ def check_header(payload: bytes) -> int:
 
 
 def is_special(payload: bytes) -> bool:
-    """Whether a valid content header has directives: properties that the broker must act on.
+    """Whether a valid content header has directives: properties that the broker must check or act on before routing.
 
-    They are `expiration`, `user-id`, a `priority` other than 0, a `reply-to` for direct replies, and the headers in
-    DIRECTIVE_HEADERS. Such a header does not count if it is inside another header.
+    They are `user-id`, an `expiration` that is not just a few digits, a `reply-to` for direct replies, and the headers
+    in DIRECTIVE_HEADERS. Such a header does not count if it is inside another header.
     """
     flags = payload[12] << 8 | payload[13]
-    if flags & _DIRECTIVE_FLAGS:
+    if flags & 0x8000 >> _USER_ID:
         return True
-    if flags & 0x8000 >> _PRIORITY and payload[_skip_properties(payload, _PRIORITY)]:
+    if flags & 0x8000 >> _EXPIRATION and not _PLAIN_EXPIRATION.fullmatch(_expiration(payload)):
         return True
     if flags & 0x8000 >> _REPLY_TO:
         pos = _skip_properties(payload, _REPLY_TO)
         if payload.startswith(bytes((len(REPLY_TO),)) + REPLY_TO, pos):
             return True
     return bool(flags & 0x8000 >> _HEADERS) and not _header_names(payload).isdisjoint(DIRECTIVE_HEADERS)
+
+
+def priority_and_ttl(payload: bytes) -> tuple[int, int]:
+    """The priority in a valid content header, and its expiration in ms or -1. A wrong one was refused before."""
+    flags = payload[12] << 8 | payload[13]
+    priority = payload[_skip_properties(payload, _PRIORITY)] if flags & 0x8000 >> _PRIORITY else 0
+    match = _VALID_EXPIRATION.fullmatch(_expiration(payload)) if flags & 0x8000 >> _EXPIRATION else None
+    return priority, int(match[1]) if match else -1
 
 
 def header_fault(payload: bytes) -> AmqpError:
@@ -125,6 +135,11 @@ def _skip_properties(payload: bytes, count: int) -> int:
         if not 0 <= pos <= end:
             return -1
     return pos
+
+
+def _expiration(payload: bytes) -> bytes:
+    pos = _skip_properties(payload, _EXPIRATION)
+    return payload[pos + 1 : pos + 1 + payload[pos]]
 
 
 def _header_names(payload: bytes) -> set[bytes]:

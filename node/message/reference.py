@@ -9,11 +9,21 @@ from collections.abc import Mapping
 from typing import Final
 
 from node.errors import AmqpError
-from node.message.content_header import check_header, is_special
+from node.message.content_header import check_header, is_special, is_valid_header, priority_and_ttl
 from node.message.field_types import FieldValue, Reader, Table, encode_table
 from node.message.published_run import PublishedRun
 
-__all__ = ["are_records", "check_header", "is_special", "read_table", "skip", "totals", "write_table"]
+__all__ = [
+    "are_records",
+    "check_header",
+    "is_special",
+    "option_columns",
+    "read_table",
+    "skip",
+    "split",
+    "totals",
+    "write_table",
+]
 
 RECORD_HEAD: Final = struct.Struct(">II")
 
@@ -47,6 +57,35 @@ def totals(runs: list[PublishedRun]) -> tuple[int, int, int]:
         total_bytes += len(packed)
         flags |= args[-1]
     return total_count, total_bytes, flags
+
+
+def split(pieces: list[bytes]) -> list[bytes]:
+    """The single records in pieces that have whole ones. Raises ValueError if a piece ends within a record."""
+    records = []
+    for data in pieces:
+        offset = 0
+        while offset < len(data):
+            start, offset = offset, record_at(data, offset)[2]
+            records.append(data[start:offset])
+    return records
+
+
+def option_columns(pieces: list[bytes], priority_max: int) -> tuple[list[int], list[int]] | None:
+    """The priority, up to `priority_max`, and the time to live of each record; see `priority_and_ttl`.
+
+    A column is empty if no record has such a value. None: both are. Raises ValueError if a record is malformed.
+    """
+    priorities, ttls_ms = [], []
+    for record in split(pieces):
+        start, body, _ = record_at(record, 0)
+        header = record[exrk_end(record, start, body) : body]
+        if not is_valid_header(header):
+            raise ValueError("malformed content header")
+        priority, ttl_ms = priority_and_ttl(header)
+        priorities.append(min(priority, priority_max))
+        ttls_ms.append(ttl_ms)
+    columns = priorities if any(priorities) else [], ttls_ms if max(ttls_ms, default=-1) >= 0 else []
+    return columns if any(columns) else None
 
 
 def read_table(data: bytes, offset: int, text_errors: str) -> tuple[Table, int]:

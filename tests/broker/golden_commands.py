@@ -85,6 +85,20 @@ def _enqueue_with(rng: random.Random) -> Parts:
     return commands.enqueue_with(1, commands.targets(uids), count, [_records(rng, count)], options)
 
 
+def _enqueue_columns(rng: random.Random) -> Parts:
+    """A new queue has two consumers, who share the messages."""
+    uid, count = rng.randrange(30_000, 40_000, 2), 6
+    made = commands.create_queue(1, uid, QueueConfig().encode())
+    for consumer in (uid, uid + 1):
+        made += commands.attach(1, 1, consumer, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
+    ttls_ms = [rng.choice((-1, 500, 501, 9_000)) for _ in range(count)]
+    columns = commands.TimeColumns(ttls_ms, rng.choice(((), (0, 0, 0, 0, 10, 3_000))))
+    targets = commands.targets([uid, rng.choice(OFTEN)])
+    return made + commands.enqueue_with(
+        1, targets, count, [_records(rng, count)], MessageOptions(columns=columns)
+    )
+
+
 def _enqueue_if_consumed(rng: random.Random) -> Parts:
     """Of two new queues, one has a consumer. The third target may not exist."""
     uid = rng.randrange(20_000, 30_000, 2)
@@ -157,8 +171,9 @@ def _change_queue(rng: random.Random) -> Parts:
 def _backfill(rng: random.Random) -> Parts:
     """As the leader reads the first command of each entry; perhaps for other settings than there are."""
     last, sizes = rng.choice((60, 110, 160)), rng.choice(((), (0, 1, 30, 30, 1, 0)))
+    times = rng.choice((None, ([1_700_000_030_000] * 6, (-1, 5, 5, 9_000, -1, 7))))
     entry_traits = [
-        EntryTraits(index, HEADER.size, 1_700_000_000_000 + 300 * index, -1, sizes)
+        EntryTraits(index, HEADER.size, 1_700_000_000_000 + 300 * index, -1, sizes, times)
         for index in range(last - 50, last)
     ]
     return commands.backfill(rng.choice(OFTEN), rng.randint(1, REVISION_MAX), last, entry_traits)
@@ -221,6 +236,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda _: commands.drop_all_sources()),
     (1, lambda rng: commands.probe(1, rng.choice((2, 4)))),
     (3, _enqueue_if_consumed),
+    (4, _enqueue_columns),
     (2, _single_active_handover),
     (2, _move_out),
     (2, _move_in),

@@ -15,7 +15,8 @@ from pathlib import Path
 
 from node.broker.exchanges.topic_trie import TopicTrie
 from node.errors import AmqpError
-from node.message.codec import skip
+from node.message import reference as message_reference
+from node.message.codec import option_columns, skip
 from node.message.properties import BasicProperties, decode_header, encode_header
 from node.message.published_run import parse_destination
 from node.protocols.amqp091.wire import reference
@@ -100,6 +101,7 @@ def _check_item(item: Item, frame_max: int) -> None:
             indexes: Indexes = {args[1 : 1 + args[0]]: (PATTERNS, {"q": "q"})}
             assert sorter.key_class(args, indexes) == sorter_reference.key_class(args, indexes)
             assert skip(packed, 0, count) == len(packed)
+            assert option_columns([packed], 9) == message_reference.option_columns([packed], 9)
             answers = [
                 codec.content_frames(packed, 0, count, item[1], b"\0\x3c\0\x3c", 1, b"\0", b"", frame_max)
                 for codec in CODECS

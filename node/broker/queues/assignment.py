@@ -3,28 +3,36 @@
 Consumers with a higher priority come first. Consumers that have the same priority and credit share each run: of n
 messages, each of m consumers gets up to ceil(n / m), in turn. If none has credit, a fast consumer may get the message
 as read-ahead; see `read_ahead`. bench/micro/queue.py measures this module.
+
+Messages that differ in their expiry or size are runs of their own. Those of one command are shared and delivered
+together all the same, as a stretch (`Lane.stretch_count`).
 """
 
+from collections import deque
 from collections.abc import Callable
 
-from node.broker.queues.read_ahead import may_read_ahead
+from node.broker.queues.read_ahead import EXPIRY_MS_MIN, may_read_ahead
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FAILURES, Run
+from node.broker.queues.state.runs import COUNT, FAILURES, PLAIN, TRAITS, Run, first_part
 
 Assigned = Callable[[Consumer, Run, int, int], None]
 """Called for each assignment with: the consumer, the run, its first delivery id, and the number of failed deliveries
 for x-delivery-count."""
 
 
-def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow_read_ahead: bool) -> int:
-    """Give ready messages to consumers until one of both runs out. Returns the number of slices given.
+def assign(
+    queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow_read_ahead: bool, by_stretch: bool
+) -> int:
+    """Give ready messages to consumers until one of both runs out. Returns the number of runs given.
 
     Args:
         queue: if it still has ready messages and consumers with credit afterwards, `slices_max` was reached.
-        slices_max: stop after about so many slices. Without it, a long backlog would block the node.
+        slices_max: stop after about so many runs. Without it, a long backlog would block the node.
         now: time of the entry. Messages that have expired by then are discarded.
         assigned: called once for each slice, in order.
+        by_stretch: the group is at `Behaviour.RELEASE_0_5`.
     """
     slice_count = 0
     with_credit, with_read_ahead_credit = queue.consumers.with_credit, queue.consumers.with_read_ahead_credit
@@ -36,23 +44,31 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow
         rotations = with_read_ahead_credit if is_read_ahead else with_credit
         priority = next(iter(rotations)) if len(rotations) == 1 else max(rotations)
         rotation = rotations[priority]
-        left = queue.next_count()
-        share = -(-left // len(rotation))
+        lane = queue.top()
+        run = lane.next_run()
+        assert run is not None
+        left = run_count = run[COUNT]
+        if run[TRAITS] != PLAIN and by_stretch and not lane.returned:
+            left = _stretch_count(lane, rotation, now, is_read_ahead=is_read_ahead)
+        is_stretch, share = left > run_count, -(-left // len(rotation))
         while left and rotation:
             consumer = rotation[0]
-            credit = consumer.window - consumer.unacked
-            if is_read_ahead:
-                credit += consumer.read_ahead
-            run = queue.take(min(share, left, credit))
-            count = run[COUNT]
+            credit = consumer.window - consumer.unacked + (consumer.read_ahead if is_read_ahead else 0)
+            count = min(share, left, credit)
+            if is_stretch:
+                runs = queue.take_stretch(lane, count)
+                run, first_id = first_part(runs[0], count), consumer.hold_all(runs)
+                slice_count += len(runs)
+            else:
+                run = queue.take_from(lane, count)
+                first_id = consumer.hold(run)
+                slice_count += 1
             left -= count
             queue.unacked_count += count
-            first_id = consumer.hold(run)
             if consumer.timeout_ms:
                 consumer.mark(first_id, now)
             assigned(consumer, run, first_id, run[FAILURES] if counts_attempts else 0)
             queue.consumers.dirty[consumer.key] = None
-            slice_count += 1
             if count < credit:
                 rotation.rotate(-1)
             else:
@@ -68,3 +84,10 @@ def assign(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow
         if queue.is_timed:
             queue.expire(now, is_served=False)
     return slice_count
+
+
+def _stretch_count(lane: Lane, rotation: deque[Consumer], now: int, *, is_read_ahead: bool) -> int:
+    """The messages to share. Looking further than the first consumer's credit reaches would not change its share."""
+    first = rotation[0]
+    credit = first.window - first.unacked + (first.read_ahead if is_read_ahead else 0)
+    return lane.stretch_count(credit * len(rotation), now + EXPIRY_MS_MIN if is_read_ahead else now)

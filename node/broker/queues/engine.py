@@ -115,7 +115,12 @@ class Engine:
             if self._slices_left > 0:
                 allow_read_ahead = allow_read_ahead and read_ahead.is_worthwhile(queue)
                 self._slices_left -= assign(
-                    queue, self._slices_left, now, self.effects.deliver, allow_read_ahead=allow_read_ahead
+                    queue,
+                    self._slices_left,
+                    now,
+                    self.effects.deliver,
+                    allow_read_ahead=allow_read_ahead,
+                    by_stretch=self.version >= Behaviour.RELEASE_0_5,
                 )
         if queue.ready_count and consumers.with_credit:
             self.unfinished[uid] = None

@@ -18,6 +18,7 @@ _OVERFLOW = b"Z"
 HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.ENQUEUE: publishing.enqueue,
     CommandKind.ENQUEUE_WITH: publishing.enqueue_with,
+    CommandKind.ENQUEUE_COLUMNS: publishing.enqueue_with,
     CommandKind.ATTACH: consuming.attach,
     CommandKind.VOUCH: consuming.vouch,
     CommandKind.DETACH: consuming.detach,

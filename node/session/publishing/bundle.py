@@ -1,25 +1,117 @@
-"""Messages of a burst that become one enqueue command for each of their groups."""
+"""Messages of a burst that go the same way, and the enqueue commands that they become.
+
+Routing ignores a message's priority and times. They are read when the bundle is complete. What differs from message to
+message travels as a column of the command. Only priorities divide a bundle, because a queue keeps them apart anyway.
+"""
+
+from collections.abc import Sequence
+from itertools import groupby
+from typing import NamedTuple
 
 from node.broker.queues import commands
-from node.session.publishing.route_cache import RoutePlan
+from node.broker.version import Behaviour
+from node.message import codec
+from node.session.interfaces import NodeInterface
+from node.session.publishing.route_cache import NO_OPTIONS, RoutePlan
+
+
+class HeaderOptions(NamedTuple):
+    """What the headers of one message ask of its queues; see `MessageOptions`."""
+
+    dedup_id: bytes = b""
+    delay_ms: int = 0
+    deliver_at_ms: int = 0
+
+
+NO_HEADER_OPTIONS = HeaderOptions()
 
 
 class Bundle:
-    """Messages of a burst that go to the same queues and have the same options."""
+    """Messages of a burst that have the same plan.
 
-    __slots__ = ("count", "dedup_ids", "packed", "packed_bytes", "plan")
+    Attributes:
+        header_options: by position, for the messages that have any.
+        options: of the command. Those of the plan, until `divide` has added the messages' own.
+        positions: in the bundle of which this is a part.
+    """
+
+    __slots__ = ("count", "header_options", "options", "packed", "packed_bytes", "plan", "positions")
+
+    positions: Sequence[int]
 
     def __init__(self, plan: RoutePlan) -> None:
         self.plan = plan
-        self.dedup_ids: list[bytes] = []  # one for each message, or none
+        self.options = plan.options
+        self.header_options: dict[int, HeaderOptions] = {}
         self.count = 0
         self.packed: list[bytes] = []
         self.packed_bytes = 0
 
     def command(self, request_id: int, position: int) -> commands.Parts:
         """The enqueue command for the group at this position of the plan."""
-        target, options = self.plan.targets[position], self.plan.options
-        if options is None:
+        target = self.plan.targets[position]
+        if self.options is None:
             return commands.enqueue(request_id, target, self.count, self.packed)
-        options = options._replace(dedup_ids=tuple(self.dedup_ids))
-        return commands.enqueue_with(request_id, target, self.count, self.packed, options)
+        return commands.enqueue_with(request_id, target, self.count, self.packed, self.options)
+
+    def divide(
+        self, node: NodeInterface, priorities: Sequence[int], ttls_ms: Sequence[int]
+    ) -> list["Bundle"]:
+        """Return the parts that are one command each, with their options. The columns: `codec.option_columns`."""
+        columns: list[Sequence[int]] = [ttls_ms, (), ()]
+        dedup_ids: Sequence[bytes] = ()
+        if self.header_options:
+            each = [self.header_options.get(position, NO_HEADER_OPTIONS) for position in range(self.count)]
+            dedup_ids, *columns[1:] = zip(*each, strict=True)
+        parts = self._positions(node, priorities, columns) if self.count > 1 else ()
+        if len(parts) <= 1:
+            self._set_options(priorities[0] if priorities else 0, dedup_ids, columns)
+            return [self]
+        records, bundles = codec.split(self.packed), []
+        for positions in parts:
+            part = Bundle(self.plan)
+            part.positions, part.count = positions, len(positions)
+            part.packed = [b"".join([records[at] for at in positions])]
+            part._set_options(
+                priorities[positions[0]] if priorities else 0,
+                [dedup_ids[at] for at in positions] if dedup_ids else (),
+                [[column[at] for at in positions] if column else () for column in columns],
+            )
+            bundles.append(part)
+        return bundles
+
+    def _positions(
+        self, node: NodeInterface, priorities: Sequence[int], columns: list[Sequence[int]]
+    ) -> Sequence[Sequence[int]]:
+        """The messages of each command, in the order of their first."""
+        parts: Sequence[Sequence[int]] = [range(self.count)]
+        if priorities:
+            priority_at = priorities.__getitem__
+            order = sorted(parts[0], key=priority_at) if self.plan.is_by_priority else parts[0]
+            parts = sorted([list(same) for _, same in groupby(order, priority_at)])
+        for group in self.plan.groups:
+            if not node.has_version(group, Behaviour.RELEASE_0_5):  # it knows no columns
+                return [
+                    list(same)
+                    for part in parts
+                    for _, same in groupby(part, lambda at: [column[at] for column in columns if column])
+                ]
+        return parts
+
+    def _set_options(self, priority: int, dedup_ids: Sequence[bytes], columns: list[Sequence[int]]) -> None:
+        times_ms = [-1, 0, 0]
+        differing: list[Sequence[int]] = []
+        for field, column in enumerate(columns):
+            if column and column.count(column[0]) == self.count:
+                times_ms[field] = column[0]
+            elif column:
+                differing = differing or [(), (), ()]
+                differing[field] = column
+        shared = self.options or NO_OPTIONS
+        options = commands.MessageOptions(
+            priority, times_ms[0], times_ms[1], times_ms[2], shared.source_uid, shared.source_low, shared.source_seq,
+            tuple(dedup_ids) if dedup_ids and any(dedup_ids) else (), shared.bcc,
+            commands.TimeColumns(*differing) if differing else None,
+        )  # fmt: skip
+        if options != NO_OPTIONS:
+            self.options = options

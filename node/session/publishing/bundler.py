@@ -1,15 +1,14 @@
 """From the messages of a burst to commands.
 
-Messages of a burst that go to the same queues and have the same options make one bundle, whatever came between them: a
-queue keeps the order in which it was sent messages, and two bundles of a burst never share a queue, unless the queue
-itself keeps them apart by their priorities.
+Messages of a burst that go to the same queues make one bundle, whatever came between them: a queue keeps the order in
+which it was sent messages, and two bundles of a burst never share a queue.
 
 Replies mostly go to an empty exclusive queue whose consumer waits without acks. The queue would remove them at once,
 so they bypass it (ADR 42).
 """
 
 from node.limits import RUN_BYTES_MAX_DEFAULT
-from node.session.publishing.bundle import Bundle
+from node.session.publishing.bundle import Bundle, HeaderOptions
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.receipt import Receipt, RefusableReceipt
 from node.session.publishing.route_cache import RETURN_PLAN, RoutePlan
@@ -25,7 +24,7 @@ class Bundler:
     """
 
     __slots__ = (
-        "_lanes", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "bundles", "next_seq", "size_bytes",
+        "_publisher", "_receipt_by_groups", "_receipts", "_uids", "bundles", "next_seq", "size_bytes",
     )  # fmt: skip
 
     def __init__(self, publisher: Publisher, first_seq: int) -> None:
@@ -36,28 +35,32 @@ class Bundler:
         self._receipts: list[Receipt] = []
         self._receipt_by_groups: dict[tuple[int, ...], Receipt] = {}  # those that any bundle may join
         self._uids: set[int] = set()  # of all bundles, once there are two
-        self._lanes: dict[object, None] = {}  # of the plans between which no order need be kept
 
     def add(
-        self, plan: RoutePlan, count: int, packed: bytes, size_bytes: int, dedup_ids: tuple[bytes, ...] = ()
+        self,
+        plan: RoutePlan,
+        count: int,
+        packed: bytes,
+        size_bytes: int,
+        header_options: HeaderOptions | None = None,
     ) -> None:
         """Add the next messages of the burst to the bundle of their plan.
 
         The plan leads to at least one queue. The arguments are the fields of a `Part`.
         """
         self.size_bytes += size_bytes
-        if not self.bundles and self._try_bypass(plan, count, packed):
+        if not self.bundles and header_options is None and self._try_bypass(plan, count, packed):
             self._confirm_unstored(count, size_bytes)
             return
         entry = self.bundles.get(plan)
         if entry is None or entry[0].packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
             entry = self._begin(plan)
         bundle, receipt = entry
+        if header_options is not None:
+            bundle.header_options[bundle.count] = header_options
         bundle.count += count
         bundle.packed.append(packed)
         bundle.packed_bytes += len(packed)
-        if dedup_ids:
-            bundle.dedup_ids += dedup_ids
         receipt.size_bytes += size_bytes
         first_seq = self.next_seq
         if first_seq:
@@ -105,11 +108,7 @@ class Bundler:
         self._publisher.session.release(size_bytes)
 
     def _begin(self, plan: RoutePlan) -> tuple[Bundle, Receipt]:
-        if plan.lane is not None:
-            if plan.lane not in self._lanes:
-                self._submit_if_overlapping(plan)
-                self._lanes[plan.lane] = None
-        elif self.bundles and plan not in self.bundles:
+        if self.bundles and plan not in self.bundles:
             self._submit_if_overlapping(plan)
         bundle, receipt = self.bundles[plan] = Bundle(plan), self._receipt(plan)
         receipt.bundles.append(bundle)
@@ -136,5 +135,4 @@ class Bundler:
             self._receipts.clear()
             self._receipt_by_groups.clear()
             self._uids.clear()
-            self._lanes.clear()
         self._uids.update(plan.uids)

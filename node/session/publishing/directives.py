@@ -1,4 +1,4 @@
-"""Directives: the properties and headers of a special message that the broker acts on, such as TTL, priority and CC.
+"""Directives: the properties and headers of a special message that the broker acts on, such as x-delay and CC.
 
 The codec flags the runs that have any. They are parsed once for each set of properties, and cached. The rules and
 error texts are RabbitMQ's.
@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from node.broker.argument_tables import show
 from node.broker.queue_arguments import EXPIRY_MS_MAX
-from node.broker.queues.commands import MessageOptions, pack_keys
+from node.broker.queues.commands import pack_keys
 from node.broker.queues.death_headers import keys_in
 from node.errors import PreconditionFailed
 from node.limits import COPY_KEYS_MAX
@@ -31,6 +31,7 @@ from node.message.properties import DirectiveProperties, decode_directives, deco
 from node.session import direct_reply
 from node.session.access_control import has_tag
 from node.session.client import ClientSession
+from node.session.publishing.bundle import NO_HEADER_OPTIONS, HeaderOptions
 from node.session.publishing.publisher import Publisher
 
 CACHED_MAX = 1024
@@ -58,16 +59,16 @@ class Directives(NamedTuple):
     """The directives of one message.
 
     Args:
-        options: for its queues, without the dedup id.
-        dedup_id: its x-dedup-id, empty: none.
+        header_options: for its queues; None: it has none.
+        bcc: the routing keys of BCC, for `MessageOptions`.
         keys: the routing keys of CC and BCC.
         user_id: as the publisher claims; None: it claims nothing.
         is_rewritten: its properties are stored otherwise than they came: see `stored_header`.
         error: why it must be refused with 406, "": it is right.
     """
 
-    options: MessageOptions = MessageOptions()
-    dedup_id: bytes = b""
+    header_options: HeaderOptions | None = None
+    bcc: bytes = b""
     keys: tuple[str, ...] = ()
     user_id: str | None = None
     is_rewritten: bool = False
@@ -151,22 +152,24 @@ _parse_cached = lru_cache(CACHED_MAX)(_parse)
 
 
 def _validate(properties: DirectiveProperties) -> Directives:
-    ttl_ms = -1 if properties.expiration is None else _expiration(properties.expiration)
+    if properties.expiration is not None:
+        _check_expiration(properties.expiration)
     headers = properties.headers or {}
     cc, bcc = _routing_keys(headers, "CC"), _routing_keys(headers, "BCC")
-    options = MessageOptions(
-        priority=properties.priority or 0,
-        ttl_ms=ttl_ms,
-        delay_ms=_milliseconds(headers, "x-delay", DELAY_MS_MAX),
-        deliver_at_ms=_milliseconds(headers, "x-deliver-at", DELIVER_AT_MS_MAX),
-        bcc=pack_keys(bcc) if bcc else b"",
+    delay_ms = _milliseconds(headers, "x-delay", DELAY_MS_MAX)
+    deliver_at_ms = _milliseconds(headers, "x-deliver-at", DELIVER_AT_MS_MAX)
+    options = HeaderOptions(_dedup_id(headers), delay_ms, deliver_at_ms)
+    return Directives(
+        options if options != NO_HEADER_OPTIONS else None,
+        pack_keys(bcc) if bcc else b"",
+        cc + bcc,
+        properties.user_id,
+        "BCC" in headers or properties.reply_to == direct_reply.QUEUE,
     )
-    is_rewritten = "BCC" in headers or properties.reply_to == direct_reply.QUEUE
-    return Directives(options, _dedup_id(headers), cc + bcc, properties.user_id, is_rewritten)
 
 
-def _expiration(text: str) -> int:
-    """The time to live in milliseconds; raises 406 with the term that RabbitMQ gives as the reason."""
+def _check_expiration(text: str) -> None:
+    """Raises 406 with the term that RabbitMQ gives as the reason."""
     match = _INTEGER.fullmatch(text)
     if match is None:
         reason = "no_integer"
@@ -175,7 +178,7 @@ def _expiration(text: str) -> int:
     else:
         ttl_ms = int(match[1])
         if 0 <= ttl_ms <= EXPIRY_MS_MAX:
-            return ttl_ms
+            return
         reason = f"{{value_negative,{ttl_ms}}}" if ttl_ms < 0 else f"{{value_too_large,{ttl_ms}}}"
     raise PreconditionFailed(f"invalid expiration '{text}': {reason}")
 

@@ -3,6 +3,8 @@
 from collections import deque
 
 from node.broker.effects import Overflowed
+from node.broker.queues.state.sequence_window import merge_ranges
+from node.message import codec
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RoutePlan
@@ -37,16 +39,27 @@ class Receipt:
 
     def submit(self) -> None:
         """Submit the bundles to their groups, or pass them to the open transaction."""
-        bundles, self.bundles = self.bundles, []
         session, publisher = self.session, self.publisher
+        bundles: list[Bundle] = []
+        for bundle in self.bundles:
+            columns = codec.option_columns(bundle.packed, bundle.plan.priority_max)
+            if columns or bundle.header_options:
+                bundles += bundle.divide(session.node, *columns or ((), ()))
+            else:
+                bundles += (bundle,)
+        self.bundles = []
         if publisher.transaction is not None:
             session.release(self.size_bytes)
             publisher.transaction.keep(bundles, self.size_bytes)
-            return
+        else:
+            self._submit(bundles)
+
+    def _submit(self, bundles: list[Bundle]) -> None:
+        session, publisher = self.session, self.publisher
         publisher.in_flight += 1
         for bundle in bundles:
             self._count += bundle.count
-            if bundle.plan.only != self._only:
+            if bundle.plan.only != self._only or bundle.options is not None:
                 self._only = 0
         is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
             publisher, self._only, self._count, self.size_bytes
@@ -115,6 +128,17 @@ class RefusableReceipt(Receipt):
     def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
         super().__init__(publisher, plan)
         self._refused: list[tuple[int, int]] = []
+
+    def _submit(self, bundles: list[Bundle]) -> None:
+        """If the bundle was divided, each part needs a reply, and so a receipt, of its own."""
+        if len(bundles) > 1:
+            numbers = [number for first, last in self.ranges for number in range(first, last + 1)]
+            for bundle in bundles:
+                receipt = self if bundle is bundles[-1] else RefusableReceipt(self.publisher, bundle.plan)
+                receipt.ranges = merge_ranges([(numbers[at], numbers[at]) for at in bundle.positions])
+                Receipt._submit(receipt, [bundle])
+        else:
+            super()._submit(bundles)
 
     def _on_rejected(self, refused: Overflowed) -> None:
         self._refused += refused.ranges

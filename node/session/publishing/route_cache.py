@@ -22,7 +22,7 @@ PLANS_MAX = 16_384
 
 
 VARIANTS_MAX = 1024
-"""Variants of one plan for different options. Most publishers use the same options for each message."""
+"""Variants of one plan for different BCC keys."""
 BCC_BYTES_MAX = 512
 """A plan whose options have longer BCC keys is not cached."""
 NO_OPTIONS = commands.MessageOptions()
@@ -40,13 +40,12 @@ class RoutePlan:
         only: the uid of the queue, if there is just one and the messages have no options. Otherwise 0.
         may_refuse: one of them refuses messages when it is full.
         priority_max: the highest priority that one of them distinguishes.
-        lane: the same for plans between whose messages no order need be kept: they go to the same queues and differ
-            in their priority only, and all of the queues distinguish all of these priorities.
-        options: of the messages, without dedup ids; None: they have none.
+        is_by_priority: all of them distinguish the same priorities, so no order need be kept between those.
+        options: the BCC keys or the numbers of the messages; None: they have none. `Bundle.divide` adds the others.
     """
 
     __slots__ = (
-        "_if_consumed", "_is_by_priority", "_variants", "groups", "lane", "may_refuse", "only", "options",
+        "_if_consumed", "_variants", "groups", "is_by_priority", "may_refuse", "only", "options",
         "priority_max", "targets", "uids",
     )  # fmt: skip
 
@@ -59,11 +58,10 @@ class RoutePlan:
         self.may_refuse = any(queue.can_refuse for queue in settings)
         priorities = [queue.priority_max for queue in settings]
         self.priority_max = max(priorities, default=0)
-        self._is_by_priority = 0 < min(priorities, default=0) == self.priority_max
-        self._variants: dict[tuple[commands.MessageOptions, bool], RoutePlan] = {}
+        self.is_by_priority = 0 < min(priorities, default=0) == self.priority_max
+        self._variants: dict[commands.MessageOptions, RoutePlan] = {}
         self._if_consumed: tuple[RoutePlan, ...] | None = None  # empty: it would not differ
         self.options: commands.MessageOptions | None = None
-        self.lane: object = self._lane(NO_OPTIONS, has_dedup_ids=False)
 
     def if_consumed(self, is_optional: Callable[[int], bool]) -> "RoutePlan":
         """The plan for messages that some queues take only while they have a consumer; see `IF_CONSUMED`.
@@ -76,41 +74,23 @@ class RoutePlan:
             if targets != self.targets:
                 plan = copy(self)
                 plan._variants, plan.targets, plan.options, plan.only = {}, targets, NO_OPTIONS, 0
-                plan.lane = plan._lane(NO_OPTIONS, has_dedup_ids=False)
                 self._if_consumed = (plan,)
         return self._if_consumed[0] if self._if_consumed else self
 
-    def with_options(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
+    def with_options(self, options: commands.MessageOptions) -> "RoutePlan":
         """The plan for messages that have the same route and these options."""
-        if len(options.bcc) > BCC_BYTES_MAX or options.source_uid:
-            return self._new_variant(options, has_dedup_ids=has_dedup_ids)
-        plan = self._variants.get((options, has_dedup_ids))
+        if not self.groups or options == NO_OPTIONS:
+            return self
+        plan = self._variants.get(options)
         if plan is None:
+            plan = copy(self)
+            plan._variants = {}  # not the dict of this plan, which will hold the new one: a reference cycle
+            plan.options, plan.only = options, 0
             if len(self._variants) >= VARIANTS_MAX:
                 self._variants.clear()
-            plan = self._variants[options, has_dedup_ids] = self._new_variant(
-                options, has_dedup_ids=has_dedup_ids
-            )
+            if len(options.bcc) <= BCC_BYTES_MAX and not options.source_uid:
+                self._variants[options] = plan
         return plan
-
-    def _new_variant(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> "RoutePlan":
-        if options.priority > self.priority_max:
-            # Priorities that the queues do not distinguish share a plan.
-            return self.with_options(
-                options._replace(priority=self.priority_max), has_dedup_ids=has_dedup_ids
-            )
-        if not self.groups or (options == NO_OPTIONS and not has_dedup_ids):
-            return self
-        plan = copy(self)
-        plan._variants = {}  # not the dict of this plan, which will hold the new one: a reference cycle
-        plan.options, plan.only = options, 0
-        plan.lane = self._lane(options, has_dedup_ids=has_dedup_ids)
-        return plan
-
-    def _lane(self, options: commands.MessageOptions, *, has_dedup_ids: bool) -> object:
-        if not self._is_by_priority:
-            return None
-        return (self.groups, self.targets, options._replace(priority=0), has_dedup_ids)
 
 
 RETURN_PLAN = RoutePlan(())

@@ -1,7 +1,7 @@
 """Routes messages whose plan is not cached: from the destination of a publish to the queues.
 
-Single messages are inspected only where a route depends on more than the routing key, and where they are special:
-the directives of such a message (`directives.py`) are part of its plan.
+Single messages are inspected only where a route depends on more than the routing key, and where they are special
+(`directives.py`).
 """
 
 from collections.abc import Hashable, Sequence
@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.commands import MessageOptions
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
@@ -28,6 +29,7 @@ from node.session.access_control import (
 from node.session.client import ClientSession
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.moving_queues import QueueMoving
+from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.messages import Messages
 from node.session.publishing.publisher import Publisher
@@ -48,14 +50,14 @@ class Part(NamedTuple):
         plan: where they go, perhaps nowhere.
         packed: their records, as they are stored.
         size_bytes: what they count for in flow control.
-        dedup_ids: of each message, or empty.
+        header_options: of a single message that has any.
     """
 
     plan: RoutePlan
     count: int  # type: ignore[assignment]  # as in a run; tuple.count is not used
     packed: bytes
     size_bytes: int
-    dedup_ids: tuple[bytes, ...] = ()
+    header_options: HeaderOptions | None = None
 
 
 def route(
@@ -170,20 +172,19 @@ def _special_parts(
                 and (not directives.keys or _are_short(directives.keys))
             ):
                 _keep(session, key, messages, plan)
-        options = (
-            options_for(session.node, plan.groups, directives.options)
-            if directives.keys
-            else directives.options
-        )
-        plan = plan.with_options(options, has_dedup_ids=directives.dedup_id != b"")
-        if options.delay_ms and plan.groups:  # a returned message has not waited, and keeps its x-delay
+        if directives.bcc:
+            plan = plan.with_options(
+                options_for(session.node, plan.groups, MessageOptions(bcc=directives.bcc))
+            )
+        options = directives.header_options
+        if (
+            options and options.delay_ms and plan.groups
+        ):  # a returned message has not waited, and keeps its x-delay
             header = with_negated_delay(header or messages.header(), options.delay_ms)
         messages.skip()
         record = messages.take()
         stored = messages.rewritten(record, header) if header else record
-        parts.append(
-            Part(plan, 1, stored, len(record), (directives.dedup_id,) if directives.dedup_id else ())
-        )
+        parts.append(Part(plan, 1, stored, len(record), options))
     return parts, None
 
 

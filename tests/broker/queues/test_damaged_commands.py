@@ -58,7 +58,9 @@ VALID = [
     commands.probe(REQUEST_ID, 7),
     commands.answer(REQUEST_ID, 1),
     commands.change_queue(REQUEST_ID, 7, 3, encode_table({"x-max-length": 2, "x-message-ttl": 9})),
-    commands.backfill(7, 0, 3, [EntryTraits(2, HEADER_BYTES, 5, 7, (1, 2)), EntryTraits(2, 9, 5, -1, ())]),
+    commands.backfill(
+        7, 0, 3, [EntryTraits(2, HEADER_BYTES, 5, 7, (1, 2), ((5, 6), (7, -1))), EntryTraits(2, 9, 5, -1, ())]
+    ),
     commands.get_some(REQUEST_ID, 1, 9, 7, 3),
     commands.set_read_ahead(1, 3),
     commands.message_op(
@@ -99,6 +101,7 @@ VALID = [
     mqtt.expire_queue(7),
     mqtt.hand_over(1, [(1, 2)], 8),
     commands.vouch(1, 5),
+    enqueue_with([7, 8], 2, packed(2, 2), columns=commands.TimeColumns((5, -1), (0, 9))),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

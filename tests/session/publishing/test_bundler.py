@@ -24,7 +24,7 @@ def _held_up(broker: Loopback, client: Client, frames: bytes) -> dict[int, list[
     client.write(frames)
     request_ids: dict[int, list[int]] = {}
     for group, data in broker.commands:
-        if data[0] in (CommandKind.ENQUEUE, CommandKind.ENQUEUE_WITH):
+        if data[0] in (CommandKind.ENQUEUE, CommandKind.ENQUEUE_WITH, CommandKind.ENQUEUE_COLUMNS):
             request_id, _, _ = decode_enqueue(data, 5, len(data))
             request_ids.setdefault(group, []).append(request_id)
     for group in (1, 2):

@@ -39,7 +39,7 @@ def _runs(broker: Loopback) -> list[tuple[int, MessageOptions | None]]:
     for _, data in broker.commands:
         if data[0] == CommandKind.ENQUEUE:
             found.append((decode_enqueue(data, 5, len(data))[1], None))
-        elif data[0] == CommandKind.ENQUEUE_WITH:
+        elif data[0] in (CommandKind.ENQUEUE_WITH, CommandKind.ENQUEUE_COLUMNS):
             _, count, _, options = decode_enqueue_with(data, 5, len(data))
             found.append((count, options))
     broker.commands.clear()

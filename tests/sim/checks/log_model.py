@@ -21,7 +21,7 @@ from tests.sim.world import World
 _HEADER = struct.Struct(">HQQ")
 _GONE = struct.Struct(">HQ")
 _COMMAND = struct.Struct(">BI")
-_ENQUEUE, _ENQUEUE_WITH = 13, 14
+_ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS = 13, 14, 55
 _QUEUES = struct.Struct(">8x4xH")  # after request id and count of messages
 _OPTIONS = struct.Struct(
     ">BqqqQQQH"
@@ -148,12 +148,12 @@ def _enqueued(data: bytes) -> Iterator[tuple[int, tuple[int, ...], Options, byte
     while offset < len(data):
         kind, size = _COMMAND.unpack_from(data, offset)
         offset += _COMMAND.size
-        if kind in (_ENQUEUE, _ENQUEUE_WITH):
+        if kind in (_ENQUEUE, _ENQUEUE_WITH, _ENQUEUE_COLUMNS):
             body = data[offset : offset + size]
             (count,) = _QUEUES.unpack_from(body)
             at = end = _QUEUES.size + 8 * count
             options = Options()
-            if kind == _ENQUEUE_WITH:
+            if kind != _ENQUEUE:
                 (length,) = _LENGTH.unpack_from(body, end)
                 found = _OPTIONS.unpack_from(body, end + _LENGTH.size)
                 options = Options(found[0], found[4] != 0, found[7] != 0)

@@ -313,12 +313,12 @@ def consumers_stand_in_no_order(patch: Patch) -> None:
     """A set instead of a line: which consumer is served depends on where objects lie in memory."""
     original = engine.assign
 
-    def assign(which: Queue, slices_max: int, now: int, assigned: Any, *, allow_read_ahead: bool) -> int:
+    def assign(which: Queue, slices_max: int, now: int, assigned: Any, **flags: bool) -> int:
         for priority, line in which.consumers.with_credit.items():
             which.consumers.with_credit[priority] = deque(
                 sorted(line, key=lambda consumer: hash(id(consumer)) % 997)
             )
-        return original(which, slices_max, now, assigned, allow_read_ahead=allow_read_ahead)
+        return original(which, slices_max, now, assigned, **flags)
 
     patch.setattr(engine, "assign", assign)
 
@@ -361,11 +361,11 @@ def windows_are_passed_by_one(patch: Patch) -> None:
     """A consumer is assigned one message more than its window."""
     original = engine.assign
 
-    def assign(which: Queue, *rest: Any, allow_read_ahead: bool) -> int:
+    def assign(which: Queue, *rest: Any, **flags: bool) -> int:
         consumers = [holder for line in which.consumers.with_credit.values() for holder in line]
         for holder in consumers:
             holder.window += 1
-        given = original(which, *rest, allow_read_ahead=allow_read_ahead)
+        given = original(which, *rest, **flags)
         for holder in consumers:
             holder.window -= 1
         return given

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from node.broker.queues.commands.fields import FieldReader, pack_numbers
 from node.broker.queues.commands.framing import (
     U64_PAIR,
     CommandKind,
@@ -24,6 +25,8 @@ DELETE = struct.Struct(">QQB")
 CHANGE = struct.Struct(">QQQ")
 BACKFILL = struct.Struct(">QQQ")
 ENTRY_TRAITS = struct.Struct(">QIQqI")
+HAS_TIMES = 1 << 31
+"""In the number of sizes: `EntryTraits.times` follows them. Only an `ENQUEUE_COLUMNS` in the log leads to that."""
 MESSAGE_OP = struct.Struct(">QQBQ")
 MESSAGE_RANGE = struct.Struct(">QIIIQ")
 PAUSE = struct.Struct(">QQB")
@@ -117,8 +120,10 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
     """
     parts = [BACKFILL.pack(uid, revision, last)]
     for one in entry_traits:
-        parts.append(ENTRY_TRAITS.pack(*one[:4], len(one.sizes)))
+        parts.append(ENTRY_TRAITS.pack(*one[:4], len(one.sizes) | (HAS_TIMES if one.times else 0)))
         parts.append(struct.pack(f">{len(one.sizes)}I", *one.sizes))
+        if one.times:
+            parts += [pack_numbers("Q", one.times[0]), pack_numbers("q", one.times[1])]
     return frame(CommandKind.BACKFILL, b"".join(parts))
 
 
@@ -133,10 +138,16 @@ def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, li
         if start > end:
             raise MalformedCommand
         *fixed, count = ENTRY_TRAITS.unpack_from(data, at)
-        at = start + 4 * count
+        has_times, count = divmod(count, HAS_TIMES)
+        at, times = start + 4 * count, None
         if at > end:
             raise MalformedCommand
-        entry_traits.append(EntryTraits._make((*fixed, struct.unpack_from(f">{count}I", data, start))))
+        if has_times:
+            reader = FieldReader(data, at, end)
+            times, at = (reader.numbers("Q"), reader.numbers("q")), reader.offset
+            if len(times[0]) != len(times[1]):
+                raise MalformedCommand
+        entry_traits.append(EntryTraits._make((*fixed, struct.unpack_from(f">{count}I", data, start), times)))
     return uid, revision, last, entry_traits
 
 

@@ -81,6 +81,7 @@ class CommandKind(IntEnum):
     HAND_OVER = 52
     PIN_QOS = 53
     VOUCH = 54
+    ENQUEUE_COLUMNS = 55
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

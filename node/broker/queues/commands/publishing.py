@@ -2,9 +2,11 @@
 
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import repeat
 from typing import NamedTuple
 
 from node.broker.errors import UnknownCommand
+from node.broker.queues.commands.fields import FieldReader, pack_numbers
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
 from node.message import codec
 
@@ -18,6 +20,10 @@ RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
 RECORD_BYTES_MIN = RECORD.size
 KIND_ENQUEUE = int(CommandKind.ENQUEUE)
 KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
+KIND_ENQUEUE_COLUMNS = int(CommandKind.ENQUEUE_COLUMNS)
+ENQUEUE_KINDS = (KIND_ENQUEUE, KIND_ENQUEUE_WITH, KIND_ENQUEUE_COLUMNS)
+COLUMN_MS_MAX = 1 << 60
+"""The highest time in a column. The sum of a few still fits into a row."""
 
 RecordFinder = Callable[[bytes, int, int], list[bytes]]
 """Returns the packed records in the body of a command. An empty one stands for none."""
@@ -36,8 +42,19 @@ It is new in `Behaviour.RELEASE_0_5`.
 """
 
 
+class TimeColumns(NamedTuple):
+    """The times that differ between the messages of a command. They are new in `Behaviour.RELEASE_0_5`.
+
+    A column has a value for each message. If it is empty, the field of `MessageOptions` counts for all of them.
+    """
+
+    ttls_ms: Sequence[int] = ()
+    delays_ms: Sequence[int] = ()
+    deliver_ats_ms: Sequence[int] = ()
+
+
 class MessageOptions(NamedTuple):
-    """Message properties that queues act on. They are the same for all messages of a command.
+    """Message properties that queues act on, for the messages of one command.
 
     Args:
         priority: 0 to 255; a queue without priorities ignores it.
@@ -51,6 +68,7 @@ class MessageOptions(NamedTuple):
         dedup_ids: x-dedup-id of each message, at most 255 bytes each. Empty if no message has one.
         bcc: the keys of the header BCC, encoded by `pack_keys` (`Behaviour.RELEASE_0_4`). Consumers must not see
             them, so the messages are stored without them. Dead letters are routed by them.
+        columns: None: all messages have the same times.
     """
 
     priority: int = 0
@@ -62,6 +80,19 @@ class MessageOptions(NamedTuple):
     source_seq: int = 0
     dedup_ids: tuple[bytes, ...] = ()
     bcc: bytes = b""
+    columns: TimeColumns | None = None
+
+    def times(self, count: int, now: int) -> tuple[Sequence[int], Sequence[int]]:
+        """For each of `count` messages that come at `now`: when it is due, at least `now`, and its time to live."""
+        ttls_ms, delays_ms, deliver_ats_ms = self.columns or TimeColumns()
+        if delays_ms or deliver_ats_ms:
+            delays = zip(
+                delays_ms or repeat(self.delay_ms), deliver_ats_ms or repeat(self.deliver_at_ms), strict=False
+            )
+            dues = [max(now, now + delay_ms, deliver_at_ms) for delay_ms, deliver_at_ms in delays]
+        else:
+            dues = [max(now, now + self.delay_ms, self.deliver_at_ms)] * count
+        return dues, ttls_ms or [self.ttl_ms] * count
 
 
 class EntryTraits(NamedTuple):
@@ -73,6 +104,7 @@ class EntryTraits(NamedTuple):
         begins_ms: when the time to live of the messages begins: when they came, or when their delay ends.
         ttl_ms: their own time to live, -1: none.
         sizes: bytes of each body. Empty if the queue does not count them.
+        times: `begins_ms` and `ttl_ms` of each message, as two columns, instead of those fields. None: they are equal.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -80,6 +112,7 @@ class EntryTraits(NamedTuple):
     begins_ms: int
     ttl_ms: int
     sizes: tuple[int, ...]
+    times: tuple[Sequence[int], Sequence[int]] | None = None
 
 
 def targets(uids: Sequence[int]) -> bytes:
@@ -126,16 +159,19 @@ def decode_enqueue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[in
 def enqueue_with(
     request_id: int, uids: bytes, count: int, packed: Iterable[bytes], options: MessageOptions
 ) -> Parts:
-    """Like `enqueue`, for messages with options.
+    """Like `enqueue`, for messages with options. With `columns`, the kind is `ENQUEUE_COLUMNS`.
 
     If a full queue rejected messages, the reply to both commands is `effects.Overflowed`.
     """
     dedup = b"".join([bytes((len(name),)) + name for name in options.dedup_ids])
-    extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + options.bcc
+    kind, columns = KIND_ENQUEUE_WITH, b""
+    if options.columns is not None:
+        kind, columns = KIND_ENQUEUE_COLUMNS, b"".join([pack_numbers("q", one) for one in options.columns])
+    extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + columns + options.bcc
     body_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
         body_bytes += len(piece)
-    head = ENQUEUE.pack(KIND_ENQUEUE_WITH, body_bytes, request_id, count, len(uids) // UID_BYTES)
+    head = ENQUEUE.pack(kind, body_bytes, request_id, count, len(uids) // UID_BYTES)
     return head + uids + OPTIONS_LENGTH.pack(len(extra)) + extra, *packed
 
 
@@ -157,7 +193,22 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         dedup_ids.append(data[first:at])
     if at > stop or not fixed[6] + count < 1 << 63:
         raise MalformedCommand
-    return request_id, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids), data[at:stop]))
+    columns = None
+    if data[body - HEAD.size] == KIND_ENQUEUE_COLUMNS:
+        reader = FieldReader(data, at, stop)
+        columns = TimeColumns(
+            _read_column(reader, count), _read_column(reader, count), _read_column(reader, count)
+        )
+        at = reader.offset
+    return request_id, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids), data[at:stop], columns))
+
+
+def _read_column(reader: FieldReader, count: int) -> tuple[int, ...]:
+    """Read the times of `count` messages, or none."""
+    times_ms = reader.numbers("q")
+    if times_ms and (len(times_ms) != count or max(times_ms) > COLUMN_MS_MAX):
+        raise MalformedCommand
+    return times_ms
 
 
 def pack_keys(keys: Iterable[str]) -> bytes:
@@ -186,7 +237,7 @@ def are_valid(data: bytes, offset: int, finders: Mapping[int, RecordFinder]) -> 
     """
     try:
         for kind, command_offset, body, end in frames(data, offset):
-            if kind in (KIND_ENQUEUE, KIND_ENQUEUE_WITH):
+            if kind in ENQUEUE_KINDS:
                 records, count = enqueue_layout(data, command_offset)
                 if not codec.are_records(data, records, count, end):
                     return False
@@ -208,11 +259,11 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
         MalformedCommand: there is no enqueue command at that offset.
     """
     kind = data[command_offset] if len(data) - command_offset >= ENQUEUE.size else 0
-    if kind not in (KIND_ENQUEUE, KIND_ENQUEUE_WITH):
+    if kind not in ENQUEUE_KINDS:
         raise MalformedCommand(f"no enqueue command at offset {command_offset}")
     _, length, _, count, queues = ENQUEUE.unpack_from(data, command_offset)
     records = command_offset + ENQUEUE.size + UID_BYTES * queues
-    if kind == KIND_ENQUEUE_WITH:
+    if kind != KIND_ENQUEUE:
         records += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, records)[0]
     if records + count * RECORD_BYTES_MIN > command_offset + HEAD.size + length or not count:
         raise MalformedCommand(f"enqueue command at offset {command_offset} does not add up")
@@ -221,7 +272,7 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
 
 def is_dead_letter(data: bytes, command_offset: int) -> bool:
     """Whether the messages of an enqueue command are dead letters of another queue."""
-    if data[command_offset] != KIND_ENQUEUE_WITH:
+    if data[command_offset] == KIND_ENQUEUE:
         return False
     *_, queues = ENQUEUE.unpack_from(data, command_offset)
     at = command_offset + ENQUEUE.size + UID_BYTES * queues + OPTIONS_LENGTH.size
@@ -233,7 +284,7 @@ def bcc_of(data: bytes, command_offset: int) -> bytes:
     """Return `MessageOptions.bcc` of an enqueue command that was applied."""
     kind, length = HEAD.unpack_from(data, command_offset)
     body = command_offset + HEAD.size
-    return decode_enqueue_with(data, body, body + length)[3].bcc if kind == KIND_ENQUEUE_WITH else b""
+    return decode_enqueue_with(data, body, body + length)[3].bcc if kind != KIND_ENQUEUE else b""
 
 
 def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
@@ -258,12 +309,13 @@ def read_traits(
     entry_data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool
 ) -> EntryTraits:
     """Read the traits of an enqueue command's messages from its entry. `ts` is the time of the entry."""
-    begins_ms, ttl_ms = ts, -1
+    begins_ms, ttl_ms, times = ts, -1, None
     kind, length = HEAD.unpack_from(entry_data, command_offset)
-    if kind == KIND_ENQUEUE_WITH:
+    if kind != KIND_ENQUEUE:
         body = command_offset + HEAD.size
-        *_, options = decode_enqueue_with(entry_data, body, body + length)
+        _, count, _, options = decode_enqueue_with(entry_data, body, body + length)
         begins_ms, ttl_ms = max(options.deliver_at_ms, ts + options.delay_ms), options.ttl_ms
+        times = options.times(count, ts) if options.columns is not None else None
     layout = enqueue_layout(entry_data, command_offset)
     sizes = body_sizes(entry_data, *layout) if has_sizes else ()
-    return EntryTraits(index, command_offset, max(begins_ms, ts), ttl_ms, tuple(sizes))
+    return EntryTraits(index, command_offset, max(begins_ms, ts), ttl_ms, tuple(sizes), times)

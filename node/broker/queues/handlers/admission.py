@@ -4,6 +4,7 @@ Plain messages for a queue without such rules bypass this module.
 """
 
 from collections.abc import Callable, Sequence
+from itertools import pairwise
 
 from node.broker.queues.commands import MessageOptions, Range, enqueue_layout
 from node.broker.queues.commands.publishing import body_sizes
@@ -21,6 +22,7 @@ from node.broker.queues.state.runs import (
     first_part,
     last_part,
     size_of,
+    with_traits,
 )
 
 _NO_OPTIONS = MessageOptions()
@@ -53,22 +55,32 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     if settings.bytes_max >= 0:
         runs = [part for one in runs for part in by_size(one, sizes)]
         queue.stored_bytes += size_of(runs)
-    ttls_ms = [ttl_ms for ttl_ms in (settings.ttl_ms, options.ttl_ms) if ttl_ms >= 0]
-    due = max(options.deliver_at_ms, now + options.delay_ms)
-    expires_at = max(due, now) + min(ttls_ms) if ttls_ms else 0
-    if expires_at:
-        queue.is_timed = True
     priority = min(options.priority, settings.priority_max)
+    if options.columns is None:
+        due = max(options.deliver_at_ms, now + options.delay_ms, now)
+        ttl_ms = (
+            settings.ttl_ms if options.ttl_ms < 0 or 0 <= settings.ttl_ms < options.ttl_ms else options.ttl_ms
+        )
+        expires_at = due + ttl_ms if ttl_ms >= 0 else 0
+        queue.is_timed = queue.is_timed or expires_at > 0
+        runs = [with_traits(part, (priority, expires_at, part[TRAITS][SIZE])) for part in runs]
+        dues: Sequence[int] = [due] * len(runs)
+    else:
+        queue.is_timed = True
+        each_due, ttls_ms = options.times(run[FIRST] + run[COUNT], now)
+        runs = by_times(runs, priority, each_due, expiries_of(each_due, ttls_ms, settings.ttl_ms), 0)
+        dues = [each_due[part[FIRST]] for part in runs]
     rejected: list[Range] = []
-    for part in runs:
-        traits = (priority, expires_at, part[TRAITS][SIZE])
-        new = (*part[:6], traits if traits != PLAIN else PLAIN)
-        if due > now:
-            queue.delay(new, due)
-        elif settings.can_refuse:
-            rejected += _put_or_reject(queue, new, now, follow_up)
-        else:
-            queue.put(new)
+    if runs and max(dues) == now and not settings.can_refuse:
+        queue.put_all(runs)
+    else:
+        for part, due in zip(runs, dues, strict=True):
+            if due > now:
+                queue.delay(part, due)
+            elif settings.can_refuse:
+                rejected += _put_or_reject(queue, part, now, follow_up)
+            else:
+                queue.put(part)
     if dedup_ids:
         rejected += _remember_ids(queue, run, dedup_ids, rejected)
     follow_up(queue)
@@ -158,4 +170,31 @@ def by_size(run: Run, sizes: Sequence[int]) -> list[Run]:
             traits: Traits = (0, 0, sizes[start])
             parts.append((*run[:2], start, at - start, *run[4:6], traits))
             start = at
+    return parts
+
+
+def expiries_of(dues: Sequence[int], ttls_ms: Sequence[int], queue_ttl_ms: int) -> list[int]:
+    """When each message expires, 0: never. The lower time to live counts, and -1 is none."""
+    if queue_ttl_ms >= 0:
+        ttls_ms = [ttl_ms if 0 <= ttl_ms < queue_ttl_ms else queue_ttl_ms for ttl_ms in ttls_ms]
+    return [due + ttl_ms if ttl_ms >= 0 else 0 for due, ttl_ms in zip(dues, ttls_ms, strict=False)]
+
+
+def by_times(
+    runs: list[Run], priority: int, dues: Sequence[int], expiries: Sequence[int], base: int
+) -> list[Run]:
+    """Cut runs into parts whose messages are due and expire together. The columns begin with the record `base`."""
+    parts: list[Run] = []
+    for index, offset, first, count, returns, failures, (_, _, size) in runs:
+        low, high = first - base, first - base + count
+        cuts = [
+            at for at in range(low + 1, high) if expiries[at] != expiries[at - 1] or dues[at] != dues[at - 1]
+        ]
+        parts += [
+            (
+                index, offset, base + start, stop - start, returns, failures,
+                (priority, expiries[start], size) if expiries[start] or priority or size else PLAIN,
+            )
+            for start, stop in pairwise([low, *cuts, high])
+        ]  # fmt: skip
     return parts

@@ -50,6 +50,8 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     request_id, count, uids, options = decode_enqueue_with(data, body, end)
     if options.bcc and engine.version < Behaviour.RELEASE_0_4:
         raise MalformedCommand
+    if options.columns is not None and engine.version < Behaviour.RELEASE_0_5:
+        raise MalformedCommand
     uids = tuple(dict.fromkeys(uids))
     queues = [queue for uid in uids if (queue := engine.queues.get(uid)) is not None]
     if len(queues) < len(uids) and engine.version >= Behaviour.RELEASE_0_5:

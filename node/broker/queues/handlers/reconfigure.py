@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import EntryTraits
-from node.broker.queues.handlers.admission import by_size
+from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
@@ -23,12 +23,12 @@ from node.broker.queues.state.runs import (
     FIRST,
     LOG_INDEX,
     OFFSET,
-    PLAIN,
     PRIORITY,
     SIZE,
     TRAITS,
     Run,
     size_of,
+    with_traits,
 )
 
 COMMANDS_MAX = 32_768
@@ -149,11 +149,12 @@ def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]
     expires_at = min(entry.begins_ms + min(ttls_ms), TIME_MAX) if ttls_ms else 0
     has_sizes = queue.counts_bytes and len(entry.sizes) >= run[FIRST] + run[COUNT]
     parts = by_size(run, entry.sizes) if has_sizes else [run]
-    runs: list[Run] = []
-    for part in parts:
-        traits = (own_priority, expires_at, part[TRAITS][SIZE])
-        runs.append((*part[:6], traits if traits != PLAIN else PLAIN))
-    return runs
+    end = run[FIRST] + run[COUNT]
+    if entry.times is not None and len(entry.times[0]) >= end:
+        begins, ttls = (column[run[FIRST] : end] for column in entry.times)
+        expiries = [min(each, TIME_MAX) for each in expiries_of(begins, ttls, queue.settings.ttl_ms)]
+        return by_times(parts, own_priority, begins, expiries, run[FIRST])
+    return [with_traits(part, (own_priority, expires_at, part[TRAITS][SIZE])) for part in parts]
 
 
 def _backfill_lane(lane: Lane, recompute: Recompute, first: int, last: int) -> int:

@@ -1,9 +1,10 @@
 """A consumer in the queue machine: its credit and its unacked deliveries."""
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from itertools import accumulate
 
 from node.broker.queues.state.runs import COUNT, PLAIN, Run, first_part, last_part
 
@@ -59,6 +60,22 @@ class Consumer:
             run = last_part(run, size)
             start += size
         self._append(start, run)
+        return first_id
+
+    def hold_all(self, runs: list[Run]) -> int:
+        """Like `hold` for each of the runs. Returns the delivery id of the first message."""
+        first_id = self.next_id
+        ids = list(accumulate([run[COUNT] for run in runs], initial=first_id))
+        start = 0
+        while start < len(runs):
+            self.hold(runs[start])
+            number = (self.next_id - 1) >> HELD_SHIFT
+            stop = (
+                bisect_right(ids, (number + 1) << HELD_SHIFT, start + 1) - 1
+            )  # the runs before it end in this chunk
+            self.chunks[number] += zip(ids[start + 1 : stop], runs[start + 1 : stop], strict=True)
+            self.unacked += ids[stop] - self.next_id
+            self.next_id, start = ids[stop], stop
         return first_id
 
     def release(self, first: int, last: int) -> list[Run]:

@@ -7,14 +7,17 @@ Each run has a position. Before version 18, the rows in the store are named by i
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import chain, islice
+from itertools import chain, islice, repeat, starmap
 from typing import Any
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.runs import (
     COUNT,
+    EXPIRES_AT,
     FIRST,
     LOG_INDEX,
+    OFFSET,
+    TRAITS,
     Run,
     attempted,
     first_part,
@@ -184,6 +187,43 @@ class Lane:
         self.head += 1
         return run
 
+    def stretch_count(self, count_max: int, expiry_min: int) -> int:
+        """Return the number of messages in the next stretch, which ends before one that expires before `expiry_min`.
+
+        A stretch is runs that follow each other in one command: only their traits keep them apart. The next run must
+        be one that was never delivered. Counting stops at the first run that reaches `count_max`.
+        """
+        runs = self.runs() if self.packed else iter(self.ready)
+        index, offset, first, count, _, _, _ = next(runs)
+        for run in runs:
+            if (
+                count >= count_max
+                or run[FIRST] != first + count
+                or run[OFFSET] != offset
+                or run[LOG_INDEX] != index
+            ):
+                break
+            if 0 < run[TRAITS][EXPIRES_AT] < expiry_min:
+                break
+            count += run[COUNT]
+        return count
+
+    def take_stretch(self, count: int) -> list[Run]:
+        """Remove and return the first `count` (>= 1) messages of the next stretch."""
+        runs: list[Run] = []
+        while count:
+            runs.append(self.take(count))
+            count -= runs[-1][COUNT]
+            whole = 0
+            for run in self.ready:
+                if run[COUNT] > count:
+                    break
+                count -= run[COUNT]
+                whole += 1
+            runs += starmap(self.ready.popleft, repeat((), whole))
+            self.head += whole
+        return runs
+
     def requeue(self, runs: list[Run]) -> None:
         """Make runs (ascending, not empty) ready again, in their old order."""
         batch = joined(runs)
@@ -213,12 +253,9 @@ class Lane:
         return [block for _, block in self.packed]
 
     def runs(self) -> Iterator[Run]:
-        """Yield the runs that were never delivered, in their order."""
-        yield from self.ready
-        for _, block in self.packed:
-            yield from packed.unpack(block)
-        if self.packed:
-            yield from self.tail
+        """Iterate over the runs that were never delivered, in their order."""
+        unpacked = chain.from_iterable(packed.unpack(block) for _, block in self.packed)
+        return chain(self.ready, unpacked, self.tail if self.packed else ())
 
     def last_runs(self, count: int) -> list[Run]:
         """Return the last `count` (>= 1) of the runs that were never delivered, in their order."""

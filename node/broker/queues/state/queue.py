@@ -28,6 +28,7 @@ from node.broker.queues.state.runs import (
     SIZE,
     TRAITS,
     Run,
+    size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
 
@@ -122,6 +123,13 @@ class Queue:
             self.lane(traits[PRIORITY]).tail.append(run)
             self.ready_bytes += run[COUNT] * traits[SIZE]
 
+    def put_all(self, runs: list[Run]) -> None:
+        """Append new runs of one priority, at least one."""
+        self.lane(runs[0][TRAITS][PRIORITY]).tail.extend(runs)
+        for run in runs:
+            self.ready_count += run[COUNT]
+            self.ready_bytes += run[COUNT] * run[TRAITS][SIZE]
+
     def pack_backlog(self) -> None:
         """Pack the lanes that have many loose runs, without waiting for a checkpoint."""
         for lane in self.in_order:
@@ -138,17 +146,18 @@ class Queue:
                 return lane
         raise AssertionError(self.uid)
 
-    def next_count(self) -> int:
-        """Return the number of messages in the next run. The queue must not be empty."""
-        run = self.top().next_run()
-        assert run is not None
-        return run[COUNT]
-
     def take(self, limit: int) -> Run:
         """Remove and return the next run, or its first `limit` (>= 1) messages. The queue must not be empty."""
-        return self._take_from(self.top(), limit)
+        return self.take_from(self.top(), limit)
 
-    def _take_from(self, lane: Lane, limit: int) -> Run:
+    def take_stretch(self, lane: Lane, count: int) -> list[Run]:
+        runs = lane.take_stretch(count)
+        self.ready_count -= count
+        if self.ready_bytes:
+            self.ready_bytes -= size_of(runs)
+        return runs
+
+    def take_from(self, lane: Lane, limit: int) -> Run:
         run = lane.take(limit)
         self.ready_count -= run[COUNT]
         size = run[TRAITS][SIZE]
@@ -287,7 +296,7 @@ class Queue:
                 run = lane.next_run()
                 if run is None or not 0 < run[TRAITS][EXPIRES_AT] < now + (is_served or run[RETURNS] > 0):
                     break
-                expired.append(self._take_from(lane, run[COUNT]))
+                expired.append(self.take_from(lane, run[COUNT]))
             if expired:
                 self.dead_letter(expired, DeathReason.EXPIRED, now)
 
@@ -321,7 +330,7 @@ class Queue:
             if excess_bytes > 0:
                 size = run[TRAITS][SIZE]
                 excess = max(excess, -(-excess_bytes // size) if size else run[COUNT])
-            dropped.append(self._take_from(lane, excess))
+            dropped.append(self.take_from(lane, excess))
         if dropped:
             self.dead_letter(dropped, DeathReason.MAXLEN, now)
 

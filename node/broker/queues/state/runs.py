@@ -47,6 +47,10 @@ def last_part(run: Run, skipped: int) -> Run:
     return (index, offset, first + skipped, count - skipped, returns, failures, traits)
 
 
+def with_traits(run: Run, traits: Traits) -> Run:
+    return (*run[:TRAITS], traits if traits != PLAIN else PLAIN)
+
+
 def attempted(run: Run, failed: bool) -> Run:
     """Count one more return of a run, and one more failure if `failed`."""
     index, offset, first, count, returns, failures, traits = run

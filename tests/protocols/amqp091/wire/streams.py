@@ -93,9 +93,12 @@ def content_frame_list(channel: int, payload: bytes, body: bytes, piece: int) ->
 
 def has_directives(properties: BasicProperties) -> bool:
     """Whether a message with these properties is special: the naive model of `is_special`."""
+    expiration = properties.expiration
     return (
-        bool(properties.priority)
-        or properties.expiration is not None
+        (
+            expiration is not None
+            and not (expiration.isascii() and expiration.isdigit() and len(expiration) < 12)
+        )
         or properties.user_id is not None
         or properties.reply_to == REPLY_TO.decode()
         or any(name in (properties.headers or {}) for name in DIRECTIVE_NAMES)

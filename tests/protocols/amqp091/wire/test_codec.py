@@ -426,8 +426,8 @@ def test_is_special_agrees_with_the_decoded_properties(properties: BasicProperti
 @both
 def test_scan_ends_a_run_where_a_message_is_special_and_the_next_is_not(codec: ModuleType) -> None:
     """All messages of a run are special or none, so that plain ones never have their properties decoded."""
-    timed = BasicProperties(expiration="60000")
-    stream = message(1, b"a") + message(1, b"b", properties=timed) * 2 + message(1, b"c")
+    signed = BasicProperties(user_id="guest")
+    stream = message(1, b"a") + message(1, b"b", properties=signed) * 2 + message(1, b"c")
     ((_, _, runs),), _ = codec.scan(stream, 0, RUN_MAX)
     assert [(args[-1], count) for args, count, _ in runs] == [(0, 1), (0x80, 2), (0, 1)]
 

@@ -336,14 +336,12 @@ class Publishing:
             acks.expect(header.qos, run.packet_ids)
         elif not self.session.service.options.queues_qos0:
             plan = self._router.without_absent_sessions(plan)
-        options = commands.MessageOptions(ttl_ms=max(header.expiry_s * 1000, -1))
         if run.number != UNNUMBERED:
             low = min(max(low, self._next_number - NUMBERS_REMEMBERED_MAX), run.number)
             assert self._kept is not None, "only a kept session numbers its messages"
             source = commands.NUMBERED | self._kept.queue_uid
-            options = options._replace(source_uid=source, source_low=low, source_seq=run.number)
-        if header.expiry_s >= 0 or options.source_uid:
-            plan = plan.with_options(options, has_dedup_ids=False)
+            numbers = commands.MessageOptions(source_uid=source, source_low=low, source_seq=run.number)
+            plan = plan.with_options(numbers)
         bundler.add(plan, len(run.payloads), pack_records(header, run.payloads), run.size_bytes)
 
     def _submit(self) -> None:

@@ -1,0 +1,42 @@
+"""Priorities and expirations are read from records without decoding them, alike by both codecs."""
+
+import re
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from node.message import codec, reference
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
+from tests.protocols.amqp091.wire.streams import PROPERTIES
+from tests.sweeps import examples
+
+EXPIRATIONS = st.none() | st.from_regex(r"[+-]?0{0,20}[0-9]{0,20}x?", fullmatch=True)
+
+
+@settings(max_examples=examples(200))
+@given(st.lists(st.tuples(PROPERTIES, EXPIRATIONS), max_size=4), st.sampled_from((0, 3, 255)))
+def test_columns_agree_with_the_decoded_properties(
+    messages: list[tuple[BasicProperties, str | None]], priority_max: int
+) -> None:
+    records, priorities, ttls_ms = [], [], []
+    for properties, text in messages:
+        properties.expiration = text
+        records.append(pack_record("x", "key", properties, b"body"))
+        priorities.append(min(properties.priority or 0, priority_max))
+        ttl_ms = abs(int(text)) if text and re.fullmatch(r"[+-]?[0-9]+", text) else -1
+        ttls_ms.append(ttl_ms if ttl_ms < 10**18 else -1)
+    expected = (priorities if any(priorities) else [], ttls_ms if set(ttls_ms) - {-1} else [])
+    pieces = [b"".join(records[:2]), b"".join(records[2:])]
+    for module in (codec, reference):
+        assert module.option_columns(pieces, priority_max) == (expected if any(expected) else None)
+        assert module.split(pieces) == records
+
+
+def test_damaged_record_is_an_error() -> None:
+    record = pack_record("x", "key", BasicProperties(expiration="12"), b"")
+    for module in (codec, reference):
+        for damaged in (record[:-1], record[:-3] + b"\x0312"):
+            with pytest.raises(ValueError, match=r"beyond the data|malformed"):
+                module.option_columns([damaged], 9)
