@@ -30,6 +30,7 @@ class Clock:
         ahead_ms: how far the own clock is ahead of the cluster's time (negative: behind); 0 while they agree.
         ahead_since_ms: `now_ms` when the two times began to differ.
         run_ms: how long the process has run, without the times when it stood still.
+        ticks: how many this node has had.
     """
 
     __slots__ = (
@@ -44,12 +45,13 @@ class Clock:
         "ahead_since_ms",
         "now_ms",
         "run_ms",
+        "ticks",
         "ts",
     )
 
     def __init__(self, now_ms: int = 0, nodes: int = 1) -> None:
         self.now_ms = self.ts = now_ms
-        self.ahead_ms = self.ahead_since_ms = self.run_ms = 0
+        self.ahead_ms = self.ahead_since_ms = self.run_ms = self.ticks = 0
         self._majority = nodes // 2 + 1
         self._node_names: Mapping[int, str] = {}
         self._own_name = ""

@@ -62,8 +62,12 @@ class GroupRunner:
     # -- inputs ----------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        replicas = self._replicas
+        replicas, ticks = self._replicas, self._clock.ticks
         for group in replicas.groups.values():
+            if ticks >= group.check_idle_at:
+                group.check_idle()
+            if group.is_quiescent:
+                continue
             if messages := group.tick():
                 self.send(group, messages)
             if group.stream.pending and group.raft.leader:

@@ -23,6 +23,7 @@ from cluster.membership.peer_validation import PeerValidator, check_shard
 from cluster.membership.session_expiry import SessionExpiry
 from cluster.membership.upgrade import Upgrade
 from cluster.open_turn import OpenTurn
+from cluster.quiescence import Quiescence
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import AppendEntries, Heartbeat, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
@@ -108,7 +109,7 @@ class Host:
             on_handle(handle)
 
         node, epoch = options.node, options.boot << EPOCH_SHIFT
-        self.options, self.node, self._store, self._ticks = options, node, store, 0
+        self.options, self.node, self._store = options, node, store
         self.clock = Clock(now_ms, len(options.roster.node_names))
         self.peers: dict[int, Peer] = {}  # the other members of the roster, ascending
         self.open = OpenTurn(node, options.boot, self.peers)
@@ -140,7 +141,7 @@ class Host:
     ) -> Group:
         view, own = self._store.view(stream.group), self.options
         options = RaftOptions(
-            self.node, stream.group, own.heartbeat_ticks, own.election_ticks, first_tick=self._ticks
+            self.node, stream.group, own.heartbeat_ticks, own.election_ticks, first_tick=self.clock.ticks
         )
         raft = Raft(options, view, draw, view.snapshot_meta().index, self.clock)
         return Group(
@@ -184,6 +185,14 @@ class Host:
             messenger=messenger,
             open_turn=self.open,
             processor_ms=self.options.processor_ms,
+        )
+        self.quiescence = Quiescence(
+            replicas,
+            self.health.detector,
+            clock,
+            messenger,
+            heartbeat_ticks=self.options.heartbeat_ticks,
+            election_ticks=self.options.election_ticks,
         )
         self._runner = GroupRunner(
             replicas,
@@ -303,12 +312,17 @@ class Host:
     def tick(self, now_ms: int) -> None:
         """About 50 ms have passed. After a pause it may be more, but it is still one tick."""
         self.set_clock(now_ms)
-        self._ticks += 1
+        self.clock.ticks = ticks = self.clock.ticks + 1
         self.health.check_progress()
         self._runner.tick()
+        if ticks % self.quiescence.period_ticks == 0:
+            self.quiescence.sweep()
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
-        if self._ticks % self.options.heartbeat_ticks == 0:
+        if ticks % self.options.heartbeat_ticks == 0:
             self.open.send_replies()
+        if ticks % TICK_TASKS == 0:  # so that reports and beats stay in step
+            for node in self.peers:
+                self.health.detector.reset_reported(node)
         self.health.update()
         self.transients.tick(now_ms)
         self.repair.tick(self.membership.roster)
@@ -316,7 +330,7 @@ class Host:
         self.backups.tick(is_low_on_disk=is_low_on_disk or self._store.is_full)
         self.upgrade.tick()
         self.membership.tick(self.clock.now_ms)
-        if self._ticks % TICK_TASKS == 0:
+        if ticks % TICK_TASKS == 0:
             self._expire_sessions()
             self._check_own_boot(self.newest_boot(self.node))
             self.balancer.stand_aside()
@@ -401,6 +415,7 @@ class Host:
         peer.heard_ms = peer.since_ms = peer.contact_ms = self.clock.now_ms
         self.health.detector.reset_reported(node)
         self.relay.drop_peer(node)
+        self.quiescence.drop_peer(node)
         self.health.update()
         self._runner.peer_up(node)
 
@@ -411,6 +426,7 @@ class Host:
             return
         if peer.up:
             peer.up = False
+            self.quiescence.drop_peer(node)
             self._runner.peer_down(node)
             self.gateways.peer_down(node)
             self.health.update()
@@ -422,6 +438,7 @@ class Host:
         peer = self.peers[node]
         peer.boot, peer.ended, peer.version = boot, False, 0
         peer.report, peer.clock_ms = None, 0
+        self.quiescence.drop_peer(node)
         self.transients.follow_owner(self.transients.links[transient_group_of(node)], boot)
         self.senders.drop_peer(node)
         self.open.drop_replies(node)

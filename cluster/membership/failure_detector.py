@@ -98,7 +98,7 @@ class FailureDetector:
         self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
 
     def reset_reported(self, node: int) -> None:
-        """The link to a peer is new: the peer may lack the last report."""
+        """Let the next report to a peer be due at once: for instance, because its link is new."""
         self._reported.pop(node, None)
 
     # -- reports ---------------------------------------------------------------------------------------

@@ -27,6 +27,7 @@ from cluster.replication.checksums import ChecksumReport, is_checksum_request
 from cluster.replication.envelope import (
     FREEZE_MS_MAX,
     Batch,
+    Beat,
     Envelope,
     Expect,
     Freeze,
@@ -87,6 +88,7 @@ class PeerValidator:
             ChecksumReport: self._checksum_report,
             RepairReply: self._repair_reply,
             HealthReport: _check_report,
+            Beat: _check_beat,
             RosterProposal: _check_proposal,
             Freeze: _check_freeze,
             RelayStatus: self._status,
@@ -271,6 +273,11 @@ def _is_change(data: bytes) -> bool:
 def _check_report(report: HealthReport) -> None:
     if not _are_nodes([*report.contacts, *(node for node, _ in report.shortages)]):
         raise PeerProtocolError("a report of nodes that no cluster has")
+
+
+def _check_beat(beat: Beat) -> None:
+    if len(beat.positions) % 3:
+        raise PeerProtocolError("a beat with an incomplete position")
 
 
 def _check_freeze(freeze: Freeze) -> None:

@@ -281,6 +281,16 @@ class HealthReport(NamedTuple):
     pause_ms: int = 0
 
 
+class Beat(NamedTuple):
+    """Stands for the heartbeats of idle groups, and for the answers to them (cluster/quiescence.py).
+
+    Args:
+        positions: three numbers for each group: its id, its term and its last index.
+    """
+
+    positions: tuple[int, ...]
+
+
 PeerMessage = (
     SnapshotOffer
     | SnapshotAccept
@@ -295,6 +305,7 @@ PeerMessage = (
     | BackupRequest
     | BackupReply
     | HealthReport
+    | Beat
     | RelayStatus
     | RelayRequest
     | RelayFrame

@@ -11,7 +11,7 @@ from typing import Any
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
-from cluster.raft import membership, recovering
+from cluster.raft import membership, quiescence, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.ready import Ready
@@ -84,6 +84,8 @@ class Group:
         self._first_batch = (stream.epoch, stream.next_seq)  # that is formed during the life of this replica
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._unapplied: list[Entry] = []  # committed entries that the next turn applies
+        self.is_quiescent = False  # it gets no ticks (cluster/quiescence.py)
+        self.check_idle_at = raft.ticks + 1 + self.id % IDLE_TICKS  # so that few checkpoints share a turn
         self._turn = 0  # the last one in which this group took part
         self._load()
 
@@ -142,6 +144,30 @@ class Group:
     def touch(self) -> None:
         """Take part in the next turn, because there may be something to do."""
         self._touched[self.id] = self
+        if self.is_quiescent:
+            self.wake()
+
+    def wake(self) -> None:
+        """Get ticks again. Whatever gives a group work that a tick must finish calls this, or `touch`."""
+        if self.is_quiescent:
+            self.is_quiescent = False
+            quiescence.skip_ticks(self.raft, self.raft.clock.ticks)
+            quiescence.restart_quorum_check(self.raft)
+
+    def is_settled(self) -> bool:
+        """Whether ticks would bring this replica nothing but heartbeats."""
+        stream, intake = self.stream, self.intake
+        if (
+            stream.pending
+            or stream.has_gathered
+            or self._barriers.waiting
+            or intake.refused
+            or intake.deferred
+        ):
+            return False
+        if self.state is not SERVING or self.installing or self.id in self._touched or self._store.is_full:
+            return False
+        return quiescence.is_settled(self.raft)
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Submit one command for this group, on this node's stream.
@@ -153,6 +179,8 @@ class Group:
             self.touch()
         else:
             self.raft.has_next_batch = self.stream.is_awaited
+            if self.is_quiescent:
+                self.wake()
 
     def barrier(self, request_id: int) -> None:
         """Put the request id into `GroupOutput.passed` once this replica is current (Raft dissertation 6.4)."""
@@ -179,6 +207,7 @@ class Group:
         if sender != node or not self.leads:
             return
         if batch.is_background:
+            self.wake()
             self.intake.defer(node, epoch, seq, batch.data)
         else:
             self.intake.take(node, epoch, seq, batch.data, output)
@@ -239,6 +268,8 @@ class Group:
     def step(self, message: RaftMessage) -> list[RaftMessage]:
         """Take a Raft message of another member. Returns the messages to send."""
         raft = self.raft
+        if self.is_quiescent:
+            self.wake()
         if self._store.is_full:
             messages = self.throttle.step(message)
         else:
@@ -253,11 +284,6 @@ class Group:
         raft = self.raft
         raft.tick()
         messages = raft.take_messages()
-        if raft.ticks % IDLE_TICKS == self.id % IDLE_TICKS:
-            raft.time.now()
-            self.compactor.check_idle(self.applied)
-            if self.outboxes and raft.leader:
-                self.outboxes.age(self.applied)
         stream = self.stream
         if has_gathered := stream.has_gathered and self.state is SERVING:
             stream.hurry()
@@ -267,6 +293,14 @@ class Group:
         if is_waiting or (has_gathered and stream.can_form) or raft.has_ready():
             self.touch()
         return messages
+
+    def check_idle(self) -> None:
+        """Call this from the tick `check_idle_at` on, also for a quiescent group."""
+        self.check_idle_at = self.raft.clock.ticks + IDLE_TICKS
+        self.raft.time.now()
+        self.compactor.check_idle(self.applied)
+        if self.outboxes and self.raft.leader:
+            self.outboxes.age(self.applied)
 
     # -- a turn ----------------------------------------------------------------------------------------
 

@@ -13,6 +13,7 @@ from cluster.replication.envelope import (
     BackupReply,
     BackupRequest,
     Batch,
+    Beat,
     Envelope,
     Expect,
     Freeze,
@@ -45,6 +46,7 @@ except ImportError:  # installed without a compiler
 
 NextPayload = Callable[[], bytes]
 """The data of the next entry or batch; IndexError if there is none."""
+_HEALTH_BITS = sum(Health)
 
 
 def to_bytes(envelope: Envelope) -> bytes:
@@ -78,6 +80,8 @@ def serialize(envelope: Envelope) -> bytes:
     for item in envelope.peer_messages:
         if isinstance(item, HealthReport):
             _write_report(out.reports, item)
+        elif isinstance(item, Beat):
+            out.beats.add(positions=item.positions)
         else:
             _write_peer_message(out.peer_messages.add(), item, data)
     return join(frame, data)
@@ -114,6 +118,8 @@ def parse(raw: bytes, sender: int, boot: int, receiver: int) -> Envelope:
         raise ValueError("a frame with more data than it names")
     if proto.reports:
         envelope.peer_messages += map(_read_report, proto.reports)
+    if proto.beats:
+        envelope.peer_messages += [Beat(tuple(m.positions)) for m in proto.beats]
     return envelope
 
 
@@ -143,7 +149,7 @@ def _read_report(m: pb.HealthReport) -> HealthReport:
 
 def _health(bits: int) -> Health:
     """Bits of a newer release are ignored."""
-    return Health(bits & sum(Health))
+    return Health(bits & _HEALTH_BITS)
 
 
 # -- peer messages: a field has the same name in the class and in peer.proto; `payload` is in the frame's data ------

@@ -115,7 +115,7 @@ class HelloReply(_message.Message):
     def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., admitted: _Optional[int] = ...) -> None: ...
 
 class Envelope(_message.Message):
-    __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "peer_messages", "reports")
+    __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "peer_messages", "reports", "beats")
     TO_BOOT_FIELD_NUMBER: _ClassVar[int]
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     BATCHES_FIELD_NUMBER: _ClassVar[int]
@@ -124,6 +124,7 @@ class Envelope(_message.Message):
     CLOCK_MS_FIELD_NUMBER: _ClassVar[int]
     PEER_MESSAGES_FIELD_NUMBER: _ClassVar[int]
     REPORTS_FIELD_NUMBER: _ClassVar[int]
+    BEATS_FIELD_NUMBER: _ClassVar[int]
     to_boot: int
     messages: _containers.RepeatedCompositeFieldContainer[Rpc]
     batches: _containers.RepeatedCompositeFieldContainer[Batch]
@@ -132,7 +133,14 @@ class Envelope(_message.Message):
     clock_ms: int
     peer_messages: _containers.RepeatedCompositeFieldContainer[PeerMessage]
     reports: _containers.RepeatedCompositeFieldContainer[HealthReport]
-    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., peer_messages: _Optional[_Iterable[_Union[PeerMessage, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[HealthReport, _Mapping]]] = ...) -> None: ...
+    beats: _containers.RepeatedCompositeFieldContainer[Beat]
+    def __init__(self, to_boot: _Optional[int] = ..., messages: _Optional[_Iterable[_Union[Rpc, _Mapping]]] = ..., batches: _Optional[_Iterable[_Union[Batch, _Mapping]]] = ..., expects: _Optional[_Iterable[_Union[Expect, _Mapping]]] = ..., mark: _Optional[int] = ..., clock_ms: _Optional[int] = ..., peer_messages: _Optional[_Iterable[_Union[PeerMessage, _Mapping]]] = ..., reports: _Optional[_Iterable[_Union[HealthReport, _Mapping]]] = ..., beats: _Optional[_Iterable[_Union[Beat, _Mapping]]] = ...) -> None: ...
+
+class Beat(_message.Message):
+    __slots__ = ("positions",)
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    positions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, positions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class HealthReport(_message.Message):
     __slots__ = ("echo_ms", "contacts", "health", "shortages", "write_ms", "pause_ms")

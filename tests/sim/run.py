@@ -254,6 +254,8 @@ class Run:
             return
         core = self.cluster.cores[sim.id]
         for group in core.host.groups.values():
+            if group.is_quiescent and not (group.is_settled() or sim.disk.is_full or group.raft.log.damaged):
+                raise Violation("work without ticks", f"group {group.id} is quiescent on n{sim.id}")
             if self.raft_checks.check(sim, group):
                 self.queue_checks.check(sim, core, group)
                 if self.relay_checks is not None:

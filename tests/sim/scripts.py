@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from node.broker.queues import commands
 from tests.sim.clients.actors import Consumer, Probe, Publisher
 from tests.sim.cluster import SimClient
 from tests.sim.limits import Limits
@@ -149,6 +150,33 @@ class StalledDisk(ScriptedRun):
         self.world.stall_disk(leader, is_stalled=False)
 
 
+class IdleCluster(ScriptedRun):
+    """All groups are quiescent when a node falls silent, and when a command comes for which nobody waits."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, nodes=3, has_fixed_members=True)
+
+    def _create_clients(self) -> None:
+        """None: they would wake the groups."""
+
+    def _play(self, events: int) -> None:
+        self.faults.stop()
+        hosts = {node: core.host for node, core in self.cluster.cores.items()}
+        groups = [group for host in hosts.values() for group in host.groups.values()]
+        self._until(lambda: all(group.is_quiescent for group in groups), "the groups are quiescent")
+        shard = self.groups[QUEUE]
+        leader = hosts[1].groups[shard].leader
+        with self._step_of_its_own():
+            hosts[leader].submit(shard, commands.tick(), is_deferred=True)
+        self._wait(GRACE_MS)
+        self._until(lambda: all(group.is_quiescent for group in groups), "the groups are quiescent again")
+        self.world.pause(leader)
+        others = [host.groups[shard] for node, host in hosts.items() if node != leader]
+        self._until(lambda: any(group.leads for group in others), "another node leads", 2 * GRACE_MS)
+        with self._step_of_its_own():
+            self.world.resume(leader)
+
+
 class CalmFounders(ScriptedRun):
     """Three nodes have three shards, and nothing happens to them."""
 
@@ -180,6 +208,7 @@ SCRIPTS = {
     "outage": Outage,
     "removed": RemovedNode,
     "stall": StalledDisk,
+    "idle": IdleCluster,
     "calm": CalmFounders,
     "drain": CalmDrain,
 }

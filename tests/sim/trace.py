@@ -6,6 +6,7 @@ from typing import Any
 
 from cluster.raft import rpc
 from cluster.replication.envelope import (
+    Beat,
     Envelope,
     HealthReport,
     PeerMessage,
@@ -108,6 +109,8 @@ def _peer_message(message: PeerMessage) -> str:
             return f"g{message.group}:parted({message.number},{message.ok})"
         case HealthReport():
             return f"report({list(message.contacts)},{message.health.value})"
+        case Beat():
+            return f"beat({list(message.positions[::3])})"
         case ResyncVote():
             return "agrees" if message.is_consent else "asks to resync"
         case RosterProposal():

@@ -12,6 +12,7 @@ from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.replication.checksums import ChecksumReport
 from cluster.replication.envelope import (
     Batch,
+    Beat,
     Envelope,
     Expect,
     Health,
@@ -178,6 +179,15 @@ def test_what_concerns_a_node_of_a_newer_roster_is_dropped(peers: Peers) -> None
     assert 9 not in host.flush(host.clock.now_ms).envelopes
     assert host.health.detector.shortages() == {}
     assert host.health.detector.suspected_ms(9) == 0
+
+
+def test_beat_with_an_incomplete_position_is_invalid(peers: Peers) -> None:
+    envelope = peers.message(peers.member, peers.leader)
+    envelope.peer_messages = [Beat((2000, 1, 1))]  # a group that this node does not know is ignored
+    peers.host(peers.leader).receive(envelope)
+    envelope.peer_messages = [Beat((1, 1))]
+    with pytest.raises(PeerProtocolError, match="incomplete position"):
+        peers.host(peers.leader).receive(envelope)
 
 
 def test_proposal_that_is_no_roster_is_invalid(peers: Peers) -> None:

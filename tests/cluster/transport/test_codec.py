@@ -10,6 +10,7 @@ from cluster.replication.envelope import (
     BackupReply,
     BackupRequest,
     Batch,
+    Beat,
     Envelope,
     Expect,
     Flows,
@@ -86,6 +87,8 @@ PEER_MESSAGES: list[PeerMessage] = [
     RepairReply(4, 6, (), is_applied=False),
     HealthReport(1 << 41, (2, 3), Health.LEASED | Health.LOW_ON_DISK, ((3, Health.LOW_ON_MEMORY),)),
     HealthReport(1 << 41, (2,), Health.SLOW_DISK | Health.DEGRADED | Health.STALLED, (), 9_000, 700),
+    Beat((0, 2, 1 << 40, 7, 1, 9)),
+    Beat(()),
 ]
 
 

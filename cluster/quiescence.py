@@ -1,0 +1,113 @@
+"""Quiescence: an idle group has no ticks and no heartbeats. One `Beat` between two nodes stands for all of them.
+
+Each period, a node tells each peer where their common groups stand:
+
+1. A follower names a group to its leader while it is settled, and has lately heard from that leader.
+2. A settled leader whose members all name its own term and last index is quiescent. It names the group to them.
+3. A settled follower whose leader names its own term and last index is quiescent. That beat counts as a heartbeat.
+
+Invariant: nothing has to arrive for a group to wake. It stays quiescent only while each period proves all of this
+again, and its election timeout runs from the last beat. So a lost message, a restart, a link that works in one
+direction, or a member that lags all end in ordinary Raft. So does an older release, which sends no beats.
+"""
+
+from collections.abc import Collection
+
+from cluster.cluster_time import TICK_MS, Clock
+from cluster.membership.failure_detector import FailureDetector
+from cluster.raft.quiescence import skip_ticks
+from cluster.replica_set import ReplicaSet
+from cluster.replication.envelope import Beat, Health
+from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
+
+BEATS_PER_ELECTION = 4
+MISSED_BEATS = 2
+"""A beat holds for so many periods. That is noticed within one more, and so before the election timeout."""
+assert MISSED_BEATS + 1 < BEATS_PER_ELECTION
+
+Positions = dict[int, tuple[int, int]]
+"""Term and last index, by group."""
+
+
+class Quiescence:
+    """Attributes: period_ticks: between two calls of `sweep`; at most the period of the health reports."""
+
+    def __init__(
+        self,
+        replicas: ReplicaSet,
+        detector: FailureDetector,
+        clock: Clock,
+        messenger: Messenger,
+        *,
+        heartbeat_ticks: int,
+        election_ticks: int,
+    ) -> None:
+        longest = max(heartbeat_ticks, election_ticks // BEATS_PER_ELECTION)
+        self.period_ticks = max(1, min(detector.report_ms // TICK_MS, longest))
+        self._heard_ticks_max = self.period_ticks + max(self.period_ticks, heartbeat_ticks)
+        self._groups = replicas.groups
+        self._detector = detector
+        self._clock = clock
+        self._messenger = messenger
+        self._named: dict[int, Positions] = {}  # by peer: its last beat
+        self._named_at: dict[int, int] = {}  # by peer: the tick of that beat
+        self._told: Collection[int] = ()  # the peers to which the last sweep has named a group
+        messenger.on(Beat, self._receive)
+
+    def sweep(self) -> None:
+        """Decide anew which groups are quiescent, and send the beats."""
+        ticks = self._clock.ticks
+        for node, named_at in list(self._named_at.items()):
+            if ticks - named_at >= MISSED_BEATS * self.period_ticks:
+                del self._named[node], self._named_at[node]
+        is_fit = Health.DEGRADED not in self._detector.health  # else it must be free to ignore heartbeats
+        beats: dict[int, list[int]] = {}
+        for gid, group in self._groups.items():
+            raft = group.raft
+            if group.is_quiescent:
+                skip_ticks(raft, ticks)
+            if not (is_fit and group.is_settled()):
+                group.wake()
+                continue
+            position = (raft.term, raft.log.last_index)
+            for node in self._decide(group, position):
+                beats.setdefault(node, []).extend((gid, *position))
+        for node in self._messenger.peers:
+            if node in beats or node in self._told:
+                self._messenger.send(node, Beat(tuple(beats.get(node, ()))))
+        self._told = beats.keys()
+
+    def _decide(self, group: Group, position: tuple[int, int]) -> Collection[int]:
+        """Let a settled group be quiescent, or wake it. Returns the peers to name it to."""
+        raft, named = group.raft, self._named
+        lead = raft.leadership
+        others = (raft.leader,) if lead is None else lead.progress
+        for node in others:
+            if node not in named or named[node].get(group.id) != position:
+                group.wake()
+                return others if lead is None and raft.election_elapsed < self._heard_ticks_max else ()
+        group.is_quiescent = True
+        return others
+
+    def _receive(self, node: int, beat: Beat) -> None:
+        numbers, ticks = beat.positions, self._clock.ticks
+        named = dict(zip(numbers[::3], zip(numbers[1::3], numbers[2::3], strict=True), strict=True))
+        before = self._named.get(node)
+        self._named[node], self._named_at[node] = named, ticks
+        if before is not None and before != named:
+            self._wake([gid for gid, position in before.items() if named.get(gid) != position])
+        for gid, (term, _) in named.items():
+            group = self._groups.get(gid)
+            if group is not None and (raft := group.raft).leader == node and raft.term == term:
+                raft.ticks, raft.election_elapsed = ticks, 0
+
+    def drop_peer(self, node: int) -> None:
+        """A link to the peer has come or gone, or the peer has restarted: its last beat proves nothing."""
+        self._named_at.pop(node, None)
+        self._wake(self._named.pop(node, ()))
+
+    def _wake(self, gids: Collection[int]) -> None:
+        for gid in gids:
+            if gid in self._groups:
+                self._groups[gid].wake()

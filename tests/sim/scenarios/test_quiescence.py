@@ -1,0 +1,183 @@
+"""Idle groups without ticks and heartbeats, with the product's own times: whatever happens, they wake in time."""
+
+from collections import Counter
+from collections.abc import Callable
+
+import pytest
+
+from cluster.cluster_time import TICK_MS
+from cluster.membership.roster_changes import set_replicas
+from cluster.replication.envelope import Beat, Envelope
+from cluster.replication.group import Group
+from cluster.timeouts import ELECTION_TIMEOUT_MS, FAILOVER_MS_MAX
+from tests.amqp_client import Received
+from tests.sim.cluster import SimCluster
+from tests.sim.limits import Limits
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, leaders, publish, wait
+from tests.sim.world import LinkRules, SimNode
+
+SHARDS = 6
+
+
+def idle_cluster(nodes: int = 3, seed: int = 1) -> SimCluster:
+    limits = Limits(election_ticks=ELECTION_TIMEOUT_MS // TICK_MS, heartbeat_ticks=4)
+    cluster = SimCluster(seed, nodes, SHARDS, limits)
+    wait(cluster, 10_000)
+    until(cluster, lambda: not awake(cluster), 30_000)
+    return cluster
+
+
+def until(cluster: SimCluster, holds: Callable[[], object], ms_max: int) -> None:
+    deadline_ms = cluster.world.now_ms + ms_max
+    while not holds():
+        assert cluster.world.now_ms < deadline_ms
+        wait(cluster, 10)
+
+
+def replicas(cluster: SimCluster, without: int = 0) -> list[Group]:
+    running = [node for node, sim in cluster.world.nodes.items() if sim.process and node != without]
+    return [group for node in running for group in cluster.cores[node].host.groups.values()]
+
+
+def awake(cluster: SimCluster) -> set[int]:
+    return {group.id for group in replicas(cluster) if not group.is_quiescent}
+
+
+def terms(cluster: SimCluster) -> list[int]:
+    return [group.term for group in replicas(cluster)]
+
+
+def count_sent(cluster: SimCluster) -> Counter[object]:
+    """From now on: Raft messages by group, and envelopes."""
+    sent: Counter[object] = Counter()
+    cluster.world.on_send.append(lambda _, each: sent.update([Envelope, *(gid for gid, _ in each.messages)]))
+    return sent
+
+
+@pytest.mark.parametrize("nodes", [1, 3, 5])
+def test_idle_nodes_send_each_other_two_envelopes_a_second_and_no_heartbeat(nodes: int) -> None:
+    cluster = idle_cluster(nodes)
+    wait(cluster, 2_000)
+    before, sent = terms(cluster), count_sent(cluster)
+    for _ in range(100):
+        wait(cluster, 100)
+        assert not awake(cluster)
+    assert sent == Counter({Envelope: 20 * nodes * (nodes - 1)})
+    assert terms(cluster) == before
+
+
+def test_a_busy_shard_wakes_no_other_group() -> None:
+    cluster = idle_cluster()
+    client = client_of(cluster, 2)
+    declare(cluster, client, "q", durable=True)
+    until(cluster, lambda: not awake(cluster), 5_000)
+    record = cluster.cores[2].metadata.topology.queue("/", "q")
+    assert record is not None
+    sent = count_sent(cluster)
+    for _ in range(100):
+        assert publish(cluster, client, "q", ms=40) == [True]
+    assert set(sent) == {Envelope, record.group}
+
+
+@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        lambda world, node: world.isolate(node),
+        lambda world, node: world.isolate(node, is_deaf=False),
+        lambda world, node: world.pause(node),
+    ],
+    ids=["isolated", "mute", "paused"],
+)
+def test_a_silent_leader_is_replaced_within_the_bound_of_a_failover(fault: Callable, seed: int) -> None:
+    cluster = idle_cluster(seed=seed)
+    wait(cluster, 130 * seed)
+    fault(cluster.world, 1)
+    until(cluster, lambda: all(group.leader != 1 for group in replicas(cluster, without=1)), FAILOVER_MS_MAX)
+    until(cluster, lambda: sum(group.leads for group in replicas(cluster, without=1)) == SHARDS + 1, 500)
+
+
+def test_a_leader_that_hears_nobody_steps_down() -> None:
+    cluster = idle_cluster()
+    assert 1 in leaders(cluster)
+    cluster.world.isolate(1, is_mute=False)
+    until(cluster, lambda: 1 not in leaders(cluster), FAILOVER_MS_MAX)
+
+
+def test_a_crashed_leader_is_replaced_at_once() -> None:
+    cluster = idle_cluster()
+    cluster.world.crash(1)
+    until(cluster, lambda: sum(group.leads for group in replicas(cluster)) == SHARDS + 1, 300)
+
+
+def test_a_restarted_node_learns_the_leaders_and_commit_indexes_without_any_client() -> None:
+    cluster = idle_cluster()
+    cluster.world.crash(3)
+    cluster.world.start(3)
+    until(cluster, lambda: not cluster.cores[3].host.health.leases.lapsed, 1_000)
+    until(cluster, lambda: not awake(cluster), 10_000)
+    assert len({(group.id, group.applied) for group in replicas(cluster)}) == SHARDS + 1
+
+
+def test_a_follower_that_missed_the_last_entry_keeps_its_group_awake() -> None:
+    cluster = idle_cluster()
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    record = cluster.cores[1].metadata.topology.queue("/", "q")
+    assert record is not None
+    leader = cluster.cores[1].host.groups[record.group]
+    late = next(node for node in (2, 3) if node != leader.leader)
+    until(cluster, lambda: not awake(cluster), 5_000)
+    cluster.world.cut(leader.leader, late)
+    assert publish(cluster, client, "q", ms=700) == [True]
+    assert record.group in awake(cluster)
+    cluster.world.heal()
+    until(cluster, lambda: cluster.cores[late].host.groups[record.group].applied == leader.applied, 500)
+
+
+def test_lost_late_and_doubled_beats_depose_no_leader() -> None:
+    cluster = idle_cluster()
+    before = terms(cluster)
+    for pair in cluster.world.rules:
+        cluster.world.rules[pair] = LinkRules(delay_ms=(0, 200), loss=15, double=20, is_ordered=False)
+    wait(cluster, 60_000)
+    assert terms(cluster) == before
+
+
+def test_groups_with_a_node_of_an_older_release_keep_their_heartbeats() -> None:
+    def drop_beats(sim: SimNode, envelope: Envelope) -> None:
+        if 3 in (sim.id, envelope.sender):
+            envelope.peer_messages = [each for each in envelope.peer_messages if type(each) is not Beat]
+
+    cluster = idle_cluster()
+    before = terms(cluster)
+    cluster.world.on_receive.append(drop_beats)
+    wait(cluster, 10_000)
+    assert terms(cluster) == before
+    assert not any(group.is_quiescent for group in replicas(cluster))
+
+
+@pytest.mark.parametrize("flags", [{"durable": True}, {"exclusive": True}], ids=["replicated", "exclusive"])
+@pytest.mark.parametrize("ttl_ms", [6_120, 6_370])
+def test_a_message_expires_on_time_in_an_idle_cluster(flags: dict[str, bool], ttl_ms: int) -> None:
+    cluster = idle_cluster()
+    client = client_of(cluster, 2)
+    declare(cluster, client, "dead", durable=True)
+    arguments = {"x-message-ttl": ttl_ms, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    declare(cluster, client, "q", arguments, **flags)
+    client.amqp.consume(1, "dead")
+    step(cluster, client, 200)
+    assert publish(cluster, client, "q", ms=ttl_ms - 2_500) == [True]
+    assert not awake(cluster)
+    step(cluster, client, 2_490)
+    assert not any(isinstance(event, Received) for event in client.events)
+    step(cluster, client, 3 * TICK_MS)
+    assert any(isinstance(event, Received) for event in client.events)
+
+
+def test_quiescent_groups_change_their_members() -> None:
+    cluster = idle_cluster()
+    cluster.cores[2].host.membership.requests.submit(lambda roster: set_replicas(roster, 1), lambda _: None)
+    until(cluster, lambda: cluster.cores[2].host.roster.voter_count == 1, 300)
+    until(cluster, lambda: cluster.is_placed() and not awake(cluster), 30_000)
