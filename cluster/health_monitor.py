@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
-from cluster.cluster_time import Clock
+from cluster.cluster_time import TICK_MS, Clock
 from cluster.interfaces import GroupWrite, LogStore
-from cluster.membership.availability import Availability
+from cluster.membership.availability import Availability, Readiness
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
 from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
@@ -22,6 +22,7 @@ class HealthMonitor:
     shortage: what this node is low on.
     has_stalled: it stood still for so long that it may count as dead. This lasts until `forget_stall`.
     pause_ms_max: if turns and ticks are further apart, call `resume`.
+    calm_until_ms: if nothing new arrives, `update` has nothing to do before this time. 0: something is amiss.
     """
 
     def __init__(
@@ -44,6 +45,7 @@ class HealthMonitor:
         self.shortage = Health(0)
         self.has_stalled = self._is_drained = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
+        self.calm_until_ms = 0
         self.clock = clock
         self._store = store
         self._replicas = replicas
@@ -53,7 +55,8 @@ class HealthMonitor:
         self._open = open_turn
 
     def set_shortage(self, shortage: Health) -> None:
-        self.shortage = shortage
+        if shortage != self.shortage:
+            self.shortage, self.calm_until_ms = shortage, 0
 
     def set_drained(self, *, is_drained: bool) -> None:
         """Whether this node is leaving, and its clients have gone."""
@@ -79,6 +82,13 @@ class HealthMonitor:
         for link in self._transients.links.values():
             link.progress_ms = now_ms
 
+    def is_calm(self) -> bool:
+        """Whether this tick can do without `check_progress` and `update`. One that comes late cannot."""
+        now_ms, open_turn = self.clock.now_ms, self._open
+        is_punctual = now_ms - self.stalls.ticked_ms <= 2 * TICK_MS
+        is_written = open_turn.written <= open_turn.durable
+        return now_ms < self.calm_until_ms and is_punctual and is_written and not self.leases.lapsed
+
     def check_progress(self) -> None:
         """Time this node's writes and pauses. Call this in each tick."""
         stalls, detector, now_ms = self.stalls, self.detector, self.clock.now_ms
@@ -100,6 +110,8 @@ class HealthMonitor:
             self._messenger.send(node, report)
             self._relay.report_to(node)
         self._transients.reroute(detector)
+        is_serving = self.availability.readiness is Readiness.SERVING
+        self.calm_until_ms = detector.calm_until_ms() if is_serving and not self.stalls.is_in_doubt else 0
 
     def _health(self) -> Health:
         health = self.shortage | Health.DRAINED if self._is_drained else self.shortage

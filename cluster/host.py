@@ -45,6 +45,7 @@ from cluster.replication.relay import Relay, RelayInterface
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
+from cluster.rest import ROUTINE, Rest
 from cluster.roster import Roster, State
 from cluster.timeouts import SESSION_GRACE_MS
 from cluster.transients import Transients
@@ -85,7 +86,7 @@ class HostOptions:
 class Host:
     """Builds the parts, and hands each input to them in the right order. Control loops get parts, not the host.
 
-    `groups` and `handles` are those of `replicas`.
+    `groups` and `handles` are those of `replicas`. `is_resting`: the last tick only moved the clock (rest.py).
     """
 
     def __init__(
@@ -244,6 +245,10 @@ class Host:
             messenger=self.messenger,
             dispatch=self._runner.dispatch,
         )
+        self.rest = Rest(
+            self.replicas, self.health, membership=self.membership, backups=self.backups, repair=self.repair
+        )
+        self.is_resting = False
 
     # -- the roster ------------------------------------------------------------------------------------
 
@@ -255,6 +260,7 @@ class Host:
         """Go by a committed roster from now on, unless this node has a newer one. `Turn.roster` reports it."""
         if roster.revision > self.roster.revision:
             self.membership.follow(roster)
+            self.rest.stir()
             self.open.turn.roster = roster
             self._update_peers(roster)
             for gid in self.replicas.follow(roster):
@@ -313,9 +319,15 @@ class Host:
         """About 50 ms have passed. After a pause it may be more, but it is still one tick."""
         self.set_clock(now_ms)
         self.clock.ticks = ticks = self.clock.ticks + 1
+        is_beat_due = ticks % self.quiescence.period_ticks == 0
+        self.is_resting = not is_beat_due and ticks % TICK_TASKS != 0 and self.rest.is_possible()
+        if self.is_resting:
+            self.health.stalls.rest(self.clock.now_ms)
+            self.transients.tick(now_ms)
+            return
         self.health.check_progress()
         self._runner.tick()
-        if ticks % self.quiescence.period_ticks == 0:
+        if is_beat_due:
             self.quiescence.sweep()
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
         if ticks % self.options.heartbeat_ticks == 0:
@@ -383,6 +395,8 @@ class Host:
         for expect in envelope.expects:
             self._receive_expect(node, expect)
         for each in envelope.peer_messages:
+            if each.__class__ not in ROUTINE:
+                self.rest.stirred_at = self.clock.ticks
             if validator.admits(each):
                 self.messenger.receive(node, each)
 
@@ -402,6 +416,8 @@ class Host:
     def _receive_report(self, node: int, report: HealthReport) -> None:
         previous = self.peers[node].report
         self.health.detector.receive(node, report, self.clock.now_ms)
+        if previous is None or previous[1:] != report[1:]:
+            self.health.calm_until_ms = 0
         if previous is None or previous.contacts != report.contacts:
             self._expire_sessions()  # this peer may have been the last one to vouch for a dead node
 
@@ -468,6 +484,7 @@ class Host:
         turn, transients = self.open.turn, self.transients
         if self.replicas.touched:
             self._runner.collect()
+            self.rest.stirred_at = self.clock.ticks
         if self.replicas.touched_gateways:
             self.gateways.collect(turn.number)
         if METADATA_GROUP in self.open.active:
@@ -481,8 +498,10 @@ class Host:
             self.backups.collect()
         if transients.own.dirty or transients.dirty_links:
             transients.collect()
+            self.rest.stirred_at = self.clock.ticks
         if self.senders.is_busy:
             self.senders.send()
+            self.rest.stir()
         if self.receivers.is_busy:
             self.receivers.send(open_turn=turn.number, durable_turn=self.open.durable)
         if self.open.waiting and self.open.waiting[0].turn <= self.open.durable:

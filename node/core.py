@@ -106,7 +106,6 @@ class NodeCore:
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
         self._ids = 0
-        self._ticks = 0
         # For each transient group of another node: positions in its origin stream, with the requests up to there.
         self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
 
@@ -286,20 +285,25 @@ class NodeCore:
 
     def tick(self, now_ms: int) -> None:
         """Run the periodic work. Called every `TICK_MS`."""
-        self.host.tick(now_ms)
-        self.frontend.set_cut_off(is_cut_off=self.host.health.availability.readiness.is_cut_off)
-        drain_clients(self.host.health, self.host.membership, self.host.handles, self.frontend)
-        propagate_alarms(self.host.health, self.host.membership, self.frontend)
-        self.relay.tick()
+        host = self.host
+        host.tick(now_ms)
+        if not host.is_resting:
+            self.frontend.set_cut_off(is_cut_off=host.health.availability.readiness.is_cut_off)
+            drain_clients(host.health, host.membership, host.handles, self.frontend)
+            propagate_alarms(host.health, host.membership, self.frontend)
+            self.relay.tick()
         self.frontend.tick()
         for service in self._services:
             service.tick()
+        if not host.is_resting:
+            self._run_control_loops(host.clock.ticks)
+
+    def _run_control_loops(self, ticks: int) -> None:
         self._flows.tick()
-        self._leader_tasks.tick()
-        self._ticks += 1
-        if self._ticks % QUOTA_CHECK_TICKS == 0:
+        has_tasks = self._leader_tasks.tick()
+        if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.set_full(self._quotas.check())
-        if self._ticks % RECONCILE_TICKS == 0:
+        if ticks % RECONCILE_TICKS == 0:
             self._placement.recount()
             self.usage_reports.report()
             self._reconciler.start_pass()
@@ -307,9 +311,11 @@ class NodeCore:
                 service.start_pass()
             self.mover.sweep()
             self.move_policy.start_pass()
-        self._reconciler.sync_queues()
+        has_tasks |= self._reconciler.sync_queues()
         if self.metadata.moves.active:
             self.mover.step()  # a deadline may have passed
+        if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
+            self.host.rest.stir()
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         return self.host.broadcast_if_stalled(now_ms)

@@ -24,6 +24,7 @@ assert REPORTS_PER_GRACE > 2 * CONTACTS_PER_GRACE, (
 )
 CONFIRM_REPORTS = 3
 """A link is broken once it was missing for so many reports: peers notice at different times that a node has gone."""
+NEVER_MS = 1 << 62
 STUCK_GRACES = 2
 """A node whose write has taken so many grace periods is of no use, even if no other node is better."""
 
@@ -120,6 +121,18 @@ class FailureDetector:
                 self._reported[node] = (now_ms, report)
                 due.append((node, report))
         return due
+
+    def calm_until_ms(self) -> int:
+        """When the next report is due, or a contact may lapse. 0 unless all nodes are well and reach each other."""
+        if self.health != Health.LEASED or self._missing or len(self._reports) < len(self.peers):
+            return 0
+        until_ms = NEVER_MS
+        for node, report in self._reports.items():
+            if report.health != Health.LEASED or report.write_ms:
+                return 0
+            lapse_ms = self.peers[node].contact_ms + self.grace_ms // CONTACTS_PER_GRACE
+            until_ms = min(until_ms, lapse_ms, self._reported[node][0] + self.report_ms)
+        return until_ms
 
     def _direct_shortages(self) -> list[tuple[int, Health]]:
         return [

@@ -42,7 +42,7 @@ class RosterRequests:
     def __init__(self, metadata: Group, messenger: Messenger) -> None:
         self._metadata = metadata
         self._messenger = messenger
-        self._pending: list[RosterRequest] = []
+        self.pending: list[RosterRequest] = []
         messenger.on(RosterProposal, self._receive)
 
     @property
@@ -53,26 +53,26 @@ class RosterRequests:
     def submit(self, change: Change, on_done: Callable[[Outcome], None]) -> RosterRequest:
         """`on_done` is called once, from a later tick, unless the request is cancelled."""
         request = RosterRequest(change, on_done)
-        self._pending.append(request)
+        self.pending.append(request)
         return request
 
     def cancel(self, request: RosterRequest) -> None:
         """Stop repeating a request. It may still take effect."""
-        if request in self._pending:
-            self._pending.remove(request)
+        if request in self.pending:
+            self.pending.remove(request)
 
     def follow(self, roster: Roster) -> None:
         """Note the requests that a new roster fulfils. Otherwise two contrary ones would undo each other for ever."""
-        for request in self._pending:
+        for request in self.pending:
             with suppress(ChangeRefused):
                 if request.reached is None and request.change(roster) == roster:
                     request.reached = roster
 
     def tick(self, roster: Roster, now_ms: int) -> None:
-        for request in list(self._pending):
+        for request in list(self.pending):
             outcome = request.reached or self._try(request, roster, now_ms)
             if outcome is not None:
-                self._pending.remove(request)
+                self.pending.remove(request)
                 request.on_done(outcome)
 
     def _try(self, request: RosterRequest, roster: Roster, now_ms: int) -> Outcome | None:

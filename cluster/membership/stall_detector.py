@@ -129,6 +129,7 @@ class StallDetector:
 
     Attributes:
         waiting_ms: for how long a write has been in flight, without the pauses of this process.
+        ticked_ms: the time of the last `tick` or `rest`.
     """
 
     def __init__(
@@ -143,7 +144,7 @@ class StallDetector:
         self.disk = _Delay(Health.SLOW_DISK, grace_ms)
         self.loop = _Delay(Health.STARVED, grace_ms)
         self.health = Health(0)
-        self.waiting_ms = 0
+        self.waiting_ms = self.ticked_ms = 0
         self._sample = 0  # the turn whose write is being timed; 0: none
         self._durable = 0
         self._took_ms = 0  # of the last write
@@ -159,19 +160,31 @@ class StallDetector:
         ticked = (now_ms, *self._processor_ms())
         before, self._ticked = self._ticked or ticked, ticked
         step_ms, used_ms, waited_ms = (new - old for new, old in zip(ticked, before, strict=True))
-        self._time_loop(step_ms, used_ms=used_ms, waited_ms=waited_ms, backlog_ms=backlog_ms)
+        rested_ms, self.ticked_ms = max(0, self.ticked_ms - before[0]), now_ms
+        self._time_loop(step_ms, rested_ms, used_ms=used_ms, waited_ms=waited_ms, backlog_ms=backlog_ms)
         # During a pause, the end of a write goes unnoticed. That is not the fault of the disk.
-        step_ms = min(step_ms, 2 * TICK_MS)
+        step_ms = rested_ms + min(step_ms - rested_ms, 2 * TICK_MS)
         self._time_write(step_ms, written=written, durable=durable)
         self.disk.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms, usual_ms=self._usual_ms)
         self.health = self.disk.health | self.loop.health
 
-    def _time_loop(self, step_ms: int, *, used_ms: int, waited_ms: int, backlog_ms: int) -> None:
+    def rest(self, now_ms: int) -> None:
+        """In place of `tick`, if that is punctual, no write is in flight and nothing is in doubt."""
+        self.ticked_ms = now_ms
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return self.disk.is_in_doubt or self.loop.is_in_doubt or self._sample > 0
+
+    def _time_loop(
+        self, step_ms: int, rested_ms: int, *, used_ms: int, waited_ms: int, backlog_ms: int
+    ) -> None:
         """A process that gets too little processor time has long pauses, or short ones and a growing backlog."""
         span_ms = max(step_ms, SMOOTHING_MS)
         self._used += (used_ms - self._used * step_ms) / span_ms
         self._waited += (waited_ms - self._waited * step_ms) / span_ms
-        pause_ms = 0 if used_ms * BUSY_SHARE >= step_ms else step_ms - TICK_MS
+        gap_ms = step_ms - rested_ms
+        pause_ms = 0 if used_ms * BUSY_SHARE >= gap_ms else gap_ms - TICK_MS
         delay_ms = max(pause_ms, backlog_ms if self._used + self._waited >= SATURATED else 0)
         # The load of a busy node would overwhelm the next one, too.
         may_yield = pause_ms >= LATE_MS or self._used * BUSY_SHARE < 1

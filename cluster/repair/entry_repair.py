@@ -84,7 +84,7 @@ class EntryRepair:
         self._clock = clock
         self._messenger = messenger
         self._write = write
-        self._open: dict[tuple[int, int], PendingRepair] = {}
+        self.pending: dict[tuple[int, int], PendingRepair] = {}
         self._received: list[tuple[int, int]] = []  # to be stored with this turn
         self._source = 0  # it had the last copy, and is asked first: members that lag do not answer
         self._scanned = 0  # the metadata's log was searched for rosters up to this index
@@ -106,7 +106,7 @@ class EntryRepair:
             return self._store.entry(gid, index)
         except (KeyError, DamagedRow) as failure:
             if index not in self._groups[gid].machine.live():
-                if (gid, index) in self._open:
+                if (gid, index) in self.pending:
                     raise LostEntry from failure  # its last message has gone while somebody waited for it
                 raise KeyError(
                     f"group {gid} index {index}: no intact row, and nothing in it is live"
@@ -118,7 +118,7 @@ class EntryRepair:
 
     def overdue(self) -> Iterator[OverdueRepair]:
         """Entries that were requested more often than there are members to ask, and have not come."""
-        for (gid, index), repair in self._open.items():
+        for (gid, index), repair in self.pending.items():
             if repair.attempts > len(repair.holders):
                 away = tuple(node for node in repair.holders if node not in repair.lacking)
                 yield OverdueRepair(gid, index, repair.since_ms, away)
@@ -133,12 +133,12 @@ class EntryRepair:
                     del log.damaged[index]
                 else:
                     self._note_missing(gid, index)
-        due = [key for key, repair in self._open.items() if now_ms - repair.requested_ms >= RETRY_MS]
+        due = [key for key, repair in self.pending.items() if now_ms - repair.requested_ms >= RETRY_MS]
         for gid, index in islice(due, REQUESTS_MAX):
             # Put it at the end again: then an entry that nobody has does not delay the others.
-            repair = self._open.pop((gid, index))
+            repair = self.pending.pop((gid, index))
             if now_ms - repair.needed_ms <= NEEDED_MS:
-                self._open[gid, index] = repair
+                self.pending[gid, index] = repair
                 holders = self._holders(self._groups[gid], roster)
                 if not set(repair.holders) <= set(holders):
                     repair.lacking.clear()  # one that has left may have passed its copy on
@@ -147,14 +147,14 @@ class EntryRepair:
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
-        self._open = {key: repair for key, repair in self._open.items() if key[0] != gid}
+        self.pending = {key: repair for key, repair in self.pending.items() if key[0] != gid}
         self._received = [key for key in self._received if key[0] != gid]
         self.lost = {key: lost_ms for key, lost_ms in self.lost.items() if key[0] != gid}
 
     def _note_missing(self, gid: int, index: int) -> None:
-        repair = self._open.get((gid, index))
+        repair = self.pending.get((gid, index))
         if repair is None:
-            self._open[gid, index] = PendingRepair(self._clock.now_ms, self._clock.now_ms)
+            self.pending[gid, index] = PendingRepair(self._clock.now_ms, self._clock.now_ms)
         else:
             repair.needed_ms = self._clock.now_ms
 
@@ -185,7 +185,7 @@ class EntryRepair:
         if not candidates and index in group.raft.log.damaged:
             raise group.raft.log.damaged[index]
         if not candidates and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
-            del self._open[group.id, index]
+            del self.pending[group.id, index]
             self.lost[group.id, index] = self._clock.now_ms
             return
         if repair.lacking and index <= group.applied and index in group.raft.log.damaged:
@@ -215,7 +215,7 @@ class EntryRepair:
             self._messenger.send(node, RepairReply(request.group, request.index, copy, is_applied))
 
     def _receive_reply(self, node: int, reply: RepairReply) -> None:
-        repair = self._open.get((reply.group, reply.index))
+        repair = self.pending.get((reply.group, reply.index))
         if repair is not None:
             self._take(node, reply, repair)
 
@@ -243,7 +243,7 @@ class EntryRepair:
     def noted(self) -> None:
         """The writes of the turn can be read now, and with them the entries that came back."""
         for gid, index in self._received:
-            self._open.pop((gid, index), None)
+            self.pending.pop((gid, index), None)
             damaged_entries.on_repaired(self._groups[gid].raft, index)
             self._groups[gid].touch()
         self._received.clear()

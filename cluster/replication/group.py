@@ -15,7 +15,7 @@ from cluster.raft import membership, quiescence, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.ready import Ready
-from cluster.raft.rpc import RaftMessage
+from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.replication import roster_register, version
 from cluster.replication.checkpoint import GroupState
 from cluster.replication.checksums import compute_report
@@ -268,7 +268,7 @@ class Group:
     def step(self, message: RaftMessage) -> list[RaftMessage]:
         """Take a Raft message of another member. Returns the messages to send."""
         raft = self.raft
-        if self.is_quiescent:
+        if self.is_quiescent and message.__class__ is not HeartbeatReply:  # that answers its last heartbeat
             self.wake()
         if self._store.is_full:
             messages = self.throttle.step(message)

@@ -507,7 +507,9 @@ class Config(BaseSettings):
         "call: https://app.example.com,...; *: all",
     )
 
-    raft_heartbeat_ms: int = Field(200, ge=10, le=10000, description="milliseconds between Raft heartbeats")
+    raft_heartbeat_ms: int = Field(
+        200, ge=10, le=10000, description="milliseconds between Raft heartbeats of a shard that is in use"
+    )
     election_timeout_ms: int = Field(
         ELECTION_TIMEOUT_MS,
         ge=50,

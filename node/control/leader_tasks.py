@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from cluster.directory import GroupDirectory
+from cluster.rest import STIR_MS
 from node.broker.backfill import Backfiller
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
@@ -49,22 +50,32 @@ class LeaderTaskRunner:
             if not self._directory[group].leads:
                 self._dead_lettering.leave(group)
 
-    def tick(self) -> None:
+    def tick(self) -> bool:
+        """Returns whether the next ticks may have work, even if no group is active meanwhile."""
         if self._dead_lettering.groups or self._pending:
             self.run()
-        self._fire_queue_timers()
+        has_work = self._fire_queue_timers() or bool(self._dead_lettering.groups)
         for group, machine in self._queues.items():
             if machine.backfill_pending and group in self._directory.groups and self._directory[group].leads:
                 self._backfiller.step(group, machine)
+                has_work = True
             else:
                 self._backfiller.leave(group)
+        return has_work
 
-    def _fire_queue_timers(self) -> None:
-        """A machine takes its time from the log, so a timer fires only with an entry. A busy stream has one anyway."""
+    def _fire_queue_timers(self) -> bool:
+        """A machine takes its time from the log, so a timer fires only with an entry. A busy stream has one anyway.
+
+        Returns whether one is due soon.
+        """
+        is_due_soon = False
         for group, machine in self._queues.items():
-            is_due = 0 < machine.due_ts <= self._directory.log_time(group)
-            if is_due and self._directory[group].leads and not self._directory[group].stream.is_busy:
-                self._directory[group].submit(commands.tick())
+            if (due_ts := machine.due_ts) and self._directory[group].leads:
+                left_ms = due_ts - self._directory.log_time(group)
+                is_due_soon = is_due_soon or left_ms <= STIR_MS
+                if left_ms <= 0 and not self._directory[group].stream.is_busy:
+                    self._directory[group].submit(commands.tick())
+        return is_due_soon
 
     def _run_group(self, group: int, machine: QueueMachine) -> None:
         tasks = machine.leader_tasks()

@@ -21,6 +21,8 @@ DELETIONS_MAX = 200
 """Queues that one pass deletes, in all groups together: some milliseconds of work."""
 SYNCED_MAX = 50
 """Queues whose existence and arguments are checked in one tick."""
+UNCHANGED_PASSES = 60
+"""A group is checked in one of so many passes while neither it nor the metadata applies anything."""
 
 
 class Reconciler:
@@ -40,6 +42,8 @@ class Reconciler:
         self._queues = queues
         self._passes = 0
         self._to_sync: list[int] = []  # uids that `sync_queues` has yet to check
+        # By group: what the metadata and the group had applied when its last sweep began.
+        self._swept: dict[int, tuple[int, int] | None] = {}
         self._deleting: set[int] = set()  # uids of expired queues whose deletion is submitted
         # By group: (epoch, position) in the origin stream.
         self._last_submitted: dict[int, tuple[int, int]] = {}
@@ -49,16 +53,19 @@ class Reconciler:
         self._deleting.clear()
         self._passes += 1
         budget = DELETIONS_MAX
-        is_sweep_done = not self._to_sync
+        is_sweep_done, is_due = not self._to_sync, self._passes % UNCHANGED_PASSES == 0
         for group, machine in self._queues.items():
             if self._directory[group].leads:
                 self._prune_sequence_window(group, machine)
-                if self._is_caught_up(group):
+                applied = (self._applied(METADATA_GROUP), self._applied(group))
+                if self._is_caught_up(group) and (self._swept.get(group) != applied or is_due):
                     budget -= self._delete_orphans(group, machine, budget)
-                    self._to_sync.extend(self._topology.uids_in(group) if is_sweep_done else ())
+                    if is_sweep_done:
+                        self._to_sync.extend(self._topology.uids_in(group))
+                        self._swept[group] = applied if budget else None
 
-    def sync_queues(self) -> None:
-        """Create the next few queues that their group lacks, or update their arguments. A sweep takes many ticks."""
+    def sync_queues(self) -> bool:
+        """Create the next few queues that their group lacks, or update their arguments. True: more are left."""
         uids = self._to_sync[-SYNCED_MAX:]
         del self._to_sync[-SYNCED_MAX:]
         for uid in uids:
@@ -77,6 +84,7 @@ class Reconciler:
             arguments, revision = current
             if arguments != record.effective_arguments and revision < self._metadata.revision:
                 self._submit(record.group, arguments_command(self._metadata, uid, 0))
+        return bool(self._to_sync)
 
     def on_queue_deleted(self, record: QueueRecord) -> bool:
         """The metadata has dropped a queue: delete it in its group too. Returns whether this node leads that group."""
@@ -133,6 +141,11 @@ class Reconciler:
 
     def _is_creation_applied(self, uid: int) -> bool:
         return uid <= self._metadata.revision
+
+    def _applied(self, group: int) -> int:
+        """Only this node's own commands create and change its transient queues."""
+        replica = self._directory.groups.get(group)
+        return self._directory[group].stream.applied if replica is None else replica.applied
 
     def _is_caught_up(self, group: int) -> bool:
         """Whether the group has applied all that earlier passes submitted, so that nothing is submitted twice."""

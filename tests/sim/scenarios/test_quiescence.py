@@ -7,7 +7,7 @@ import pytest
 
 from cluster.cluster_time import TICK_MS
 from cluster.membership.roster_changes import set_replicas
-from cluster.replication.envelope import Beat, Envelope
+from cluster.replication.envelope import Beat, Envelope, Health
 from cluster.replication.group import Group
 from cluster.timeouts import ELECTION_TIMEOUT_MS, FAILOVER_MS_MAX
 from tests.amqp_client import Received
@@ -65,6 +65,42 @@ def test_idle_nodes_send_each_other_two_envelopes_a_second_and_no_heartbeat(node
         assert not awake(cluster)
     assert sent == Counter({Envelope: 20 * nodes * (nodes - 1)})
     assert terms(cluster) == before
+
+
+@pytest.mark.parametrize("nodes", [1, 3, 5])
+def test_an_idle_node_rests_in_nine_of_ten_ticks(nodes: int) -> None:
+    cluster = idle_cluster(nodes)
+    wait(cluster, 5_000)
+    rested: Counter[int] = Counter()
+    for _ in range(100):
+        wait(cluster, TICK_MS)
+        rested.update(node for node, core in cluster.cores.items() if core.host.is_resting)
+    assert rested == dict.fromkeys(cluster.cores, 90)
+    assert not any(core.host.health.detector.pause_ms for core in cluster.cores.values())
+
+
+def test_a_resting_node_measures_a_pause_and_reports_a_shortage_at_once() -> None:
+    cluster = idle_cluster()
+    hosts = [core.host for core in cluster.cores.values()]
+    until(cluster, lambda: all(host.is_resting for host in hosts), 5_000)
+    cluster.world.pause(1)
+    wait(cluster, 300)
+    cluster.world.resume(1)
+    wait(cluster, TICK_MS)
+    assert 250 <= hosts[0].health.detector.pause_ms <= 350
+    until(cluster, lambda: all(host.is_resting for host in hosts), 5_000)
+    hosts[0].health.set_shortage(Health.LOW_ON_MEMORY)
+    until(cluster, lambda: hosts[1].health.detector.shortages() and not hosts[1].is_resting, 2 * TICK_MS + 20)
+
+
+@pytest.mark.parametrize("delay_ms", [1, 120, 330])
+def test_late_answers_to_its_last_heartbeats_do_not_wake_a_leader(delay_ms: int) -> None:
+    cluster = idle_cluster()
+    cluster.world.rules[2, 1].delay_ms = cluster.world.rules[3, 1].delay_ms = (delay_ms, delay_ms)
+    for group in replicas(cluster):
+        group.wake()
+    wait(cluster, 2_000)
+    assert not awake(cluster)
 
 
 def test_a_busy_shard_wakes_no_other_group() -> None:
