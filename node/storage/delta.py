@@ -98,8 +98,8 @@ class UnflushedDeltas:
     def __len__(self) -> int:
         return len(self._deltas)
 
-    def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> None:
-        """Add a record that was appended."""
+    def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> int:
+        """Add a record that was appended. Returns how many deltas there are."""
         deltas = self._deltas
         if not deltas or deltas[-1].segment != segment:
             deltas.append(Delta(segment))
@@ -113,6 +113,7 @@ class UnflushedDeltas:
             newest.writes += 1
             if journaled.write.trims:
                 self._trim(newest.groups[group], group, journaled.write.trims)
+        return len(deltas)
 
     def has_until(self, sequence: int) -> bool:
         """Whether the oldest delta ends with this record, or with an earlier one."""

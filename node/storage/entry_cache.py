@@ -26,7 +26,8 @@ class EntryCache:
     def put(self, group: int, entry: Entry, write: int) -> None:
         """Keep an entry at least until `settle(write)`. The numbers of writes rise from call to call."""
         key = (group, entry.index)
-        self.drop(group, entry.index)
+        if key in self._entries:
+            self.drop(*key)
         self._entries[key] = (write, entry)
         self._order.append((write, key))
         self.bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES

@@ -78,16 +78,16 @@ class Flusher:
         self._on_failure = on_failure
         self._unflushed = UnflushedDeltas()
         self._due_until = 0  # sequence of the last record that must not wait
-        self._wake = threading.Condition()
+        self._lock = threading.Lock()  # to enter `_wake` is a call in Python
+        self._wake = threading.Condition(self._lock)
         self._is_closing = False
         self._is_aborted = False
         self._thread = threading.Thread(target=self._run, name="store-flusher", daemon=True)
         self._thread.start()
 
     def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> None:
-        with self._wake:
-            self._unflushed.add(segment, sequence, writes)
-            if len(self._unflushed) > UNFLUSHED_MAX:
+        with self._lock:
+            if self._unflushed.add(segment, sequence, writes) > UNFLUSHED_MAX:
                 self._wake.notify()
 
     def flush_until(self, sequence: int) -> None:

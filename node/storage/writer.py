@@ -10,7 +10,6 @@ it shows in the append, which is then repeated whole.
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
 
 from cluster.interfaces import GroupWrite
 from cluster.replication.histogram import LATENCIES_MS, Histogram
@@ -25,10 +24,8 @@ RECORD_BYTES_MAX = 1 << 20
 """Turns are joined until they have this many bytes of values. A single turn is never divided."""
 
 
-class _NextRecord(NamedTuple):
-    number: int
-    writes: list[GroupWrite]
-    body: Body
+_NextRecord = tuple[int, Sequence[GroupWrite], Body]
+"""The number of its last turn, its writes, and their bytes."""
 
 
 class Writer:
@@ -110,19 +107,17 @@ class Writer:
         if not (self._prepared or self._waiting):
             return
         try:
-            prepared = self._prepared = self._prepared or self._prepare()
-            if self._journal.reserve(prepared.body.bytes) and self._allocate(prepared.body.bytes):
-                self._begun_s = self._loop.time()
-                self._journal.append(prepared.body)
+            _, _, body = self._prepared = self._prepared or self._prepare()
+            if not self._journal.reserve(body.length):
+                return
+            if not self._journal.allocate(body.length):
+                self._wait_for_space()
+                return
+            self._space.stalled.discard("writer")
+            self._begun_s = self._loop.time()
+            self._journal.append(body)
         except Exception as error:  # noqa: BLE001 - whatever failed, nothing may be promised any more
             self._fail(error)
-
-    def _allocate(self, length: int) -> bool:
-        if self._journal.allocate(length):
-            self._space.stalled.discard("writer")
-            return True
-        self._wait_for_space()
-        return False
 
     def _wait_for_space(self) -> None:
         self._space.stalled.add("writer")
@@ -143,15 +138,15 @@ class Writer:
         while self._waiting and (size := size + sum(map(_bytes, turn))) < RECORD_BYTES_MAX:
             number, turn = self._waiting.popleft()
             writes += turn
-        return _NextRecord(number, writes, record.encode(writes))
+        return number, writes, record.encode(writes)
 
     def _advance(self) -> None:
         """Called when the IO of the record in flight has completed."""
-        done = self._prepared
-        if self._has_failed or done is None:
+        if self._has_failed or self._prepared is None:
             return
+        number, writes, _ = self._prepared
         try:
-            journaled = self._journal.advance(done.writes)
+            journaled = self._journal.advance(writes)
             if journaled is None:
                 return
             self._prepared = None
@@ -165,8 +160,9 @@ class Writer:
             else:
                 self._fail(error)
             return
-        self._on_durable(done.number)
-        self._begin()
+        self._on_durable(number)
+        if self._waiting or self._is_flush_requested:
+            self._begin()
 
     def _on_flushed(self, delta: Delta) -> None:
         self._store.flushed(delta.writes, delta.groups)

@@ -172,18 +172,18 @@ class Steps:
         """A write, and some of the work behind it; the power may go at any point."""
         for write in self.life.next_writes():
             body = record.encode([write])
-            while self.full(body.bytes):
+            while self.full(body.length):
                 self.flush_or_release()
             self.disk.note([write])
             self.disk.submit(1, [write])
             journal = self.environment.journal
-            assert journal.reserve(body.bytes)
-            end = journal._filled[journal.segment] + file_bytes(body.bytes)
+            assert journal.reserve(body.length)
+            end = journal._filled[journal.segment] + file_bytes(body.length)
             journal._lengthen(journal.segment, end)  # as `append` does before it writes
             before = self.journal_files() if self.random.random() < 0.1 else None
             journaled = finish(journal, body, [write])
             if before is not None:
-                self.crash_while_appending(before, body.bytes)
+                self.crash_while_appending(before, body.length)
             self.disk.sync()
             self.unflushed.add(journal.segment, journal.sequence, journaled)
             self.crash_now_and_then()

@@ -5,6 +5,7 @@ io_submit(2) waits for a frozen file system, and for the file system's own journ
 hand-overs of the GIL for each write, so its loop is compiled, and takes requests and gives results through pipes.
 """
 
+import contextlib
 import ctypes
 import mmap
 import os
@@ -12,6 +13,7 @@ import select
 import struct
 import threading
 
+HUGE_PAGE_BYTES = 2 << 20
 _REQUEST = struct.Struct("=qQqq")  # descriptor, address, length, offset
 _RESULT = struct.Struct("=q")  # bytes that were written, or the negated errno
 # PyDLL keeps the GIL during a call. A call that released it would have to wait for it afterwards.
@@ -37,14 +39,22 @@ except ImportError:  # installed without a compiler
 
 
 class PageMemory:
-    """`count` bytes of page-aligned memory, as O_DIRECT needs it."""
+    """`count` bytes of page-aligned memory, as O_DIRECT needs it.
+
+    It is in huge pages where the kernel has some. A disk takes a limited number of scattered pieces in one request, and
+    each costs time, so a large write from small pages is slower.
+    """
 
     __slots__ = ("address", "view")
 
     def __init__(self, count: int) -> None:
-        pages = mmap.mmap(-1, count)
-        self.view = memoryview(pages)
-        self.address = ctypes.addressof(ctypes.c_char.from_buffer(pages))
+        pages = mmap.mmap(-1, count + HUGE_PAGE_BYTES, mmap.MAP_PRIVATE)
+        address = ctypes.addressof(ctypes.c_char.from_buffer(pages))
+        start = -address % HUGE_PAGE_BYTES
+        with contextlib.suppress(AttributeError, OSError):  # not every kernel has them
+            pages.madvise(mmap.MADV_HUGEPAGE, start, count)
+        self.view = memoryview(pages)[start : start + count]
+        self.address = address + start
 
 
 class AsyncWrite:

@@ -14,7 +14,7 @@ sector is the first one of the record, the last one, or one between them.
 """
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import chain, groupby
 from struct import Struct
 from typing import NamedTuple
@@ -37,8 +37,7 @@ _BY_SECTOR = [
     )
     for sector in range(_SECTORS - 1)
 ]
-"""Where the words go that stamps replace, and where they are. A single block needs only one such move."""
-_ONE_BLOCK = [(slice(DATA_BYTES // 8, -1), slice(_WORDS - 1, -1, _WORDS))]
+"""Where the words go that stamps replace, and where they are."""
 _WORD = Struct("=Q")
 _HALF = 1 << 32
 _FIRST, _INNER, _LAST = 0x55555555, 0, 0xAAAAAAAA  # far apart, so that no flipped bit makes one from another
@@ -76,8 +75,24 @@ def file_bytes(length: int) -> int:
     return -(-length // DATA_BYTES) * BLOCK_BYTES
 
 
-def spread(parts: Iterable[bytes], blocks: memoryview) -> None:
-    """Put the parts into blocks, one behind the other. The blocks are not stamped yet."""
+def fill(blocks: memoryview, parts: Sequence[bytes], first: int, inner: int, last: int) -> None:
+    """Put the parts into blocks, one behind the other and then zeros, and give each sector one of three stamps."""
+    rest = bytes(len(blocks) // BLOCK_BYTES * DATA_BYTES - sum(map(len, parts)))
+    _spread((*parts, rest), blocks)
+    words = blocks.cast("Q")
+    for saved, covered in _BY_SECTOR:
+        words[saved] = words[covered]
+    words[_WORDS - 1 :: _WORDS] = memoryview(_WORD.pack(inner) * (len(words) // _WORDS)).cast("Q")
+    words[_WORDS - 1], words[-1] = first, last
+
+
+try:
+    from node.storage.journal._blocks import fill as _fill
+except ImportError:  # installed without a compiler
+    _fill = fill
+
+
+def _spread(parts: Iterable[bytes], blocks: memoryview) -> None:
     at, end = 0, DATA_BYTES  # where the next byte goes, and where the data of its block ends
     for part in parts:
         length = len(part)
@@ -96,7 +111,7 @@ def spread(parts: Iterable[bytes], blocks: memoryview) -> None:
 
 
 def read(fd: int, first: int, count: int) -> memoryview:
-    """Read what `spread` has put into `count` blocks of a file, from block `first` on. Behind the file are zeros."""
+    """Read what `fill` has put into `count` blocks of a file, from block `first` on. Behind the file are zeros."""
     data, tails = bytearray(count * DATA_BYTES), bytearray(count * _TAIL_BYTES)
     views = memoryview(data), memoryview(tails)
     # The kernel itself puts the two parts of each block into two buffers.
@@ -120,16 +135,10 @@ class Stamps:
         self._seed = seed
         self._last = BLANK, self._check(BLANK)  # the sequence that was read last, and its checksum
 
-    def put(self, blocks: memoryview, sequence: int) -> None:
-        """Stamp all sectors of the blocks of a record."""
-        words = blocks.cast("Q")
-        for saved, covered in _ONE_BLOCK if len(blocks) == BLOCK_BYTES else _BY_SECTOR:
-            words[saved] = words[covered]
-        low, check = sequence % _HALF, self._check(sequence)
-        inner = _WORD.pack(low | (check ^ _INNER) << 32)
-        words[_WORDS - 1 :: _WORDS] = memoryview(inner * (len(words) // _WORDS)).cast("Q")
-        words[_WORDS - 1] = low | (check ^ _FIRST) << 32
-        words[-1] = low | (check ^ _LAST) << 32
+    def put(self, blocks: memoryview, parts: Sequence[bytes], sequence: int) -> None:
+        """Fill the blocks with the parts of a record, and stamp all their sectors."""
+        stamp = sequence % _HALF | self._check(sequence) << 32
+        _fill(blocks, parts, stamp ^ _FIRST << 32, stamp ^ _INNER << 32, stamp ^ _LAST << 32)
 
     def written(self, blocks: bytearray, above: int) -> list[Written]:
         """What records with a sequence above `above` have written into these blocks, in the order of the blocks.

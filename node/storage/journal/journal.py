@@ -19,7 +19,6 @@ import os
 from collections import deque
 from collections.abc import Sequence
 from pathlib import Path
-from typing import NamedTuple
 
 from cluster.interfaces import GroupWrite
 from node.storage.errors import DamagedStore, StoreError, damaged, described, lacks_space
@@ -44,12 +43,8 @@ SEGMENT_ENTRIES_MAX = 6000
 """Entries in a segment. The location of each takes about 400 bytes of memory, so all of them take at most 24 MB."""
 
 
-class _PendingAppend(NamedTuple):
-    segment: int
-    memory: PageMemory
-    length: int
-    offset: int
-    rows_at: int
+_PendingAppend = tuple[int, PageMemory, int, int, int]
+"""Segment, memory, length, offset in the file, and offset of the rows."""
 
 
 class Journal:
@@ -63,6 +58,13 @@ class Journal:
         is_new: the directory has no journal of this format yet. Otherwise each file must be there.
         sync: False only in tests.
         segment_bytes: usual size of a file. A larger record makes its file larger for a while.
+
+    Attributes:
+        sequence: of the last record that was begun.
+        mark: high-water mark: sequence of the last durable record. It never falls, not even after a restart.
+        segment: that of the last record.
+        unflushed_bytes: bytes of records that are not flushed into LMDB yet.
+        is_appending: a record is in flight.
 
     Raises:
         DamagedStore: a file is missing or too short.
@@ -83,16 +85,18 @@ class Journal:
         self._directory = directory
         self._seed = seed
         self._stamps = Stamps(seed)
-        self._flushed = self._sequence = self._mark = flushed
+        self._flushed = self.sequence = self.mark = flushed
         self._promised = promised
         self._segment_bytes = segment_bytes
         self._fds: list[int] = []  # to append
         self._readable: list[int] = []
         self._buffer = PageMemory(BUFFER_BYTES)
         self._in_flight: _PendingAppend | None = None
+        self.is_appending = False
+        self.unflushed_bytes = 0
         self._written = 0  # how much of the record in flight is written
         self._disk = AsyncWrite()
-        self._segment = 0
+        self.segment = 0
         self._entries = 0  # in the current segment
         self._filled = [0] * SEGMENTS  # bytes in each segment; 0: it is free
         self._free: deque[int] = deque()
@@ -115,16 +119,11 @@ class Journal:
         for fd in fds:
             os.close(fd)
 
-    @property
-    def unflushed_bytes(self) -> int:
-        """Bytes of records that are not flushed into LMDB yet."""
-        return sum(self._filled)
-
     # -- appending ---------------------------------------------------------------------------------------
 
     def reserve(self, length: int) -> bool:
         """Find a place for a record of `length` bytes. False: all segments are full until one is released."""
-        filled = self._filled[self._segment]
+        filled = self._filled[self.segment]
         is_full = (
             filled + blocks.file_bytes(length) > self._segment_bytes or self._entries >= SEGMENT_ENTRIES_MAX
         )
@@ -139,10 +138,12 @@ class Journal:
         Raises:
             OSError: nothing may be promised any more.
         """
-        segment = self._segment
-        before = self._sizes[segment]
+        segment = self.segment
+        before, needed = self._sizes[segment], self._filled[segment] + blocks.file_bytes(length)
+        if needed <= before:
+            return True
         try:
-            self._lengthen(segment, self._filled[segment] + blocks.file_bytes(length))
+            self._lengthen(segment, needed)
         except OSError as error:
             if not lacks_space(error):
                 raise
@@ -153,12 +154,12 @@ class Journal:
 
     def leave_segment(self) -> bool:
         """Close the current segment, so that it can be flushed. False: a record is in flight, or no segment is free."""
-        if self._in_flight is not None:
+        if self.is_appending:
             return False
-        if self._filled[self._segment]:
+        if self._filled[self.segment]:
             if not self._free:
                 return False
-            self._segment, self._entries = self._free.popleft(), 0
+            self.segment, self._entries = self._free.popleft(), 0
         return True
 
     def append(self, body: Body) -> None:
@@ -167,20 +168,20 @@ class Journal:
         Raises:
             OSError: nothing may be promised any more.
         """
-        segment = self._segment
-        offset, length = self._filled[segment], blocks.file_bytes(body.bytes)
-        self._lengthen(segment, offset + length)
-        self._sequence += 1
-        head = record.header(self._sequence, body, self._seed)
+        segment = self.segment
+        offset, length = self._filled[segment], blocks.file_bytes(body.length)
+        if offset + length > self._sizes[segment]:
+            self._lengthen(segment, offset + length)
+        self.sequence += 1
+        head = record.header(self.sequence, body, self._seed)
         memory = self._buffer if length <= BUFFER_BYTES else PageMemory(length)
-        view = memory.view[:length]
         # Whole blocks, so that the kernel need not read the old content of the last one.
-        rest = bytes(length // BLOCK_BYTES * DATA_BYTES - body.bytes)
-        blocks.spread((head, body.meta, *body.rows, rest), view)
-        self._stamps.put(view, self._sequence)
+        self._stamps.put(memory.view[:length], (head, body.meta, *body.rows), self.sequence)
         rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + len(body.meta)
-        self._in_flight = _PendingAppend(segment, memory, length, offset, rows_at)
+        self._in_flight = segment, memory, length, offset, rows_at
+        self.is_appending = True
         self._filled[segment] = offset + length
+        self.unflushed_bytes += length
         self._disk.begin(self._fds[segment], memory, 0, length, offset)
 
     def repeat(self) -> None:
@@ -189,10 +190,6 @@ class Journal:
         segment, memory, length, offset, _ = self._in_flight
         self._written = 0
         self._disk.begin(self._fds[segment], memory, 0, length, offset)
-
-    @property
-    def is_appending(self) -> bool:
-        return self._in_flight is not None
 
     def fileno(self) -> int:
         """A descriptor that is readable when the IO of the record in flight has completed."""
@@ -215,32 +212,19 @@ class Journal:
             self._written = done
             self._disk.begin(self._fds[segment], memory, done, length, offset + done)
             return None
-        self._in_flight, self._written = None, 0
-        self._mark = self._sequence
+        self._in_flight, self.is_appending, self._written = None, False, 0
+        self.mark = self.sequence
         located = record.locate(writes, segment, rows_at)
         for write in writes:
             self._entries += len(write.entries) + len(write.live_rows)
         return located
-
-    @property
-    def sequence(self) -> int:
-        return self._sequence
-
-    @property
-    def mark(self) -> int:
-        """High-water mark: sequence of the last durable record. It never falls, not even after a restart."""
-        return self._mark
-
-    @property
-    def segment(self) -> int:
-        """The segment of the last record."""
-        return self._segment
 
     def release(self, segment: int) -> None:
         """A segment may be written again: LMDB has its content, and nobody has a location in it any more."""
         if not self._fds:
             return
         self._shorten(segment)
+        self.unflushed_bytes -= self._filled[segment]
         self._filled[segment] = 0
         self._free.append(segment)
 
@@ -280,7 +264,7 @@ class Journal:
             except OSError as error:
                 raise damaged(self._directory, f"journal.{segment} cannot be read: {error}") from error
         records = scan.records(self._promised)
-        self._sequence = self._mark = self._flushed + len(records)
+        self.sequence = self.mark = self._flushed + len(records)
         return records
 
     def begin(self, sequence: int) -> None:
@@ -294,9 +278,9 @@ class Journal:
             ) from error
         for segment in range(SEGMENTS):
             self.drop_pages(segment)
-        self._sequence = self._mark = self._flushed = sequence
-        self._filled = [0] * SEGMENTS
-        self._segment, self._entries = 0, 0
+        self.sequence = self.mark = self._flushed = sequence
+        self._filled, self.unflushed_bytes = [0] * SEGMENTS, 0
+        self.segment, self._entries = 0, 0
         self._free = deque(range(1, SEGMENTS))
 
     def _open_files(self, *, is_new: bool, sync: bool) -> None:
@@ -333,7 +317,7 @@ class Journal:
         if self._sizes[segment] >= size:
             return
         memory = PageMemory(FILL_BYTES)
-        self._stamps.put(memory.view, blocks.BLANK)
+        self._stamps.put(memory.view, (), blocks.BLANK)
         while (offset := self._sizes[segment]) < size:  # a short write; on a full disk the next call fails
             part = memory.view[: min(size - offset, FILL_BYTES)]
             self._sizes[segment] += os.pwrite(self._fds[segment], part, offset)

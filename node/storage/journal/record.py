@@ -10,12 +10,11 @@ has in the log table, too. So each byte is checksummed only once, and each row c
 """
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from cluster.interfaces import GroupWrite
-from cluster.types import Entry
 from node.storage.checksum import checksum, matches
 from node.storage.lmdb import schema
 
@@ -37,6 +36,7 @@ _LIVE_ROW = struct.Struct(">QI")  # index, length
 _LENGTH = struct.Struct(">I")
 
 SnapshotRow = tuple[bytes, bytes | None]
+_new = tuple.__new__  # a NamedTuple's own constructor is a call in Python
 
 
 class RowLocation(NamedTuple):
@@ -57,29 +57,28 @@ class Journaled:
     live_rows: list[RowLocation]
 
 
-class Body(NamedTuple):
-    """The content of a record, to be written behind a header."""
+@dataclass(slots=True)
+class Body:
+    """The content of a record, to be written behind a header. `length` is that of the whole record."""
 
     meta: bytes
     rows: list[bytes]
-    rows_bytes: int
-
-    @property
-    def bytes(self) -> int:
-        """Length of the record."""
-        return HEADER_BYTES + len(self.meta) + self.rows_bytes
+    length: int
 
 
 def encode(writes: Iterable[GroupWrite]) -> Body:
     meta: list[bytes] = []
     rows: list[bytes] = []
+    rows_bytes = 0
     for write in writes:
-        _encode_write(write, meta, rows)
-    return Body(b"".join(meta), rows, sum(map(len, rows)))
+        rows_bytes += _encode_write(write, meta, rows)
+    joined = b"".join(meta)
+    return Body(joined, rows, HEADER_BYTES + len(joined) + rows_bytes)
 
 
 def header(sequence: int, body: Body, seed: bytes) -> bytes:
-    head = _HEADER.pack(MAGIC, sequence, len(body.meta), body.rows_bytes)
+    meta_bytes = len(body.meta)
+    head = _HEADER.pack(MAGIC, sequence, meta_bytes, body.length - HEADER_BYTES - meta_bytes)
     return head + _CHECKSUM.pack(checksum(seed, head, body.meta))
 
 
@@ -87,13 +86,16 @@ def locate(writes: Iterable[GroupWrite], segment: int, offset: int) -> list[Jour
     """The writes of a record, with the locations of their rows. The rows begin at `offset`."""
     located = []
     for write in writes:
-        locations: list[RowLocation] = []
-        for entry in (*write.entries, *write.live_rows):
-            length = schema.ENTRY_HEAD_BYTES + len(entry.data)
-            locations.append(RowLocation(entry.index, segment, offset, length))
-            offset += length
-        count = len(write.entries)
-        located.append(Journaled(write, locations[:count], locations[count:]))
+        journaled = Journaled(write, [], [])
+        for entries, locations in (
+            (write.entries, journaled.entries),
+            (write.live_rows, journaled.live_rows),
+        ):
+            for entry in entries:
+                length = schema.ENTRY_HEAD_BYTES + len(entry.data)
+                locations.append(_new(RowLocation, (entry.index, segment, offset, length)))
+                offset += length
+        located.append(journaled)
     return located
 
 
@@ -137,8 +139,9 @@ def decode(data: memoryview, at: int, meta_bytes: int, segment: int) -> list[Jou
 # -- one write -----------------------------------------------------------------------------------------
 
 
-def _encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> None:
-    group, fields = write.group, 0
+def _encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> int:
+    """Returns the length of the rows that it has added."""
+    group, fields, rows_bytes = write.group, 0, 0
     begin = len(meta)
     meta.append(b"")  # replaced below, when the fields are known
     if write.install is not None:
@@ -151,7 +154,10 @@ def _encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> No
     if write.entries:
         fields |= ENTRIES
         meta.append(_ENTRIES.pack(write.entries[0].index, len(write.entries)))
-        meta.append(_packed("I", [_add_row(group, entry, rows) for entry in write.entries]))
+        for entry in write.entries:
+            rows += schema.encode_entry(group, entry)
+            rows_bytes += (length := schema.ENTRY_HEAD_BYTES + len(entry.data))
+            meta.append(_LENGTH.pack(length))
     if write.hard_state is not None:
         fields |= HARD
         meta.append(_blob(schema.encode_hard_state(group, write.hard_state)))
@@ -165,22 +171,16 @@ def _encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> No
     if write.trims:
         fields |= TRIMS
         meta.append(_LENGTH.pack(len(write.trims)))
-        meta.append(_packed("Q", write.trims))
+        meta.append(struct.pack(f">{len(write.trims)}Q", *write.trims))
     if write.live_rows:
         fields |= LIVE
         meta.append(_LENGTH.pack(len(write.live_rows)))
-        meta += [_LIVE_ROW.pack(entry.index, _add_row(group, entry, rows)) for entry in write.live_rows]
+        for entry in write.live_rows:
+            rows += schema.encode_entry(group, entry)
+            rows_bytes += (length := schema.ENTRY_HEAD_BYTES + len(entry.data))
+            meta.append(_LIVE_ROW.pack(entry.index, length))
     meta[begin] = _WRITE.pack(group, fields)
-
-
-def _packed(kind: str, numbers: Sequence[int]) -> bytes:
-    return struct.pack(f">{len(numbers)}{kind}", *numbers)
-
-
-def _add_row(group: int, entry: Entry, rows: list[bytes]) -> int:
-    head, data = schema.encode_entry(group, entry)
-    rows += (head, data)
-    return len(head) + len(data)
+    return rows_bytes
 
 
 def _encode_rows(rows: Iterable[SnapshotRow], meta: list[bytes]) -> None:

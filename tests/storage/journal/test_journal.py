@@ -40,7 +40,7 @@ def journal(tmp_path: Path) -> Iterator[Journal]:
 
 def append(journal: Journal, *writes: GroupWrite) -> list[Journaled]:
     body = record.encode(writes)
-    assert journal.reserve(body.bytes)
+    assert journal.reserve(body.length)
     return finish(journal, body, writes)
 
 

@@ -49,7 +49,7 @@ def writes(draw: st.DrawFn) -> GroupWrite:
 def joined(group_writes: list[GroupWrite], sequence: int = 1) -> bytes:
     body = record.encode(group_writes)
     data = b"".join([record.header(sequence, body, SEED), body.meta, *body.rows])
-    assert len(data) == body.bytes
+    assert len(data) == body.length
     return data
 
 

@@ -1,0 +1,59 @@
+# cython: language_level=3, boundscheck=False, wraparound=False
+"""Lays a record into stamped blocks, in one pass over its bytes. `fill` in blocks.py specifies it."""
+
+from cpython.buffer cimport PyBUF_SIMPLE, PyBUF_WRITABLE, PyBuffer_Release, PyObject_GetBuffer
+from libc.stdint cimport uint64_t
+from libc.string cimport memcpy, memset
+
+cdef enum:
+    BLOCK_BYTES = 4096
+    SECTOR_BYTES = 512
+    DATA_BYTES = 4032
+    STAMP_BYTES = 8
+
+
+def fill(blocks, parts, uint64_t first, uint64_t inner, uint64_t last):
+    cdef Py_buffer view
+    PyObject_GetBuffer(blocks, &view, PyBUF_WRITABLE)
+    try:
+        if view.len == 0 or view.len % BLOCK_BYTES:
+            raise ValueError("not a whole number of blocks")
+        _spread(<char *>view.buf, <char *>view.buf + view.len, parts, inner)
+        memcpy(<char *>view.buf + SECTOR_BYTES - STAMP_BYTES, &first, STAMP_BYTES)
+        memcpy(<char *>view.buf + view.len - STAMP_BYTES, &last, STAMP_BYTES)
+    finally:
+        PyBuffer_Release(&view)
+
+
+cdef int _spread(char *block, char *end, parts, uint64_t stamp) except -1:
+    cdef Py_buffer view
+    cdef Py_ssize_t done, count, at = 0
+    for part in parts:
+        PyObject_GetBuffer(part, &view, PyBUF_SIMPLE)
+        done = 0
+        while done < view.len and block != end:
+            count = min(view.len - done, DATA_BYTES - at)
+            memcpy(block + at, <char *>view.buf + done, count)
+            done, at = done + count, at + count
+            if at == DATA_BYTES:
+                _stamp(block, stamp)
+                block, at = block + BLOCK_BYTES, 0
+        count = view.len - done
+        PyBuffer_Release(&view)
+        if count:
+            raise ValueError("the parts are longer than the blocks")
+    while block != end:
+        memset(block + at, 0, DATA_BYTES - at)
+        _stamp(block, stamp)
+        block, at = block + BLOCK_BYTES, 0
+    return 0
+
+
+cdef inline void _stamp(char *block, uint64_t stamp) noexcept:
+    cdef char *covered
+    cdef int sector
+    for sector in range(BLOCK_BYTES // SECTOR_BYTES - 1):
+        covered = block + (sector + 1) * SECTOR_BYTES - STAMP_BYTES
+        memcpy(block + DATA_BYTES + sector * STAMP_BYTES, covered, STAMP_BYTES)
+        memcpy(covered, &stamp, STAMP_BYTES)
+    memcpy(block + BLOCK_BYTES - STAMP_BYTES, &stamp, STAMP_BYTES)
