@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from node.broker.version import Behaviour
+from node.broker.version import NEWEST, Behaviour
 from tests.broker.golden_log import FOLDER, GROUPS, read, replay
 
 
@@ -40,3 +40,13 @@ def test_a_log_notices_if_a_change_of_its_version_is_undone(
     log, expected = read(FOLDER / f"{Behaviour.RELEASE_0_5}-{name}.txt")
     monkeypatch.setattr(target, as_before)
     assert replay(GROUPS[name], log) != expected
+
+
+def test_a_run_that_is_handed_over_leads_to_the_same_state_as_one_that_is_put_and_assigned(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    log, expected = read(FOLDER / f"{NEWEST}-shard.txt")
+    offered: list[object] = []
+    monkeypatch.setattr("node.broker.queues.engine.hand_over", lambda _queue, run, *_: offered.append(run))
+    assert replay(GROUPS["shard"], log) == expected
+    assert offered

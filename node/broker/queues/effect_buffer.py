@@ -1,6 +1,7 @@
 """Collects the effects of the entry that is being applied."""
 
 from collections.abc import Container, Iterable
+from typing import Final
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import (
@@ -20,9 +21,11 @@ from node.broker.effects import (
 )
 from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
-from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
+from node.broker.queues.state.runs import RETURNS, Run
 
 ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
+
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class EffectBuffer:
@@ -61,7 +64,7 @@ class EffectBuffer:
 
     def reply(self, meta: Meta, request_id: int, value: ReplyValue = None) -> None:
         if request_id and meta.origin == self.local_node:
-            self.items.append(Reply(request_id, value))
+            self.items.append(_new(Reply, (request_id, value)))
         elif request_id and meta.origin in self.relayed:
             self.add(meta.origin, Reply(request_id, value))
 
@@ -80,15 +83,15 @@ class EffectBuffer:
         origin, number = key = consumer.key
         if origin != self.local_node and origin not in self.relayed:
             return
-        slices = self.deliveries.get(key)
-        if slices is None:
-            slices = self.deliveries[key] = []
-            is_ending = is_near_timeout(consumer, self.now)
-            self.add(origin, Deliver(number, slices, consumer is self.late and not is_ending))
-            if is_ending and consumer.read_ahead:
-                self.add(origin, Recall(number, needs_reply=True))
-        again = run[RETURNS] > 0
-        slices.append(Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, again, attempts))
+        piece = _new(Slice, (*run[:RETURNS], first_id, run[RETURNS] > 0, attempts))
+        if key in self.deliveries:
+            self.deliveries[key].append(piece)
+            return
+        slices = self.deliveries[key] = [piece]
+        is_ending = consumer.timeout_ms > 0 and is_near_timeout(consumer, self.now)
+        self.add(origin, _new(Deliver, (number, slices, consumer is self.late and not is_ending)))
+        if is_ending and consumer.read_ahead:
+            self.add(origin, Recall(number, needs_reply=True))
 
     def rewound(self, key: ConsumerKey) -> None:
         self.deliveries.pop(key, None)

@@ -9,7 +9,7 @@ from itertools import chain
 
 from node.broker.effects import Reply
 from node.broker.queues import basic_get, read_ahead
-from node.broker.queues.assignment import assign
+from node.broker.queues.assignment import assign, hand_over
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.state import columns
@@ -18,7 +18,7 @@ from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.inbox import Inbox
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import live_counts
-from node.broker.queues.state.runs import COUNT
+from node.broker.queues.state.runs import COUNT, Run
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.version import Behaviour
 
@@ -102,6 +102,20 @@ class Engine:
         # That may have used up the budget. The new commands get their own.
         self._slices_left = ASSIGN_SLICES_MAX
 
+    def try_hand_over(self, queue: Queue, run: Run) -> bool:
+        """Deliver a new run that need not wait. False: nothing has changed; put it into the queue and follow up."""
+        consumers = queue.consumers
+        if queue.ready_count or not consumers.with_credit or self._slices_left <= 0:
+            return False
+        if consumers.reading_ahead or consumers.pending_gets or queue.gone:  # work for `follow_up`
+            return False
+        if not hand_over(queue, run, self._now, self.effects.deliver):
+            return False
+        self._slices_left -= 1
+        if queue.is_timed:
+            self.retimed[queue.uid] = None
+        return True
+
     def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:
         """Serve the consumers of a queue and enforce its rules. Call it after each change to the queue."""
         now, uid, consumers = self._now, queue.uid, queue.consumers
@@ -111,7 +125,7 @@ class Engine:
         if consumers.pending_gets:
             self._answer_gets(queue)
         if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
-            self.dirty.touch(uid)
+            self.dirty.touched[uid] = None
             if self._slices_left > 0:
                 allow_read_ahead = allow_read_ahead and read_ahead.is_worthwhile(queue)
                 self._slices_left -= assign(
@@ -124,8 +138,8 @@ class Engine:
                 )
         if queue.ready_count and consumers.with_credit:
             self.unfinished[uid] = None
-        else:
-            self.unfinished.pop(uid, None)
+        elif uid in self.unfinished:
+            del self.unfinished[uid]
         if queue.ready_count:
             if queue.is_limited:
                 before = queue.ready_count

@@ -43,6 +43,8 @@ class Receipt:
         bundles: list[Bundle] = []
         for bundle in self.bundles:
             columns = codec.option_columns(bundle.packed, bundle.plan.priority_max)
+            if bundle.header_options:
+                self._only = 0
             if columns or bundle.header_options:
                 bundles += bundle.divide(session.node, *columns or ((), ()))
             else:
@@ -59,7 +61,7 @@ class Receipt:
         publisher.in_flight += 1
         for bundle in bundles:
             self._count += bundle.count
-            if bundle.plan.only != self._only or bundle.options is not None:
+            if bundle.plan.only != self._only:
                 self._only = 0
         is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
             publisher, self._only, self._count, self.size_bytes

@@ -22,12 +22,12 @@ class DirtyQueues:
 
     def __init__(self, *, is_started: bool = False) -> None:
         self._is_started = is_started  # the store has the row of the version
-        self._touched: dict[int, None] = {}
+        self.touched: dict[int, None] = {}
         self._expired: dict[int, None] = {}
         self._gone: dict[bytes, None] = {}
 
     def touch(self, uid: int) -> None:
-        self._touched[uid] = None
+        self.touched[uid] = None
 
     def expire(self, uid: int) -> None:
         """Record that a queue has expired, or that an expired queue was deleted."""
@@ -36,7 +36,7 @@ class DirtyQueues:
     def drop(self, queue: Queue) -> None:
         """Delete all rows of a queue at the next checkpoint."""
         self._gone.update(dict.fromkeys(_saved_keys(queue)))
-        self._touched.pop(queue.uid, None)
+        self.touched.pop(queue.uid, None)
 
     def changed_rows(
         self, queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
@@ -52,7 +52,7 @@ class DirtyQueues:
             rows[VERSION_KEY] = bytes((ROW_VERSION,))
         for uid in self._expired:
             rows[EXPIRED_KEY.pack(b"X", uid)] = b"" if uid in expired else None
-        for uid in self._touched:
+        for uid in self.touched:
             queue = queues[uid]
             if in_blocks and not queue.is_in_blocks:
                 rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
@@ -75,7 +75,7 @@ class DirtyQueues:
 
     def _reset(self) -> None:
         self._is_started = True
-        self._touched, self._expired, self._gone = {}, {}, {}
+        self.touched, self._expired, self._gone = {}, {}, {}
 
 
 def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, None]) -> bytes:

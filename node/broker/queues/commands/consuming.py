@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterable, Sequence
+from itertools import starmap
 
 from node.broker.queues.commands.framing import (
     U64_PAIR,
@@ -17,6 +18,7 @@ ATTACH = struct.Struct(">QQQQIBiQ")
 GET = struct.Struct(">QQQQ")
 GET_SOME = struct.Struct(">QQQQI")
 SETTLE = struct.Struct(">QI")
+SETTLE_ONE = struct.Struct(">QIQQ")  # with a single range, as most have
 REQUEUE = struct.Struct(">QBI")
 _PREFETCH_MAX = 0xFFFFFFFF
 
@@ -108,6 +110,10 @@ def discard(consumer: int, ranges: Sequence[Range]) -> Parts:
 
 def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...]]:
     """Return (consumer, ranges) of settle and discard. `ranges` is flat: first id, last id, first id, ..."""
+    if end - body == SETTLE_ONE.size:
+        consumer, count, first, last = SETTLE_ONE.unpack_from(data, body)
+        if count == 1:
+            return consumer, (first, last)
     if end - body < SETTLE.size:
         raise MalformedCommand
     consumer, count = SETTLE.unpack_from(data, body)
@@ -144,7 +150,7 @@ def decode_requeue(data: bytes, body: int, end: int) -> tuple[int, int, tuple[in
 
 
 def _pack_ranges(ranges: Sequence[Range]) -> bytes:
-    return b"".join([U64_PAIR.pack(first, last) for first, last in ranges])
+    return b"".join(starmap(U64_PAIR.pack, ranges))
 
 
 def _unpack_ranges(data: bytes, offset: int, end: int, count: int) -> tuple[int, ...]:

@@ -3,7 +3,7 @@
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import repeat
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from node.broker.errors import UnknownCommand
 from node.broker.queues.commands.fields import FieldReader, pack_numbers
@@ -24,6 +24,8 @@ KIND_ENQUEUE_COLUMNS = int(CommandKind.ENQUEUE_COLUMNS)
 ENQUEUE_KINDS = (KIND_ENQUEUE, KIND_ENQUEUE_WITH, KIND_ENQUEUE_COLUMNS)
 COLUMN_MS_MAX = 1 << 60
 """The highest time in a column. The sum of a few still fits into a row."""
+
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 RecordFinder = Callable[[bytes, int, int], list[bytes]]
 """Returns the packed records in the body of a command. An empty one stands for none."""
@@ -182,7 +184,8 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
     if start + OPTIONS.size > end:
         raise MalformedCommand
     stop = start + OPTIONS_LENGTH.unpack_from(data, at)[0]
-    *fixed, names = OPTIONS.unpack_from(data, start)
+    fixed = OPTIONS.unpack_from(data, start)
+    names = fixed[7]
     at = start + OPTIONS.size
     dedup_ids = []
     if names not in (0, count) or stop + count * RECORD_BYTES_MIN > end:
@@ -200,7 +203,12 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
             _read_column(reader, count), _read_column(reader, count), _read_column(reader, count)
         )
         at = reader.offset
-    return request_id, count, uids, MessageOptions._make((*fixed, tuple(dedup_ids), data[at:stop], columns))
+    return (
+        request_id,
+        count,
+        uids,
+        _new(MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns)),
+    )
 
 
 def _read_column(reader: FieldReader, count: int) -> tuple[int, ...]:

@@ -70,14 +70,14 @@ def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
 
 def release(engine: Engine, consumer: Consumer, queue: Queue, ranges: tuple[int, ...]) -> list[Run]:
     before = consumer.unacked
-    runs = consumer.release(ranges[0], ranges[1]) if len(ranges) == 2 else []
-    if len(ranges) > 2:
-        for first, last in pairs(ranges):
-            runs += consumer.release(first, last)
+    if len(ranges) == 2:
+        runs = consumer.release(ranges[0], ranges[1])
+    else:
+        runs = [run for first, last in pairs(ranges) for run in consumer.release(first, last)]
     if runs:
         queue.unacked_count -= before - consumer.unacked
         queue.consumers.dirty[consumer.key] = None
         if queue.consumers.reading_ahead:
             queue.consumers.update_reading_ahead(consumer)
-        engine.dirty.touch(queue.uid)
+        engine.dirty.touched[queue.uid] = None
     return runs

@@ -4,17 +4,17 @@ Plain messages for a queue without such rules bypass this module.
 """
 
 from collections.abc import Callable, Sequence
-from itertools import pairwise
+from itertools import compress, repeat
+from operator import add, ne, sub
 
-from node.broker.queues.commands import MessageOptions, Range, enqueue_layout
-from node.broker.queues.commands.publishing import body_sizes
+from node.broker.queues.commands import MessageOptions, Range
+from node.broker.queues.engine import Engine
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
-    PLAIN,
     SIZE,
     TRAITS,
     Run,
@@ -22,7 +22,6 @@ from node.broker.queues.state.runs import (
     first_part,
     last_part,
     size_of,
-    with_traits,
 )
 
 _NO_OPTIONS = MessageOptions()
@@ -34,7 +33,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     options: MessageOptions | None,
     sizes: list[int],
     now: int,
-    follow_up: Callable[[Queue], None],
+    engine: Engine,
 ) -> list[Range]:
     """Put a new run into a queue, as far as the rules allow.
 
@@ -43,7 +42,6 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         run: has plain traits, and is not in the queue yet.
         options: None for plain messages.
         sizes: bytes of the body of each message of the command. Empty if no queue counts them.
-        follow_up: serves the consumers. It is called when that can free capacity.
 
     Returns:
         The rejected messages: ranges of their numbers within the command.
@@ -55,46 +53,42 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     if settings.bytes_max >= 0:
         runs = [part for one in runs for part in by_size(one, sizes)]
         queue.stored_bytes += size_of(runs)
-    priority = min(options.priority, settings.priority_max)
+    priority = options.priority if options.priority < settings.priority_max else settings.priority_max
     if options.columns is None:
-        due = max(options.deliver_at_ms, now + options.delay_ms, now)
+        last_due = max(options.deliver_at_ms, now + options.delay_ms, now)
+        dues: Sequence[int] = ()
         ttl_ms = (
-            settings.ttl_ms if options.ttl_ms < 0 or 0 <= settings.ttl_ms < options.ttl_ms else options.ttl_ms
+            options.ttl_ms
+            if settings.ttl_ms < 0 or 0 <= options.ttl_ms < settings.ttl_ms
+            else settings.ttl_ms
         )
-        expires_at = due + ttl_ms if ttl_ms >= 0 else 0
+        expires_at = last_due + ttl_ms if ttl_ms >= 0 else 0
         queue.is_timed = queue.is_timed or expires_at > 0
-        runs = [with_traits(part, (priority, expires_at, part[TRAITS][SIZE])) for part in runs]
-        dues: Sequence[int] = [due] * len(runs)
+        if expires_at or priority:
+            runs = [(*part[:6], (priority, expires_at, part[TRAITS][SIZE])) for part in runs]
     else:
         queue.is_timed = True
-        each_due, ttls_ms = options.times(run[FIRST] + run[COUNT], now)
-        runs = by_times(runs, priority, each_due, expiries_of(each_due, ttls_ms, settings.ttl_ms), 0)
-        dues = [each_due[part[FIRST]] for part in runs]
+        dues, ttls_ms = options.times(run[FIRST] + run[COUNT], now)
+        runs = by_times(runs, priority, dues, expiries_of(dues, ttls_ms, settings.ttl_ms), 0)
+        last_due = max(dues)
     rejected: list[Range] = []
-    if runs and max(dues) == now and not settings.can_refuse:
-        queue.put_all(runs)
-    else:
-        for part, due in zip(runs, dues, strict=True):
+    if last_due > now or settings.can_refuse:
+        for part in runs:
+            due = dues[part[FIRST]] if dues else last_due
             if due > now:
                 queue.delay(part, due)
             elif settings.can_refuse:
-                rejected += _put_or_reject(queue, part, now, follow_up)
+                rejected += _put_or_reject(queue, part, now, engine.follow_up)
             else:
                 queue.put(part)
+    elif runs and not (len(runs) == 1 and engine.try_hand_over(queue, runs[0])):
+        queue.put_all(runs)
     if dedup_ids:
         rejected += _remember_ids(queue, run, dedup_ids, rejected)
-    follow_up(queue)
+    engine.follow_up(queue)
     if queue.ready_count > BLOCK_RUNS:
         queue.pack_backlog()
     return rejected
-
-
-def sizes_for(queues: list[Queue], data: bytes, command_offset: int) -> list[int]:
-    """The bytes of the body of each message of a command. Empty if no queue counts them."""
-    for queue in queues:
-        if queue.counts_bytes:
-            return body_sizes(data, *enqueue_layout(data, command_offset))
-    return []
 
 
 def unmark_dead_letters(queue: Queue, options: MessageOptions, rejected: list[Range]) -> None:
@@ -185,16 +179,13 @@ def by_times(
 ) -> list[Run]:
     """Cut runs into parts whose messages are due and expire together. The columns begin with the record `base`."""
     parts: list[Run] = []
+    times = expiries if dues.count(dues[0]) == len(dues) else list(zip(dues, expiries, strict=True))
     for index, offset, first, count, returns, failures, (_, _, size) in runs:
+        # Iterators instead of a loop: this runs for each message on each replica.
         low, high = first - base, first - base + count
-        cuts = [
-            at for at in range(low + 1, high) if expiries[at] != expiries[at - 1] or dues[at] != dues[at - 1]
-        ]
-        parts += [
-            (
-                index, offset, base + start, stop - start, returns, failures,
-                (priority, expiries[start], size) if expiries[start] or priority or size else PLAIN,
-            )
-            for start, stop in pairwise([low, *cuts, high])
-        ]  # fmt: skip
+        cuts = list(compress(range(low + 1, high), map(ne, times[low + 1 : high], times[low:high])))
+        starts = [low, *cuts]
+        firsts, counts = map(add, starts, repeat(base)), map(sub, [*cuts, high], starts)
+        traits = zip(repeat(priority), map(expiries.__getitem__, starts), repeat(size))
+        parts += zip(repeat(index), repeat(offset), firsts, counts, repeat(returns), repeat(failures), traits)
     return parts

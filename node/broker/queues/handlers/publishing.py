@@ -4,9 +4,14 @@ from cluster.replication.state_machine import Meta
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, MessageOptions, Range
 from node.broker.queues.commands.framing import HEAD
-from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
+from node.broker.queues.commands.publishing import (
+    body_sizes,
+    decode_enqueue,
+    decode_enqueue_with,
+    enqueue_layout,
+)
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers.admission import admit, sizes_for, unmark_dead_letters
+from node.broker.queues.handlers.admission import admit, unmark_dead_letters
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, PLAIN
 from node.broker.queues.state.sequence_window import SequenceWindow, merge_ranges
@@ -17,32 +22,27 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     request_id, count, uids = decode_enqueue(data, body, end)
     if len(uids) > 1:
         uids = tuple(dict.fromkeys(uids))
-    queues = [queue for uid in uids if (queue := engine.queues.get(uid)) is not None]
+    index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
+    queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
+    run = (index, command_offset, 0, count, 0, 0, PLAIN)
     rejected: list[Range] = []
-    if queues:
-        index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
-        sizes = sizes_for(queues, data, command_offset)
-        run = (index, command_offset, 0, count, 0, 0, PLAIN)
-        copies = count * len(queues)
-        live[index] = live.get(index, 0) + copies
-        engine.enqueued += copies
-        touch = engine.dirty.touch
-        for queue in queues:
-            touch(queue.uid)
-            if queue.skips_admission:
-                queue.put(run)
-                if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
-                    engine.follow_up(queue)
-            else:
-                rejected += admit(queue, run, None, sizes, meta.ts, engine.follow_up)
-    missing = len(uids) - len(queues)
+    for queue in queues:
+        live[index] = live.get(index, 0) + count
+        engine.enqueued += count
+        engine.dirty.touched[queue.uid] = None
+        if not queue.skips_admission:
+            rejected += admit(queue, run, None, sizes, meta.ts, engine)
+        elif not engine.try_hand_over(queue, run):
+            queue.put(run)
+            if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
+                engine.follow_up(queue)
     if missing:
         missing -= _pass_to_inbox(engine, uids, data, body, None)
         if not engine.departed.isdisjoint(uids):
             rejected.append((0, count - 1))
     if rejected or meta.origin in engine.effects.unreported_overflows:
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
-    else:
+    elif request_id:
         engine.effects.reply(meta, request_id, missing)
 
 
@@ -52,26 +52,26 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         raise MalformedCommand
     if options.columns is not None and engine.version < Behaviour.RELEASE_0_5:
         raise MalformedCommand
-    uids = tuple(dict.fromkeys(uids))
-    queues = [queue for uid in uids if (queue := engine.queues.get(uid)) is not None]
-    if len(queues) < len(uids) and engine.version >= Behaviour.RELEASE_0_5:
+    if len(uids) > 1:
+        uids = tuple(dict.fromkeys(uids))
+    index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
+    queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
+    if missing and engine.version >= Behaviour.RELEASE_0_5:
         uids = _without_unconsumed(engine, uids)
-        queues = [queue for uid in uids if (queue := engine.queues.get(uid)) is not None]
+        queues, missing, sizes = _find_queues(engine, uids, data, command_offset)
     rejected: list[Range] = []
-    if queues:
-        index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
-        sizes = sizes_for(queues, data, command_offset)
-        engine.enqueued += count * len(queues)
-        for queue in queues:
-            engine.dirty.touch(queue.uid)
-            for first, last in _new_ranges(engine, queue, options, count):
-                run = (index, command_offset, first, last - first + 1, 0, 0, PLAIN)
-                live[index] = live.get(index, 0) + run[COUNT]
-                overflow = admit(queue, run, options, sizes, meta.ts, engine.follow_up)
-                rejected += overflow
-                if options.source_uid:
-                    unmark_dead_letters(queue, options, overflow)
-    missing = len(uids) - len(queues)
+    for queue in queues:
+        engine.enqueued += count
+        engine.dirty.touched[queue.uid] = None
+        for first, last in (
+            _new_ranges(engine, queue, options, count) if options.source_uid else ((0, count - 1),)
+        ):
+            run = (index, command_offset, first, last - first + 1, 0, 0, PLAIN)
+            live[index] = live.get(index, 0) + run[COUNT]
+            overflow = admit(queue, run, options, sizes, meta.ts, engine)
+            rejected += overflow
+            if options.source_uid:
+                unmark_dead_letters(queue, options, overflow)
     if missing:
         missing -= _pass_to_inbox(engine, uids, data, body, options)
     if missing and not engine.departed.isdisjoint(uids):
@@ -83,6 +83,24 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.effects.reply_overflowed(meta, request_id, Overflowed(tuple(merge_ranges(rejected))))
     else:
         engine.effects.reply(meta, request_id, missing)
+
+
+def _find_queues(
+    engine: Engine, uids: tuple[int, ...], data: bytes, command_offset: int
+) -> tuple[list[Queue], int, list[int]]:
+    """The queues of a command, how many are missing, and the bytes of each body if a queue counts them."""
+    queues: list[Queue] = []
+    sizes: list[int] = []
+    missing = 0
+    for uid in uids:
+        if uid in engine.queues:
+            queue = engine.queues[uid]
+            queues.append(queue)
+            if queue.counts_bytes and not sizes:
+                sizes = body_sizes(data, *enqueue_layout(data, command_offset))
+        else:
+            missing += 1
+    return queues, missing, sizes
 
 
 def _without_unconsumed(engine: Engine, uids: tuple[int, ...]) -> tuple[int, ...]:
@@ -108,10 +126,8 @@ def _pass_to_inbox(
 
 
 def _new_ranges(engine: Engine, queue: Queue, options: MessageOptions, count: int) -> list[Range]:
-    """The messages of a command that are new to the queue. Only numbered ones can arrive twice."""
+    """The numbered messages of a command that are new to the queue."""
     uid = options.source_uid
-    if not uid:
-        return [(0, count - 1)]
     source = queue.sources.get(uid)
     if source is None:
         source = queue.sources[uid] = SequenceWindow()

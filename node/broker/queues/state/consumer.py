@@ -2,11 +2,12 @@
 
 from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from itertools import accumulate
+from operator import itemgetter
 
-from node.broker.queues.state.runs import COUNT, PLAIN, Run, first_part, last_part
+from node.broker.queues.state.runs import COUNT, PLAIN, Run, count_of, first_part, last_part
 
 Held = tuple[int, Run]
 """The first delivery id, and the run. Delivery `first_id + k` is message `first_record + k` of the command."""
@@ -18,6 +19,7 @@ HELD_SHIFT = 10
 million deliveries changes one chunk only."""
 
 _NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN)
+_run_of: Callable[[Held], Run] = itemgetter(1)
 
 
 @dataclass(slots=True, eq=False)
@@ -53,19 +55,24 @@ class Consumer:
         self.next_id = end = first_id + run[COUNT]
         self.unacked += run[COUNT]
         start = first_id
-        # Cut the run where a chunk ends. So the id of a delivery determines its chunk.
-        while (end - 1) >> HELD_SHIFT != start >> HELD_SHIFT:
-            size = (((start >> HELD_SHIFT) + 1) << HELD_SHIFT) - start
-            self._append(start, first_part(run, size))
-            run = last_part(run, size)
-            start += size
-        self._append(start, run)
-        return first_id
+        while True:
+            # Cut the run where a chunk ends. So the id of a delivery determines its chunk.
+            number = start >> HELD_SHIFT
+            stop = (number + 1) << HELD_SHIFT
+            held = (start, run if end <= stop else first_part(run, stop - start))
+            self.dirty_chunks[number] = None
+            if number in self.chunks:
+                self.chunks[number].append(held)
+            else:
+                self.chunks[number] = [held]
+            if end <= stop:
+                return first_id
+            run, start = last_part(run, stop - start), stop
 
     def hold_all(self, runs: list[Run]) -> int:
         """Like `hold` for each of the runs. Returns the delivery id of the first message."""
         first_id = self.next_id
-        ids = list(accumulate([run[COUNT] for run in runs], initial=first_id))
+        ids = list(accumulate(map(count_of, runs), initial=first_id))
         start = 0
         while start < len(runs):
             self.hold(runs[start])
@@ -80,26 +87,22 @@ class Consumer:
 
     def release(self, first: int, last: int) -> list[Run]:
         """Take the deliveries `first..last` from the consumer. Returns those that it held, in order."""
-        first = max(first, 1)
-        last = min(last, self.next_id - 1)
-        low, high = first >> HELD_SHIFT, last >> HELD_SHIFT
+        low, high, chunks = first >> HELD_SHIFT, last >> HELD_SHIFT, self.chunks
         released: list[Run] = []
         # A client may name any range, however long. The work must not exceed what the consumer holds.
         numbers: Iterable[int]
-        if high - low < len(self.chunks):
+        if low == high:
+            numbers = (low,)
+        elif high - low < len(chunks):
             numbers = range(low, high + 1)
         else:
-            numbers = [number for number in self.chunks if low <= number <= high]
+            numbers = [number for number in chunks if low <= number <= high]
         for number in numbers:
-            held = self.chunks.get(number)
-            if held is None:
-                continue
-            part = _cut(held, first, last)
-            if part:
+            if number in chunks and (part := _cut(chunks[number], first, last)):
                 released += part
                 self.dirty_chunks[number] = None
-                if not held:
-                    del self.chunks[number]
+                if not chunks[number]:
+                    del chunks[number]
         for run in released:
             self.unacked -= run[COUNT]
         return released
@@ -121,15 +124,6 @@ class Consumer:
             assigned_at.popleft()
         return assigned_at[0][1] + self.timeout_ms
 
-    def _append(self, first_id: int, run: Run) -> None:
-        number = first_id >> HELD_SHIFT
-        self.dirty_chunks[number] = None
-        chunk = self.chunks.get(number)
-        if chunk is None:
-            self.chunks[number] = [(first_id, run)]
-        else:
-            chunk.append((first_id, run))
-
 
 def read_ahead_count(consumers: Iterable[Consumer]) -> int:
     """How many messages these consumers hold as read-ahead, as far as the group knows."""
@@ -138,6 +132,10 @@ def read_ahead_count(consumers: Iterable[Consumer]) -> int:
 
 def _cut(held: list[Held], first: int, last: int) -> list[Run]:
     """Remove the ids `first..last` from a chunk, and return their runs. Runs that are only partly in it are cut."""
+    if first <= held[0][0] and held[-1][0] + held[-1][1][COUNT] <= last + 1:  # a client that keeps up
+        runs = list(map(_run_of, held))
+        held.clear()
+        return runs
     start = bisect_left(held, (first, _NO_RUN))
     if start and held[start - 1][0] + held[start - 1][1][COUNT] > first:
         start -= 1
@@ -156,4 +154,4 @@ def _cut(held: list[Held], first: int, last: int) -> list[Run]:
         part[-1] = (tail_id, first_part(run, size))
         kept.append((last + 1, last_part(run, size)))
     held[start:stop] = kept
-    return [run for _, run in part]
+    return list(map(_run_of, part))

@@ -28,6 +28,7 @@ from node.broker.queues.state.runs import (
     SIZE,
     TRAITS,
     Run,
+    count_of,
     size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
@@ -126,9 +127,9 @@ class Queue:
     def put_all(self, runs: list[Run]) -> None:
         """Append new runs of one priority, at least one."""
         self.lane(runs[0][TRAITS][PRIORITY]).tail.extend(runs)
-        for run in runs:
-            self.ready_count += run[COUNT]
-            self.ready_bytes += run[COUNT] * run[TRAITS][SIZE]
+        self.ready_count += sum(map(count_of, runs))
+        if self.counts_bytes:
+            self.ready_bytes += size_of(runs)
 
     def pack_backlog(self) -> None:
         """Pack the lanes that have many loose runs, without waiting for a checkpoint."""
@@ -284,7 +285,7 @@ class Queue:
         Args:
             is_served: all consumers were served. So messages that expire at `now` are discarded too.
         """
-        for lane in self.in_order:
+        for lane in self.in_order if self.ready_count else ():
             expired: list[Run] = []
             while True:
                 block = lane.next_block() if lane.packed else None

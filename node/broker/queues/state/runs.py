@@ -4,7 +4,8 @@ A run is cut when only some of its messages are assigned, settled or dropped. Th
 messages. If both parts come back to the queue, they are joined again.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from operator import itemgetter
 from typing import Final
 
 Traits = tuple[int, int, int]
@@ -28,6 +29,8 @@ SIZE: Final = 2
 PLAIN: Traits = (0, 0, 0)
 ATTEMPTS_MAX = 0xFFFF
 """The highest count of returns and of failures. A row has 16 bits for each."""
+
+count_of: Callable[[Run], int] = itemgetter(COUNT)
 
 
 def size_of(runs: Iterable[Run]) -> int:
