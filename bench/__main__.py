@@ -4,11 +4,12 @@ import argparse
 import signal
 import sys
 import time
+import traceback
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import growth, machine, micro, page, report
+from bench import growth, machine, micro, page, perftest, report
 from bench.clusters import ClusterError
 from bench.generator import LoadError
 from bench.mqtt import loads
@@ -17,9 +18,10 @@ from bench.tables import plain
 from bench.workload import Plan
 from bench.workloads import WORKLOADS
 
-AD_HOC = Part(Plan(), measure_workloads, report.workload_table)
+AD_HOC = Part(0, Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
 NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES]
+BEGAN_S = time.monotonic()
 
 
 def main() -> int:
@@ -28,7 +30,7 @@ def main() -> int:
     # Clusters that were started here must also be stopped on SIGTERM.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        outcomes = [_run(options, name) for name in options.part or [None]]
+        outcomes = [_run_in_time(options, name) for name in options.part or [None]]
     except KeyboardInterrupt:
         return 130
     return 0 if all(outcomes) else 1
@@ -53,6 +55,11 @@ def _options() -> argparse.Namespace:
         if options.baseline:
             parser.error("--publish shows one commit: leave out --baseline")
         options.against, options.part = "rabbitmq", options.part or list(PARTS)
+    if "perftest" in options.part:
+        try:
+            perftest.command(options.perftest)
+        except ClusterError as error:
+            parser.error(str(error))
     return options
 
 
@@ -89,6 +96,15 @@ def _parser() -> argparse.ArgumentParser:
         action="store_true",
         help="measure all parts, or those of --part, against rabbitmq, and rewrite them in docs/performance.md",
     )
+    parser.add_argument(
+        "--minutes", type=float, metavar="N", help="leave out the parts that would not end within so many"
+    )
+    parser.add_argument(
+        "--perftest",
+        default=perftest.PROGRAM,
+        metavar="PROGRAM",
+        help=f"RabbitMQ's PerfTest, as a program or a jar ({perftest.PROGRAM})",
+    )
     return parser
 
 
@@ -108,33 +124,48 @@ def _plan(options: argparse.Namespace, plan: Plan) -> Plan:
 
 
 def _log(line: str) -> None:
-    print(line, flush=True)
+    minutes, seconds = divmod(int(time.monotonic() - BEGAN_S), 60)
+    print(f"{minutes:2}:{seconds:02} {line}", flush=True)
+
+
+def _run_in_time(options: argparse.Namespace, name: str | None) -> bool:
+    """Whether the part is complete. One that fails does not stop the next."""
+    if name is not None:
+        minutes = PARTS[name].minutes
+        if options.minutes and (time.monotonic() - BEGAN_S) / 60 + minutes > options.minutes:
+            _log(f"no time is left for --part {name}")
+            return False
+        _log(f"part {name}, about {minutes:g} minutes in full")
+    try:
+        return _run(options, name)
+    except (ClusterError, LoadError, OSError) as error:
+        print(f"bench: {error}", file=sys.stderr)
+    except Exception:
+        traceback.print_exc()
+    return False
 
 
 def _run(options: argparse.Namespace, name: str | None) -> bool:
-    """Measure, save and publish one part; whether it is complete. One that fails does not stop the next."""
+    """Measure, save and publish one part."""
     part, began = AD_HOC if name is None else PARTS[name], time.monotonic()
     about = machine.describe(options.baseline)
     _log(f"commit {about['commit']}, {about['cores']} cores, {about['processor']}, Python {about['python']}")
-    run = Run(_plan(options, part.plan), options.against, options.baseline, about, _log)
-    try:
-        results = part.measure(run)
-    except (ClusterError, LoadError, OSError) as error:
-        print(f"bench: {error}", file=sys.stderr)
-        return False
-    if results:
-        _log("\n" + plain(part.table(results)))
-    failed = [
-        (row, who, one.error) for row, each in results.items() for who, one in each.items() if one.error
-    ]
-    for row, who, error_text in failed:
-        print(f"bench: {row}, {who}: {error_text}", file=sys.stderr)
+    run = Run(_plan(options, part.plan), options.against, options.baseline, about, _log, options.perftest)
+    stolen_before, ticks_before = machine.processor_ticks()
+    results = part.measure(run)
     grown = measure_growth(run, include_all=options.growth)
+    stolen, ticks = machine.processor_ticks()
+    about["stolen_percent"] = 100 * (stolen - stolen_before) / max(ticks - ticks_before, 1)
     hops = micro.run_all(_log) if options.micro else {}
     document = {"part": name, **report.as_json(about, run.plan, results, grown, hops)}
     file = report.save(document, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{name or 'run'}")
-    _log(f"\nsaved {file} after {time.monotonic() - began:.0f} s")
-    if options.publish and not failed:
+    if results:
+        print(f"\n{plain(part.table(results))}\n")
+    _log(f"saved {file} after {time.monotonic() - began:.0f} s")
+    failed = [(row, who, one) for row, each in results.items() for who, one in each.items() if one.error]
+    for row, who, series in failed:
+        print(f"bench: {row}, {who}: {series.error}", file=sys.stderr)
+    if options.publish and all(any(series.runs) for _, _, series in failed):
         page.publish(document)
         _log(f"wrote {page.DOCS / page.PAGE}")
     elif options.publish:

@@ -31,6 +31,8 @@ CLUSTER_OFFSET = 60
 READY_S_MAX = 90.0
 STOP_S_MAX = 30.0
 SETTLED_S = 2.0
+YOUNG_S = 7.0
+"""For so long after it has settled, an idle cluster sends up to twice the frames that it sends later."""
 GUEST = f"Basic {base64.b64encode(b'guest:guest').decode()}"
 TICKS = os.sysconf("SC_CLK_TCK")
 SCRATCH = Path("/var/tmp")

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from bench import generator, machine, tasks
-from bench.clusters import Cluster, cpu_s
+from bench import generator, tasks
+from bench.clusters import Cluster, ClusterError, cpu_s
 from bench.generator import Figures, LoadError, Settings
 from bench.workload import Plan, Workload
 
@@ -26,6 +26,9 @@ TOPOLOGY = (
 WITH_QUEUES = ("traffic", "get", "work")
 """The jobs of the load generator that expect their queues to be declared."""
 FILL_S_MAX = 300
+OVERTIME_S_MAX = 90
+"""How much longer than its `seconds` a round may take."""
+FAILED_ROUNDS_MAX = 2
 PROGRESS = {
     "rate": "{:,.0f}/s",
     "p50_ms": "p50 {:.1f}",
@@ -36,7 +39,7 @@ PROGRESS = {
 
 @dataclass(slots=True)
 class Series:
-    """The rounds of one workload on one cluster, in order."""
+    """The rounds of one workload on one cluster, in order. One that failed has no figures; `error` is the first."""
 
     runs: list[Figures] = field(default_factory=list)
     error: str | None = None
@@ -61,8 +64,14 @@ Results = dict[str, dict[str, Series]]
 
 def ratios(above: Series, below: Series, figure: str) -> Series:
     """The figure `ratio` of each round, in which both ran within seconds of each other."""
-    pairs = zip(above.values(figure), below.values(figure), strict=False)
-    return Series([{"ratio": one / other} for one, other in pairs if other])
+    pairs = zip(above.runs, below.runs, strict=False)
+    return Series(
+        [
+            {"ratio": one[figure] / other[figure]}
+            for one, other in pairs
+            if figure in one and other.get(figure)
+        ]
+    )
 
 
 def compare(
@@ -84,7 +93,7 @@ def compare(
                 contenders[f"{rival.name} {queue_type}"] = (workload.with_queue_type(queue_type), rival)
         unprepared = {name: Series() for name in contenders}
         for name, (variant, cluster) in contenders.items():
-            with _recording_errors(unprepared[name]):
+            with recording_errors(unprepared[name]):
                 prepare(variant, cluster)
         ready = {
             name: partial(measure, *pair, plan)
@@ -95,19 +104,21 @@ def compare(
         for variant, cluster in contenders.values():
             with contextlib.suppress(LoadError):
                 clean(variant, cluster)
-        log(_progress_line(workload, results[workload.name]))
+        log(progress_line(workload.name, results[workload.name]))
     return results
 
 
 def in_turns(contenders: Mapping[str, Callable[[], Figures]], rounds: int) -> dict[str, Series]:
-    """Measure each contender once in each round, in an order that reverses. A failure ends one series only."""
+    """Measure each contender once in each round, in an order that reverses. A failure costs one round of one series."""
     series = {name: Series() for name in contenders}
     order = list(contenders)
     for _ in range(rounds):
         for name in order:
-            with _recording_errors(series[name]):
-                if series[name].error is None:
-                    series[name].runs.append(contenders[name]())
+            runs = series[name].runs
+            if runs.count({}) < FAILED_ROUNDS_MAX:
+                runs.append({})
+                with recording_errors(series[name]):
+                    runs[-1] = contenders[name]()
         order.reverse()
     return series
 
@@ -138,13 +149,12 @@ def measure(workload: Workload, cluster: Cluster, plan: Plan) -> Figures:
         settings.setdefault("warmup", plan.warmup)
         _refill(cluster, topology(workload.settings, workload.name), settings)
     before = sum(cpu_s(pid) for pid in cluster.pids())
-    stolen_before, ticks_before = machine.processor_ticks()
     if workload.job == "celery":
         figures = tasks.run(cluster.hosts, settings)
     else:
-        figures = generator.run(workload.job, cluster.hosts, settings | generator.watching(cluster.pids()))
-    stolen, ticks = machine.processor_ticks()
-    figures["stolen_percent"] = 100 * (stolen - stolen_before) / max(ticks - ticks_before, 1)
+        settings |= generator.watching(cluster.pids())
+        timeout_s = float(settings["seconds"]) + OVERTIME_S_MAX
+        figures = generator.run(workload.job, cluster.hosts, settings, timeout_s=timeout_s)
     used_s = sum(cpu_s(pid) for pid in cluster.pids()) - before
     done = figures.get("consumed") or figures.get("done", 0.0)
     if used_s > 0 and done:
@@ -174,18 +184,18 @@ def _delete_declared(cluster: Cluster, declared: int, clients: int) -> None:
 
 
 @contextlib.contextmanager
-def _recording_errors(series: Series) -> Iterator[None]:
-    """A failure ends one series; the others go on."""
+def recording_errors(series: Series) -> Iterator[None]:
+    """Note a failure in the series, and go on."""
     try:
         yield
-    except LoadError as error:
+    except (LoadError, ClusterError, OSError) as error:
         series.error = series.error or str(error)
 
 
-def _progress_line(workload: Workload, series: dict[str, Series]) -> str:
+def progress_line(title: str, series: dict[str, Series]) -> str:
     parts = []
     for name, one in series.items():
         shown = [form.format(value) for key, form in PROGRESS.items() if (value := one.median(key))]
         text = " ".join([*shown, *filter(None, [one.error])])
         parts.append(f"{name} {text}")
-    return f"{workload.name:<10} " + "   ".join(parts)
+    return f"{title:<10} " + "   ".join(parts)

@@ -4,9 +4,10 @@ import contextlib
 import hashlib
 import json
 import os
+import select
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, cast
 
@@ -16,6 +17,7 @@ SOURCES = Path(__file__).parent / "load"
 BUILT = Path(__file__).parent.parent / "build" / "bench"
 FLAGS = ("-O2", "-std=gnu17", "-Wall", "-Wextra", "-pthread")
 RATE_TOLERANCE = 0.1
+SESSION_RUN_S_MAX = 180
 
 Settings = dict[str, str | int | float]
 Figures = dict[str, float]
@@ -107,6 +109,38 @@ def background_traffic(hosts: list[str], settings: Settings) -> Iterator[Figures
     wanted = float(settings.get("rate", result["rate"]))
     if abs(result["rate"] - wanted) > RATE_TOLERANCE * wanted:
         raise LoadError(f"traffic: {result['rate']:,.0f} messages a second instead of {wanted:,.0f}")
+
+
+@contextlib.contextmanager
+def session(hosts: list[str], settings: Settings) -> Iterator[Callable[[Settings], Figures]]:
+    """Clients that stay connected for as long as the block takes.
+
+    Yields:
+        a function that runs traffic with another `rate`, `count`, `seconds` or `warmup`, or raises LoadError.
+    """
+    pipe = subprocess.PIPE
+    with subprocess.Popen(
+        arguments("session", hosts, settings), bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe
+    ) as process:
+
+        def run_traffic(changes: Settings) -> Figures:
+            assert process.stdin is not None and process.stdout is not None and process.stderr is not None
+            with contextlib.suppress(BrokenPipeError):  # it has ended, and has said why
+                process.stdin.write(
+                    " ".join(f"{key}={value}" for key, value in changes.items()).encode() + b"\n"
+                )
+            if not select.select([process.stdout], [], [], SESSION_RUN_S_MAX)[0]:
+                process.kill()
+            report = process.stdout.readline()
+            if not report.endswith(b"\n"):
+                why = process.stderr.read().decode(errors="replace").strip()
+                raise LoadError(f"session: {why or f'no report within {SESSION_RUN_S_MAX} s'}")
+            return figures(json.loads(report))
+
+        try:
+            yield run_traffic
+        finally:
+            process.kill()
 
 
 def check_complete(traffic: Figures) -> None:

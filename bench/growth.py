@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from bench import generator
 from bench.cgroups import memory_limit
-from bench.clusters import NODES, Warren, cpu_s, folder_bytes, private_bytes, written_bytes
+from bench.clusters import NODES, YOUNG_S, Warren, cpu_s, folder_bytes, private_bytes, written_bytes
 from bench.generator import Figures, Settings
 from bench.workload import Plan
 
@@ -179,10 +179,11 @@ def queues(plan: Plan) -> list[Row]:
 
 
 def idle(plan: Plan) -> list[Row]:
-    """CPU of a cluster that does nothing."""
-    span_s = 5 if plan.quick else 30
+    """CPU of a cluster that does nothing, by the processes' clocks, which count nanoseconds."""
+    span_s = 3 if plan.quick else 10
     with Warren() as cluster:
-        time.sleep(3)
+        cluster.wait_until_settled()
+        time.sleep(0 if plan.quick else YOUNG_S)
         before = [cpu_s(pid) for pid in cluster.pids()]
         time.sleep(span_s)
         used = [cpu_s(pid) - was for pid, was in zip(cluster.pids(), before, strict=True)]

@@ -1,15 +1,15 @@
-"""The generated sections of docs/performance.md, from one run of one commit.
+"""The generated sections of docs/performance.md and of the README, and their charts.
 
 python -m bench.page FILE...     publishes saved runs; without a file, it writes the page again
 """
 
 import argparse
 import json
-import statistics
 from pathlib import Path
 
-from bench import report, svg
-from bench.comparison import Results, Series
+from bench import curve, report, svg
+from bench.clusters import WARREN
+from bench.comparison import Results
 from bench.machine import ROOT
 from bench.parts import PARTS
 from bench.report import Document, measured_workloads, results_of
@@ -20,8 +20,21 @@ PAGE = "performance.md"
 CHART = "performance/headlines.svg"
 BEGIN = "<!-- bench: {} -->"
 END = "<!-- end -->"
-PROVENANCE = "machine"
-CHARTED = ("one", "small", "16k", "backlog1", "lockstep", "rpc", "celery")
+CURVE = "performance/curve.svg"
+README = "../README.md"
+QUORUM_QUEUES = "RabbitMQ quorum"
+STEADY = ("thirty100", "thirty250", "thirty500")
+CHARTED = {
+    ("p50_ms", "median latency in ms: less is better"): STEADY,
+    ("core_percent", "CPU of three nodes in % of a core: less is better"): STEADY[:1],
+    ("rate", "messages a second: more is better"): (
+        *("thirty", "plain", "keys", "expiring", "ranked"),
+        *("small", "16k", "backlog1", "lockstep", "rpc", "celery"),
+    ),
+}
+HARDWARE = ("processor", "cores", "memory_gib")
+RIVALS = {"rabbitmq": "RabbitMQ", "mosquitto": "Mosquitto", "perftest": "PerfTest"}
+BESIDE_RABBITMQ = ("headline", "curve", "perftest", "mqtt", "workloads")
 
 Published = dict[str, Document]
 """By part."""
@@ -41,75 +54,110 @@ def publish(*documents: Document) -> None:
 
 
 def with_part(published: Published, document: Document) -> Published:
-    """The page shows one commit, so a part of another commit takes the place of all parts."""
-    commit = document["machine"]["commit"]
-    kept = {name: each for name, each in published.items() if each["machine"]["commit"] == commit}
+    """The page describes one machine, so a part of another machine takes the place of all parts."""
+    kept = {
+        name: each
+        for name, each in published.items()
+        if all(each["machine"][key] == document["machine"][key] for key in HARDWARE)
+    }
     return kept | {document["part"]: document}
 
 
 def write_page(published: Published, docs: Path) -> None:
-    """Write the chart, and the text between each `BEGIN` and `END`."""
-    text = (docs / PAGE).read_text()
+    """Write the charts, and the text between each `BEGIN` and `END`."""
+    results = {name: results_of(document) for name, document in published.items()}
+    workloads = results.get("workloads", {}) | results.get("headline", {})
     sections = {name: _section(name, published.get(name)) for name in PARTS}
-    for name, paragraphs in {PROVENANCE: [_provenance(list(published.values()))], **sections}.items():
+    _fill(docs / PAGE, {"machine": [_machine(list(published.values()))], **sections})
+    _fill(docs / README, {"leads": [_leads(workloads)]})
+    (docs / CHART).write_text(_chart(workloads))
+    if "curve" in results:
+        (docs / CURVE).write_text(curve.chart(results["curve"]))
+
+
+def _fill(file: Path, sections: dict[str, list[str]]) -> None:
+    text = file.read_text()
+    for name, paragraphs in sections.items():
         before, begin, rest = text.partition(BEGIN.format(name))
-        assert begin, f"{PAGE} has no place for {name}"
+        assert begin, f"{file.name} has no place for {name}"
         text = "\n\n".join([before + begin, *paragraphs, END + rest.partition(END)[2]])
-    (docs / PAGE).write_text(text)
-    (docs / CHART).write_text(_chart(results_of(published["workloads"]) if "workloads" in published else {}))
+    file.write_text(text)
 
 
 def _section(name: str, document: Document | None) -> list[str]:
     if document is None:
-        return ["Not measured for this commit."]
-    results, plan = results_of(document), document["plan"]
-    failures = [one.error for brokers in results.values() for one in brokers.values() if one.error]
-    paragraphs = [
-        markdown(PARTS[name].table(results)),
-        ("**A smoke run (`--quick`): do not quote these figures.** " if plan["quick"] else "")
-        + f"Medians of {plan['rounds']} rounds of {plan['seconds']:g} s."
-        + "".join(f" A measurement failed: {error}." for error in failures),
-    ]
+        return ["Not measured."]
+    results = results_of(document)
+    paragraphs = [f"![Latency over the offered rate]({CURVE})"] if name == "curve" else []
+    paragraphs.append(markdown(PARTS[name].table(results)))
     if growth := [
         [row["title"], number(row["figure"])] for rows in document["growth"].values() for row in rows
     ]:
         paragraphs.append(markdown([["Warren alone", ""], *growth]))
-    if name == "workloads":
-        leads = "\n".join(report.rival_leads(results)) or "In none of these workloads."
-        paragraphs += ["## Where RabbitMQ is ahead", leads]
-    return paragraphs
+    return [*paragraphs, " ".join([_provenance(document), *_remarks(name, results)])]
+
+
+def _provenance(document: Document) -> str:
+    plan, machine = document["plan"], document["machine"]
+    rivals = [f"{title} {machine[key]}" for key, title in RIVALS.items() if key in machine]
+    return (
+        ("**A smoke run (`--quick`): do not quote these figures.** " if plan["quick"] else "")
+        + f"{plan['rounds']} rounds of {plan['seconds']:g} s on {machine['taken']}"
+        + (f", at {machine['stolen_percent']:.0f} % CPU steal" if "stolen_percent" in machine else "")
+        + f": {', '.join([f'commit {_commit(machine)}', *rivals])}."
+    )
+
+
+def _commit(machine: Document) -> str:
+    return f"{machine['commit']}{' (modified)' if machine['is_dirty'] else ''}"
+
+
+def _remarks(name: str, results: Results) -> list[str]:
+    """On the curve, only failures: it has its own mark for a broker that falls behind."""
+    titles = {
+        each.name: each.title for each in measured_workloads(results) if name in ("headline", "workloads")
+    }
+    return [
+        f"{broker}, {titles.get(row, row)}: {', '.join(notes)}."
+        for row, brokers in results.items()
+        for broker, series in brokers.items()
+        if (notes := report.notes(series)) and (row in titles or series.error)
+    ]
+
+
+def _machine(documents: list[Document]) -> str:
+    machine = max((document["machine"] for document in documents), key=lambda each: each["taken"])
+    return (
+        f"All ran on one machine: {machine['cores']} cores ({machine['processor']}), {machine['memory_gib']} GiB, "
+        f"Linux {machine['kernel']}, Python {machine['python']}."
+    )
+
+
+def _leads(results: Results) -> str:
+    """For the README: where quorum queues have the higher rate, or at a fixed rate the lower median latency."""
+    titles = [
+        f"{title} ({'rate' if figures[0] == 'rate' else 'latency'})"
+        for title, brokers, figures in report.lines(results)
+        if QUORUM_QUEUES in brokers and report.is_behind(brokers[WARREN], brokers[QUORUM_QUEUES], figures[0])
+    ]
+    if not titles:
+        return "RabbitMQ's quorum queues are ahead in the rate or the median latency of no workload."
+    return f"**RabbitMQ's quorum queues are ahead** with: {'; '.join(titles)}."
 
 
 def _chart(results: Results) -> str:
-    workloads = [workload for workload in measured_workloads(results) if workload.name in CHARTED]
-    brokers = dict.fromkeys(broker for workload in workloads for broker in results[workload.name])
-    rates = {
-        broker: [results[workload.name].get(broker, Series()).median("rate") for workload in workloads]
-        for broker in brokers
+    titles = {workload.name: workload.title for workload in measured_workloads(results)}
+    sections = {
+        heading: {
+            titles[name]: {
+                broker: value for broker, series in results[name].items() if (value := series.median(figure))
+            }
+            for name in names
+            if name in titles
+        }
+        for (figure, heading), names in CHARTED.items()
     }
-    return svg.bars("messages a second", [workload.title for workload in workloads], rates)
-
-
-def _provenance(documents: list[Document]) -> str:
-    # Each part adds the versions of its rivals. The time is that of the first part.
-    machine = {key: value for document in reversed(documents) for key, value in document["machine"].items()}
-    is_dirty = any(document["machine"]["is_dirty"] for document in documents)
-    stolen = [
-        value
-        for document in documents
-        for brokers in results_of(document).values()
-        for series in brokers.values()
-        for value in series.values("stolen_percent")
-    ]
-    return (
-        f"Warren {machine['warren']} (commit {machine['commit']}{', modified' if is_dirty else ''}, "
-        f"Python {machine['python']})"
-        + (f", Mosquitto {machine['mosquitto']}" if "mosquitto" in machine else "")
-        + (f" and RabbitMQ {machine['rabbitmq']}" if "rabbitmq" in machine else "")
-        + f", measured {machine['taken']} on one machine: {machine['cores']} cores ({machine['processor']}), "
-        + f"{machine['memory_gib']} GiB, Linux {machine['kernel']}"
-        + (f", {statistics.mean(stolen):.1f} % CPU steal." if stolen else ".")
-    )
+    return svg.bars({heading: rows for heading, rows in sections.items() if rows})
 
 
 def main() -> None:
@@ -119,7 +167,7 @@ def main() -> None:
     for file, document in documents.items():
         if document.get("part") not in PARTS:
             parser.error(f"{file} was not measured with --part")
-        if document["part"] in ("mqtt", "workloads") and "rabbitmq" not in document["machine"]:
+        if document["part"] in BESIDE_RABBITMQ and "rabbitmq" not in document["machine"]:
             parser.error(f"{file} was not measured against RabbitMQ")
     publish(*documents.values())
 

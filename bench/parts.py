@@ -1,14 +1,15 @@
 """The parts of docs/performance.md. Each is measured on clusters of its own."""
 
 import contextlib
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from bench import comparison, growth, report, scaling
-from bench.clusters import SCRATCH, Cluster, ClusterError, Remote, Warren
+from bench import comparison, curve, growth, perftest, report, scaling
+from bench.clusters import SCRATCH, WARREN, Cluster, ClusterError, Remote, Warren
 from bench.comparison import Results
 from bench.counts import measure as counts
+from bench.counts import workloads as workload_counts
 from bench.counts.table import counts_table
 from bench.generator import LoadError
 from bench.mqtt import measure as mqtt
@@ -17,8 +18,8 @@ from bench.ports import PortBlock
 from bench.rabbitmq import RabbitMq
 from bench.report import Growth
 from bench.tables import Table, number
-from bench.workload import Plan
-from bench.workloads import PUBLISHED, WORKLOADS
+from bench.workload import QUORUM, Plan, Workload
+from bench.workloads import HEADLINE, PUBLISHED, WORKLOADS
 
 
 @dataclass(slots=True)
@@ -30,27 +31,76 @@ class Run:
     baseline: Path | None
     about: dict[str, str | int | float | bool]
     log: Callable[[str], None]
+    perftest: str = perftest.PROGRAM
 
 
 @dataclass(slots=True, frozen=True)
 class Part:
+    """`minutes`: about how long it takes beside its rivals, on two cores."""
+
+    minutes: float
     plan: Plan
     measure: Callable[[Run], Results]
     table: Callable[[Results], Table]
 
 
 def measure_workloads(run: Run) -> Results:
+    return _compare(_chosen(run.plan), run)
+
+
+def measure_headline(run: Run) -> Results:
+    """Beside quorum queues only, and with Warren's counts for each message."""
+    chosen = [replace(workload, queue_types=(QUORUM,)) for workload in _chosen(run.plan)]
+    results = _compare(chosen, run)
+    run.log("counting calls, envelopes and writes")
+    try:
+        counted = workload_counts.count([each for each in chosen if each.job == "traffic"])
+    except (ClusterError, OSError) as error:
+        counted = {name: comparison.Series(error=str(error)) for name in results}
+    for name, series in counted.items():
+        timed = results[name][WARREN]
+        timed.runs += series.runs
+        timed.error = timed.error or series.error
+    return results
+
+
+def measure_curve(run: Run) -> Results:
+    if run.against not in (None, "rabbitmq"):
+        raise ClusterError(
+            "the curve leaves 1,000 queues behind: measure it alone, or with --against rabbitmq"
+        )
+    with _clusters(run) as (ours, rival):
+        return curve.measure([*ours, *filter(None, [rival])], run.plan, run.log)
+
+
+def measure_perftest(run: Run) -> Results:
+    run.about["perftest"] = perftest.version(run.perftest)
+    with _clusters(run) as (ours, rival):
+        return perftest.measure(run.perftest, [*ours, *filter(None, [rival])], run.plan, run.log)
+
+
+def _chosen(plan: Plan) -> list[Workload]:
     """Those of the plan, in its order."""
     by_name = {workload.name: workload for workload in WORKLOADS}
-    chosen = [by_name[name] for name in run.plan.only or by_name if name in by_name]
-    if not chosen:
+    return [by_name[name] for name in plan.only or by_name if name in by_name]
+
+
+def _compare(workloads: list[Workload], run: Run) -> Results:
+    if not workloads:
         return {}
+    with _clusters(run) as (ours, rival):
+        return comparison.compare(workloads, ours, rival, run.plan, run.log)
+
+
+@contextlib.contextmanager
+def _clusters(run: Run) -> Iterator[tuple[list[Warren], Cluster | None]]:
+    """Warren with its baseline, which settle while the rival starts; and the rival."""
     with contextlib.ExitStack() as stack:
-        rival = _start_rival(run, stack)
         ours = [stack.enter_context(Warren(checkout=each)) for each in dict.fromkeys([None, run.baseline])]
+        rival = _start_rival(run, stack)
         for cluster in ours:
             cluster.wait_until_settled()
-        return comparison.compare(chosen, ours, rival, run.plan, run.log)
+        yield ours, rival
 
 
 def _start_rival(run: Run, stack: contextlib.ExitStack) -> Cluster | None:
@@ -75,6 +125,7 @@ def measure_mqtt(run: Run) -> Results:
         run.plan,
         has_rivals=run.against is not None,
         note_version=lambda rival, version: run.about.update({rival.lower(): version}),
+        log=run.log,
     )
 
 
@@ -94,16 +145,33 @@ def measure_growth(run: Run, *, include_all: bool) -> Growth:
 
 
 PARTS = {
-    "workloads": Part(Plan(3, 2.0, 0.5, only=PUBLISHED), measure_workloads, report.workload_table),
+    "headline": Part(
+        5.5,
+        Plan(5, 1.5, 0.4, only=HEADLINE),
+        measure_headline,
+        lambda results: report.ratio_table(report.lines(results), workload_counts.TITLES),
+    ),
+    "curve": Part(4.0, Plan(3, 1.5, 0.2), measure_curve, curve.table),
+    "perftest": Part(2.0, Plan(3, 3.0, 2.0), measure_perftest, perftest.table),
+    "mqtt": Part(3.5, Plan(3, 1.0, 0.2), measure_mqtt, mqtt_table),
+    "workloads": Part(
+        4.5,
+        Plan(3, 1.5, 0.4, only=PUBLISHED),
+        measure_workloads,
+        lambda results: report.ratio_table(report.lines(results)),
+    ),
+    "nodes": Part(
+        2.0, Plan(3, 3.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table
+    ),
     "counts": Part(
+        1.0,
         Plan(3, 1.5, 0.3),
         lambda run: {"counts": counts.measure(run.plan, run.baseline)},
         lambda results: counts_table(results["counts"]),
     ),
-    "mqtt": Part(Plan(3, 1.0, 0.2), measure_mqtt, mqtt_table),
-    "cost": Part(Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
-    "nodes": Part(Plan(3, 3.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table),
+    "cost": Part(1.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
     "processes": Part(
-        Plan(3, 3.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
+        2.0, Plan(3, 3.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
     ),
 }
+"""The most important first, because `--minutes` leaves out the last."""

@@ -21,3 +21,8 @@ class PortBlock:
 
     def release(self) -> None:
         self._reservation.close()
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0

@@ -22,6 +22,7 @@ from types import TracebackType
 from typing import Self
 
 from bench.clusters import SCRATCH, ClusterError
+from bench.ports import is_listening
 
 AMQP_PORT = 26480
 NODES = 3
@@ -111,19 +112,17 @@ class RabbitMq:
         self.stop()
 
     def start(self) -> None:
-        """Start the nodes and join them."""
+        """Start the nodes together; they find each other by their configuration."""
         self.version = installed_version()
         shutil.rmtree(self._folder, ignore_errors=True)
         for node in range(1, self._nodes + 1):
             self._prepare(node)
         for node in range(1, self._nodes + 1):
             self._start(node)
-        for node in range(2, self._nodes + 1):
-            self._control(node, "stop_app")
-            self._control(node, "join_cluster", _name(1))
-            self._control(node, "start_app")
-        for node in range(2, self._nodes + 1):
-            self._control(node, "await_online_nodes", str(self._nodes))
+        for node in range(1, self._nodes + 1):
+            self._wait_until_started(node)
+        if self._nodes > 1:
+            self._control(1, "await_online_nodes", str(self._nodes))
 
     def stop(self) -> None:
         """End the nodes and their epmd."""
@@ -152,6 +151,10 @@ class RabbitMq:
             "log.console = false",
             *self._settings,
         ]
+        if self._nodes > 1:
+            lines.append("cluster_formation.peer_discovery_backend = classic_config")
+            peers = range(1, self._nodes + 1)
+            lines += [f"cluster_formation.classic_config.nodes.{peer} = {_name(peer)}" for peer in peers]
         if self.mqtt_hosts:
             lines.append(f"mqtt.listeners.tcp.1 = {self.mqtt_hosts[node - 1]}")
         (home / "rabbitmq.conf").write_text("\n".join(lines) + "\n")
@@ -194,13 +197,16 @@ class RabbitMq:
                 start_new_session=True,
             )
         self._started.append(process)
-        # await_startup gives up at once while the node is not registered, or has not begun to start RabbitMQ.
-        deadline = time.monotonic() + START_S_MAX
-        while not self._control(node, "await_startup", must_succeed=False):
+
+    def _wait_until_started(self, node: int) -> None:
+        """A node listens at the end of its start. To ask it sooner would take a second of CPU each time."""
+        process, deadline = self._started[node - 1], time.monotonic() + START_S_MAX
+        port = self._ports_from + node - 1
+        while not (is_listening(port) and self._control(node, "await_startup", must_succeed=False)):
             if process.poll() is not None or time.monotonic() > deadline:
                 last = " ".join((self._folder / f"n{node}.out").read_text(errors="replace").split())[-300:]
                 raise ClusterError(f"node {node} of RabbitMQ did not start: {last}")
-            time.sleep(0.5)
+            time.sleep(0.1)
 
     def _control(self, node: int, *command: str, must_succeed: bool = True) -> bool:
         done = subprocess.run(

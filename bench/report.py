@@ -1,15 +1,16 @@
 """The results of one benchmark run as tables and as JSON."""
 
 import json
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from bench.clusters import BASELINE, WARREN
-from bench.comparison import Results, Series
+from bench.clusters import WARREN
+from bench.comparison import Results, Series, ratios
 from bench.growth import Row
 from bench.machine import ROOT
-from bench.tables import Table, number
+from bench.tables import Table, number, with_spread
 from bench.workload import Plan, Workload
 from bench.workloads import WORKLOADS
 
@@ -21,6 +22,7 @@ NOTES = {
     "idle_max_ms": "a worker was idle for up to {} ms",
 }
 """Figures that only some workloads have."""
+FIGURES = {"rate": "per second", "p50_ms": "p50, ms", "p99_ms": "p99, ms", "core_percent": "CPU, % of a core"}
 KEEPS_UP_SHARE = 0.9
 """If less than this share of the published messages is consumed, the latency shows a growing queue."""
 
@@ -35,7 +37,7 @@ def measured_workloads(results: Results) -> list[Workload]:
 
 def workload_table(results: Results) -> Table:
     """A row for each workload and broker. The column of notes is left out if it is empty."""
-    table = [["workload", "broker", "per second", "spread", "p50 ms", "p99 ms", "notes"]]
+    table = [["workload", "broker", "per second", "spread", "p50 ms", "p99 ms", "CPU %", "notes"]]
     for workload in measured_workloads(results):
         for broker, series in results[workload.name].items():
             spread = series.spread("rate")
@@ -47,47 +49,70 @@ def workload_table(results: Results) -> Table:
                     "-" if spread is None else f"{100 * spread:.0f} %",
                     number(series.median("p50_ms")),
                     number(series.median("p99_ms")),
-                    "; ".join(_notes(series)),
+                    number(series.median("core_percent")),
+                    "; ".join(notes(series)),
                 ]
             )
     return table if any(row[-1] for row in table[1:]) else [row[:-1] for row in table]
 
 
-def _notes(series: Series) -> list[str]:
-    notes = [text.format(number(series.median(key))) for key, text in NOTES.items() if series.values(key)]
+def notes(series: Series) -> list[str]:
+    """What the medians do not tell."""
+    found = [text.format(number(series.median(key))) for key, text in NOTES.items() if series.values(key)]
     if series.error is not None:
-        notes.append(f"failed: {series.error}")
+        found.append(f"failed: {series.error}")
     if missing := sum(series.values("lost_or_late")):
-        notes.append(f"{missing:,.0f} late or lost")
+        found.append(f"{missing:,.0f} late or lost")
     # The minimum, because a median hides the one round in which the consumers fell behind.
     if (share := min(series.values("share"), default=1)) < KEEPS_UP_SHARE:
-        notes.append(f"consumers took only {100 * share:.0f} % in one round")
-    return notes
+        found.append(f"consumers took only {100 * share:.0f} % in one round")
+    return found
 
 
-def rival_leads(results: Results) -> list[str]:
-    """A list item for each workload and rival that has a better median than Warren in rate, p50 or p99."""
-    items = []
+class Line(NamedTuple):
+    """A workload's series by broker, and the `FIGURES` by which they are compared."""
+
+    title: str
+    brokers: dict[str, Series]
+    figures: tuple[str, ...]
+
+
+def lines(results: Results) -> list[Line]:
+    """At a fixed rate, latency and CPU count. At full speed the rate does, and latency shows only queueing."""
+    found = []
     for workload in measured_workloads(results):
-        figures = ["p50_ms", "p99_ms"] if "rate" in workload.settings else ["rate", "p50_ms", "p99_ms"]
-        warren = results[workload.name][WARREN]
-        for broker, rival in results[workload.name].items():
-            leads = [lead for figure in figures if (lead := _lead(figure, warren, rival))]
-            if leads and broker != BASELINE:
-                items.append(f"- {broker}, {workload.title}: {', '.join(leads)}.")
-    return items
+        brokers = results[workload.name]
+        figures = ("p50_ms", "p99_ms", "core_percent") if "rate" in workload.settings else ("rate",)
+        found.append(Line(workload.title, brokers, figures))
+    return found
 
 
-def _lead(figure: str, warren: Series, rival: Series) -> str | None:
-    """By how much the rival's median is better, and in how many rounds it won; None if it is not better."""
-    ours, theirs = warren.median(figure), rival.median(figure)
-    sign = 1 if figure == "rate" else -1
-    if not ours or not theirs or sign * (theirs - ours) <= 0:
-        return None
-    rounds = list(zip(warren.values(figure), rival.values(figure), strict=False))
-    won = sum(sign * (other - own) > 0 for own, other in rounds)
-    difference = f"{100 * abs(theirs - ours) / ours:.0f} % {'higher' if sign > 0 else 'lower'}"
-    return f"{figure.removesuffix('_ms')} {difference} (ahead in {won} of {len(rounds)} rounds)"
+def ratio_table(compared: Sequence[Line], extras: Mapping[str, str] | None = None) -> Table:
+    """A row for each figure, with Warren's ratio to each rival. `extras`: more figures of Warren, with their titles."""
+    extras = extras or {}
+    rivals = list(dict.fromkeys(name for line in compared for name in line.brokers if name != WARREN))
+    table = [
+        ["workload", "", WARREN, *(cell for name in rivals for cell in (name, "ratio")), *extras.values()]
+    ]
+    for title, brokers, figures in compared:
+        ours = brokers[WARREN]
+        for row, figure in enumerate(each for each in figures if each == figures[0] or ours.values(each)):
+            cells = ["" if row else title, FIGURES[figure], with_spread(ours, figure)]
+            for name in rivals:
+                cells += _beside(ours, brokers[name], figure) if name in brokers else ["", ""]
+            table.append(cells + ["" if row else number(ours.median(extra)) for extra in extras])
+    return table
+
+
+def _beside(ours: Series, rival: Series, figure: str) -> list[str]:
+    ratio = with_spread(ratios(ours, rival, figure), "ratio")
+    return [with_spread(rival, figure), f"**{ratio}**" if is_behind(ours, rival, figure) else ratio]
+
+
+def is_behind(ours: Series, rival: Series, figure: str) -> bool:
+    """By the median of the rounds' ratios."""
+    ratio = ratios(ours, rival, figure).median("ratio")
+    return ratio is not None and (ratio < 1 if figure == "rate" else ratio > 1)
 
 
 def as_json(

@@ -10,12 +10,26 @@ BOTH = (QUORUM, CLASSIC)
 HOUR_MS = 3_600_000
 """A TTL that never expires in a run: the workload measures the bookkeeping alone."""
 
-PUBLISHED = (
-    *("trickle", "across", "steady", "lockstep", "rpc", "sixty", "celery", "backlog1"),
-    *("one", "small", "four", "16k", "1m", "hundred", "fanout", "backlog", "idle"),
+HEADLINE = (
+    *("thirty100", "thirty250", "thirty500", "trickle", "sixty"),
+    *("thirty", "plain", "keys", "expiring", "ranked", "16k"),
 )
-"""What the page shows. The light loads come first, so that no compaction after a heavy one runs beside them. The last
-two are growth measurements."""
+PUBLISHED = (
+    "lockstep",
+    "rpc",
+    "celery",
+    "backlog1",
+    "one",
+    "small",
+    "four",
+    "1m",
+    "hundred",
+    "fanout",
+    "backlog",
+    "idle",
+)
+"""What the page shows in its first table, and in that of the other workloads. The light loads come first, so that no
+compaction after a heavy one runs beside them. The last two are growth measurements."""
 
 
 def _pairs(count: int, size: int, queues: int) -> Settings:
@@ -26,9 +40,15 @@ def _backlog(prefetch: int) -> Workload:
     return Workload(
         f"backlog{prefetch}",
         f"draining a queue, prefetch {prefetch}, single acks",
-        {"producers": 0, "prefetch": prefetch, "ack": 1, "backlog": 50_000, "warmup": 0},
+        {
+            "producers": 0,
+            "prefetch": prefetch,
+            "ack": 1,
+            "backlog": min(15_000 * prefetch, 50_000),
+            "warmup": 0,
+        },
         queue_types=BOTH,
-        quick={"backlog": 20_000},
+        quick={"backlog": 10_000},
     )
 
 
@@ -145,9 +165,8 @@ WORKLOADS: tuple[Workload, ...] = (
     Workload(
         "trickle",
         "a steady 200 messages a second",
-        {"rate": 200, "ack": 1, "seconds": 5},
+        {"rate": 200, "ack": 1},
         queue_types=BOTH,
-        quick={"seconds": 2},
     ),
     Workload(
         "across",
@@ -161,7 +180,7 @@ WORKLOADS: tuple[Workload, ...] = (
     Workload(
         "celery",
         "empty Celery tasks, 1 worker, default settings",
-        {"count": 4000},
+        {"count": 2000},
         job="celery",
         queue_types=(CLASSIC,),
         quick={"count": 400},

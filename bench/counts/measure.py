@@ -1,14 +1,13 @@
 """Counts on three nodes, idle and with single messages in turns."""
 
 import contextlib
-import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
 from bench import generator
-from bench.clusters import Warren
+from bench.clusters import YOUNG_S, Warren
 from bench.comparison import Series, in_turns
 from bench.counts import meters
 from bench.generator import Figures, Settings
@@ -17,8 +16,6 @@ from bench.workload import Plan
 RATE = 100
 """Messages a second: so few that each has a round of consensus to itself."""
 LOAD: Settings = {"name": "counts", "rate": RATE, "ack": 1, "publish_at": 0, "consume_at": 1}
-YOUNG_S = 7.0
-"""For so long after it has settled, an idle cluster sends up to twice the frames that it sends later."""
 IDLE = "idle:"
 """Before the name of a figure: its count in a second of an idle cluster. Without it: for a message, net of that."""
 TITLES = {
@@ -38,7 +35,7 @@ Meter = Callable[[Warren, float], Figures]
 def measure(plan: Plan, baseline: Path | None) -> dict[str, Series]:
     """The figures of `TITLES`, by broker. Function calls are counted on clusters of their own."""
     series = _count(meters.kernel_rates, plan, baseline, {})
-    with _probe_folder() as folder:
+    with meters.probe_folder() as folder:
 
         def total(cluster: Warren, seconds: float) -> Figures:
             return {"calls": sum(meters.call_rates(cluster, folder, seconds).values())}
@@ -50,19 +47,13 @@ def measure(plan: Plan, baseline: Path | None) -> dict[str, Series]:
 
 
 def calls_by_function(plan: Plan) -> Series:
-    with _probe_folder() as folder:
+    with meters.probe_folder() as folder:
 
         def rates(cluster: Warren, seconds: float) -> Figures:
             return meters.call_rates(cluster, folder, seconds)
 
         (series,) = _count(rates, plan, None, meters.probe_environment(folder)).values()
     return series
-
-
-@contextlib.contextmanager
-def _probe_folder() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(prefix="warren-bench-") as folder:
-        yield Path(folder)
 
 
 def _count(meter: Meter, plan: Plan, baseline: Path | None, environment: dict[str, str]) -> dict[str, Series]:

@@ -1,14 +1,19 @@
-"""Watches the nodes of a cluster for some seconds. Every figure is a count in a second, for all nodes together."""
+"""Watches the nodes of a cluster for some seconds. A rate is a count in a second. All nodes count together."""
 
+import contextlib
 import json
+import re
 import shutil
 import socket
 import subprocess
+import tempfile
 import time
+import urllib.request
 from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 
-from bench.clusters import ClusterError, Warren
+from bench.clusters import GUEST, STOP_S_MAX, ClusterError, Warren
 from bench.counts.frames import Capture
 from bench.generator import Figures
 
@@ -71,9 +76,37 @@ def _threads(pid: int) -> list[int]:
     return [int(task.name) for task in Path(f"/proc/{pid}/task").iterdir()]
 
 
-def probe_environment(folder: Path) -> dict[str, str]:
-    """Makes nodes count their function calls, which slows them down."""
-    return {"PYTHONPATH": str(PROBE), "BENCH_CALLS_FOLDER": str(folder)}
+@contextlib.contextmanager
+def probe_folder() -> Iterator[Path]:
+    with tempfile.TemporaryDirectory(prefix="warren-bench-") as folder:
+        yield Path(folder)
+
+
+def probe_environment(folder: Path, *, is_profiling: bool = True) -> dict[str, str]:
+    """Makes nodes count all their function calls, which slows them down; or else only the envelopes that they send."""
+    return {
+        "PYTHONPATH": str(PROBE),
+        "BENCH_CALLS_FOLDER": str(folder),
+        "BENCH_PROBE": "calls" if is_profiling else "envelopes",
+    }
+
+
+def probe_total(cluster: Warren, folder: Path) -> int:
+    """What nodes with `probe_environment(folder)` have counted so far."""
+    return sum(_calls(folder, pid)[1].total() for pid in cluster.pids())
+
+
+def wal_writes(cluster: Warren) -> int:
+    """The records that the nodes have written and synced so far."""
+    total = 0
+    for node in cluster.nodes:
+        request = urllib.request.Request(f"{cluster.http(node)}/metrics", headers={"Authorization": GUEST})
+        with urllib.request.urlopen(request, timeout=STOP_S_MAX) as answer:
+            found = re.search(rb"^warren_flush_seconds_count\S* (\d+)", answer.read(), re.MULTILINE)
+        if found is None:
+            raise ClusterError(f"{request.full_url} does not count the flushes")
+        total += int(found[1])
+    return total
 
 
 def call_rates(cluster: Warren, folder: Path, seconds: float) -> Figures:

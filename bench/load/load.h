@@ -68,6 +68,7 @@ typedef struct {
     int until_eof;               /* 1: say "measuring" on stderr after the warm-up, and go on until stdin ends */
     int qos, keep_alive;         /* MQTT */
     int kept;                    /* MQTT, 1: the sessions of the consumers outlive their connections */
+    int wildcard;                /* MQTT, 1: the one consumer subscribes to the topics of all producers */
     double seconds, warmup, drain, rate;
     int64_t count;   /* messages in all, 0: by time */
     int64_t backlog; /* so many wait already: traffic ends when the consumers have caught up */
@@ -143,6 +144,9 @@ Message await_message(Conn *conn);
 
 Conn *dial(int host);
 void hang_up(Conn *conn);
+/* `hang_up` in two steps, so that many connections close at once. */
+void begin_close(Conn *conn);
+void finish_close(Conn *conn);
 void queue_name(char *into, int number);
 void exchange_name(char *into);
 void binding_key(char *into, int number);

@@ -69,6 +69,7 @@ static bool set_integer(const char *key, double value) {
         {"dead", &settings.dead},             {"tx", &settings.tx},
         {"scatter", &settings.scatter},       {"own_keys", &settings.own_keys},
         {"headers", &settings.headers},       {"expiration_spread", &settings.expiration_spread},
+        {"wildcard", &settings.wildcard},
     };
     for (size_t i = 0; i < sizeof integers / sizeof *integers; i++) {
         if (strcmp(integers[i].key, key) != 0) continue;

@@ -1,4 +1,4 @@
-/* MQTT traffic: each producer has a topic, and the consumers are dealt out to the topics.
+/* MQTT traffic: each producer has a topic, and the consumers are dealt out to the topics, or one takes them all.
  *
  * The job fails unless every consumer gets every message of its topic, once and in order. The warm-up and the
  * measurement both end with nothing in flight, so the broker's CPU time belongs to exactly the counted deliveries.
@@ -17,13 +17,13 @@ static Histogram latency;
 static void topic_name(char *into, int producer) { snprintf(into, NAME_BYTES_MAX, "%s/%d", settings.name, producer); }
 
 static void on_message(Client *consumer, const uint8_t *payload, size_t size) {
-    int producer = consumer->number % settings.producers;
-    if (size != (size_t)settings.size || get32(payload + STAMP_PRODUCER) != (uint32_t)producer)
+    uint32_t producer = size == (size_t)settings.size ? get32(payload + STAMP_PRODUCER) : UINT32_MAX;
+    if (settings.wildcard ? producer >= (uint32_t)settings.producers : producer != (uint32_t)(consumer->number % settings.producers))
         fail("consumer %d got a message that was not for it", consumer->number);
     int64_t sequence = (int64_t)get64(payload + STAMP_SEQUENCE);
-    if (sequence != consumer->received)
-        fail("consumer %d got message %lld instead of %lld", consumer->number, (long long)sequence,
-             (long long)consumer->received);
+    int64_t expected = settings.wildcard ? delivered[producer] : consumer->received;
+    if (sequence != expected)
+        fail("consumer %d got message %lld instead of %lld", consumer->number, (long long)sequence, (long long)expected);
     latency.count[bucket_of(now_ns() - (int64_t)get64(payload + STAMP_TIME))]++;
     delivered[producer]++;
     deliveries++;
@@ -37,7 +37,7 @@ static int64_t in_flight(int producer) {
 }
 
 /* Publishes as many as the window allows, up to `count_max`; returns how many. */
-static int64_t publish(int producer, int64_t count_max) {
+static int64_t publish(int producer, int64_t count_max, int64_t due_ns) {
     static uint8_t *payload;
     static uint64_t published;
     if (payload == NULL) payload = allocate((size_t)settings.size);
@@ -45,10 +45,9 @@ static int64_t publish(int producer, int64_t count_max) {
     if (count <= 0) return 0;
     char topic[NAME_BYTES_MAX];
     topic_name(topic, producer);
-    int64_t now = now_ns();
     for (int64_t i = 0; i < count; i++) {
         memcpy(payload, noise(published++), (size_t)settings.size);
-        set64(payload + STAMP_TIME, (uint64_t)now);
+        set64(payload + STAMP_TIME, (uint64_t)due_ns);
         set32(payload + STAMP_PRODUCER, (uint32_t)producer);
         set64(payload + STAMP_SEQUENCE, (uint64_t)producers[producer].sent);
         put_publish(&producers[producer], topic, payload, settings.qos, false);
@@ -57,12 +56,21 @@ static int64_t publish(int producer, int64_t count_max) {
     return count;
 }
 
+/* With a rate, the producers take turns. */
 static void run_for(double seconds) {
     int64_t began = now_ns(), end = began + (int64_t)(seconds * 1e9), sent = 0;
     for (int64_t now = began; now < end; now = now_ns()) {
-        int64_t due = settings.rate ? 1 + (int64_t)((double)(now - began) * 1e-9 * settings.rate) : INT64_MAX;
-        for (int i = 0; i < settings.producers; i++) sent += publish(i, due - sent);
-        poll_clients(sent < due ? end : began + (int64_t)((double)sent * 1e9 / settings.rate));
+        if (settings.rate == 0) {
+            for (int i = 0; i < settings.producers; i++)
+                if (in_flight(i) < settings.window) publish(i, INT64_MAX, now_ns());
+            poll_clients(end);
+            continue;
+        }
+        int64_t due_ns;
+        while ((due_ns = began + (int64_t)((double)sent * 1e9 / settings.rate)) <= now &&
+               publish((int)(sent % settings.producers), 1, due_ns))
+            sent++;
+        poll_clients(due_ns <= now ? end : due_ns);
     }
     for (int i = 0; i < settings.producers; i++)
         while (in_flight(i) > 0) poll_clients(INT64_MAX);
@@ -72,12 +80,16 @@ static void run_for(double seconds) {
 static void join_all(void) {
     char topic[NAME_BYTES_MAX];
     for (int i = 0; i < settings.consumers; i++) {
-        topic_name(topic, i % settings.producers);
+        if (settings.wildcard) snprintf(topic, sizeof topic, "%s/+", settings.name);
+        else topic_name(topic, i % settings.producers);
         join(&consumers[i], "c", i, i + 1, settings.kept, topic);
         consumers[i].on_publish = on_message;
         await_joins(settings.clients - 1);
     }
-    for (int i = 0; i < settings.producers; i++) join(&producers[i], "p", i, i, false, NULL);
+    for (int i = 0; i < settings.producers; i++) {
+        join(&producers[i], "p", i, i, false, NULL);
+        await_joins(settings.clients - 1);
+    }
     await_joins(0);
 }
 
@@ -93,10 +105,10 @@ static void leave_all(void) {
 
 void mqtt_job(void) {
     if (settings.size < STAMP_BYTES) fail("size: at least %d", STAMP_BYTES);
-    if (settings.producers < 1 || settings.consumers < 1 || settings.consumers % settings.producers != 0)
+    if (settings.wildcard && settings.consumers != 1) fail("wildcard: with one consumer only");
+    if (settings.producers < 1 || settings.consumers < 1 || (!settings.wildcard && settings.consumers % settings.producers != 0))
         fail("consumers: a multiple of the producers");
-    if (settings.rate && settings.producers > 1) fail("rate: with one producer only");
-    fan = settings.consumers / settings.producers;
+    fan = settings.wildcard ? 1 : settings.consumers / settings.producers;
     producers = allocate((size_t)settings.producers * sizeof *producers);
     consumers = allocate((size_t)settings.consumers * sizeof *consumers);
     delivered = allocate((size_t)settings.producers * sizeof *delivered);

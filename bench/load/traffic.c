@@ -490,8 +490,10 @@ static void run(void) {
 }
 
 static void close_clients(void) {
-    for (int i = 0; i < settings.consumers; i++) hang_up(consumers[i].conn);
-    for (int i = 0; i < settings.producers; i++) hang_up(producers[i].conn);
+    for (int i = 0; i < settings.consumers; i++) begin_close(consumers[i].conn);
+    for (int i = 0; i < settings.producers; i++) begin_close(producers[i].conn);
+    for (int i = 0; i < settings.consumers; i++) finish_close(consumers[i].conn);
+    for (int i = 0; i < settings.producers; i++) finish_close(producers[i].conn);
 }
 
 void traffic(void) {

@@ -273,12 +273,20 @@ Conn *dial(int host) {
 }
 
 void hang_up(Conn *conn) {
+    begin_close(conn);
+    finish_close(conn);
+}
+
+void begin_close(Conn *conn) {
     size_t start = method_open(conn, 0, 10, 50);
     put16(conn, 200);
     put_short(conn, "done");
     put32(conn, 0);
     frame_close(conn, start);
     flush(conn);
+}
+
+void finish_close(Conn *conn) {
     Frame frame;
     for (bool is_closed = false; !is_closed;) {
         while (!is_closed && next_frame(conn, &frame)) is_closed = frame.method == CONNECTION_CLOSE_OK;

@@ -3,7 +3,6 @@
 import contextlib
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
 import time
@@ -14,7 +13,7 @@ from pathlib import Path
 from bench import generator
 from bench.clusters import READY_S_MAX, SCRATCH, WARREN, ClusterError, Warren, children_of, cpu_s
 from bench.generator import Figures, Settings
-from bench.ports import PortBlock
+from bench.ports import PortBlock, is_listening
 from bench.rabbitmq import RabbitMq
 from node import __version__
 
@@ -69,7 +68,7 @@ def rabbitmq(nodes: int) -> Iterator[Broker]:
 
 @contextlib.contextmanager
 def mosquitto() -> Iterator[Broker]:
-    """With its default settings, but open to any user."""
+    """With its default settings, but open to any user, and with room for what 1,000 devices send to one subscriber."""
     program = shutil.which("mosquitto")
     if program is None:
         raise ClusterError("Mosquitto is not on PATH: on Debian, apt-get install mosquitto")
@@ -80,20 +79,17 @@ def mosquitto() -> Iterator[Broker]:
         stack.callback(ports.release)
         port = ports.base + 1
         settings = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "mosquitto.conf"
-        settings.write_text(f"listener {port} 127.0.0.1\nallow_anonymous true\nlog_type error\n")
+        settings.write_text(
+            f"listener {port} 127.0.0.1\nallow_anonymous true\nlog_type error\nmax_queued_messages 10000\n"
+        )
         process = stack.enter_context(subprocess.Popen([program, "-c", settings], start_new_session=True))
         stack.callback(process.kill)
         deadline = time.monotonic() + READY_S_MAX
-        while not _is_listening(port):
+        while not is_listening(port):
             if process.poll() is not None or time.monotonic() > deadline:
                 raise ClusterError("Mosquitto did not start")
             time.sleep(0.01)
         yield Broker(MOSQUITTO, version[1] if version else "unknown", [f"127.0.0.1:{port}"], [process.pid])
-
-
-def _is_listening(port: int) -> bool:
-    with socket.socket() as client:
-        return client.connect_ex(("127.0.0.1", port)) == 0
 
 
 def _with_descendants(pids: list[int]) -> list[int]:

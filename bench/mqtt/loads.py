@@ -12,27 +12,49 @@ RETAINED = 100_000
 
 @dataclass(slots=True, frozen=True)
 class Load:
-    """Traffic for the generator, and the `figure` by which the brokers are compared."""
+    """Traffic for the generator. `figures`: those by which the brokers are compared, each with the title of its row."""
 
     name: str
-    title: str
+    figures: dict[str, str]
     settings: Settings
-    figure: str = "cpu_us"
+    has_rabbitmq: bool = True
 
 
+SENSORS: Settings = {"producers": 1000, "wildcard": 1, "window": 1, "qos": 1}
+"""Each device has a topic of its own, and waits until its message has arrived."""
+TELEMETRY = (
+    Load(
+        "mqtt-devices1000",
+        {
+            "p50_ms": "1,000 devices to one wildcard, QoS 1, each once a second: p50, ms",
+            "p99_ms": "the same: p99, ms",
+            "cpu_us": "the same: CPU, µs a delivery",
+        },
+        {**SENSORS, "rate": 1000, "warmup": 1},
+        has_rabbitmq=False,
+    ),
+    Load(
+        "mqtt-devices",
+        {"rate": "1,000 devices at full speed: messages a second"},
+        SENSORS,
+        has_rabbitmq=False,
+    ),
+)
 CLEAN = tuple(
     load
     for qos in (0, 1)
     for load in (
         Load(
             f"mqtt-full{qos}",
-            f"QoS {qos}, full speed: CPU, µs a delivery",
+            {"cpu_us": f"QoS {qos}, full speed: CPU, µs a delivery"},
             {"qos": qos},
         ),
-        Load(f"mqtt-steady{qos}", f"QoS {qos}, 900 a second: the same", {"qos": qos, "rate": 900}),
+        Load(
+            f"mqtt-steady{qos}", {"cpu_us": f"QoS {qos}, 900 a second: the same"}, {"qos": qos, "rate": 900}
+        ),
         Load(
             f"mqtt-fan{qos}",
-            f"QoS {qos}, one to 1,000: the same",
+            {"cpu_us": f"QoS {qos}, one to 1,000: the same"},
             {"qos": qos, "consumers": 1000, "window": 1},
         ),
     )
@@ -40,9 +62,8 @@ CLEAN = tuple(
 KEPT = tuple(
     Load(
         f"mqtt-kept{pairs}",
-        title,
+        {"rate": title},
         {"qos": 1, "kept": 1, "producers": pairs, "consumers": pairs, "window": window},
-        "rate",
     )
     for pairs, window, title in (
         (1, 500, "a kept session on three nodes, QoS 1: messages a second"),
@@ -51,4 +72,5 @@ KEPT = tuple(
 )
 FLEET = "mqtt-fleet"
 REPLAY = "mqtt-replay"
-NAMES = (*(load.name for load in (*CLEAN, *KEPT)), FLEET, REPLAY)
+LOADS = (*TELEMETRY, *CLEAN, *KEPT)
+NAMES = (*(load.name for load in LOADS), FLEET, REPLAY)

@@ -6,11 +6,22 @@ import resource
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from bench.comparison import Results, Series, in_turns
+from bench.comparison import Results, Series, in_turns, progress_line
 from bench.generator import Figures, Settings
 from bench.mqtt import brokers
-from bench.mqtt.brokers import Broker
-from bench.mqtt.loads import CLEAN, DEVICES, FLEET, KEEP_ALIVE_S, KEPT, REPLAY, RETAINED, SIZE, Load
+from bench.mqtt.brokers import RABBITMQ, Broker
+from bench.mqtt.loads import (
+    CLEAN,
+    DEVICES,
+    FLEET,
+    KEEP_ALIVE_S,
+    KEPT,
+    REPLAY,
+    RETAINED,
+    SIZE,
+    TELEMETRY,
+    Load,
+)
 from bench.workload import Plan
 from node.system import file_descriptors
 
@@ -24,14 +35,18 @@ QUICK_COUNT = 2000
 SILENCE_S_MAX = 30
 
 
-def measure(plan: Plan, *, has_rivals: bool, note_version: Callable[[str, str], None]) -> Results:
+def measure(
+    plan: Plan, *, has_rivals: bool, note_version: Callable[[str, str], None], log: Callable[[str], None]
+) -> Results:
     results: Results = {}
-    for nodes, loads in ((1, CLEAN), (3, KEPT)):
+    for nodes, loads in ((1, TELEMETRY + CLEAN), (3, KEPT)):
         if chosen := [load for load in loads if plan.includes(load.name)]:
-            with _running(nodes, has_rivals=has_rivals) as running:
+            with _running(nodes, chosen, has_rivals=has_rivals) as running:
                 for rival in running[1:]:
                     note_version(rival.name, rival.version)
-                results |= _compare(chosen, running, plan)
+                for load in chosen:
+                    results[load.name] = _compare(load, running, plan)
+                    log(progress_line(load.name, results[load.name]))
     count = QUICK_COUNT if plan.quick else None
     # New processes for each: one that has freed memory before would not have to grow.
     if plan.includes(FLEET):
@@ -51,23 +66,22 @@ def _once(
 
 
 @contextlib.contextmanager
-def _running(nodes: int, *, has_rivals: bool) -> Iterator[list[Broker]]:
+def _running(nodes: int, loads: Sequence[Load], *, has_rivals: bool) -> Iterator[list[Broker]]:
     """Warren first."""
     with contextlib.ExitStack() as stack:
         rivals = [stack.enter_context(brokers.mosquitto())] if has_rivals and nodes == 1 else []
-        if has_rivals:
+        if has_rivals and any(load.has_rabbitmq for load in loads):
             rivals.append(stack.enter_context(brokers.rabbitmq(nodes)))
         yield [stack.enter_context(brokers.warren(nodes)), *rivals]
 
 
-def _compare(loads: Sequence[Load], running: list[Broker], plan: Plan) -> Results:
-    return {
-        load.name: in_turns(
-            {broker.name: partial(one_round, load, broker, plan, itertools.count()) for broker in running},
-            plan.rounds,
-        )
-        for load in loads
+def _compare(load: Load, running: list[Broker], plan: Plan) -> dict[str, Series]:
+    contenders = {
+        broker.name: partial(one_round, load, broker, plan, itertools.count())
+        for broker in running
+        if load.has_rabbitmq or broker.name != RABBITMQ
     }
+    return in_turns(contenders, plan.rounds)
 
 
 def one_round(load: Load, broker: Broker, plan: Plan, rounds: Iterator[int]) -> Figures:

@@ -3,15 +3,20 @@
 from bench.clusters import WARREN
 from bench.comparison import Results, Series
 from bench.mqtt.brokers import MOSQUITTO, RABBITMQ
-from bench.mqtt.loads import CLEAN, FLEET, KEPT, REPLAY
+from bench.mqtt.loads import FLEET, LOADS, REPLAY
 from bench.tables import Table, with_spread
 
 BROKERS = (WARREN, MOSQUITTO, RABBITMQ)
 
 
 def mqtt_table(results: Results) -> Table:
-    rows = [(load.name, load.title, load.figure) for load in (*CLEAN, *KEPT) if load.name in results]
-    if FLEET in results and (runs := results[FLEET][WARREN].runs):
+    rows = [
+        (load.name, title, figure)
+        for load in LOADS
+        if load.name in results
+        for figure, title in load.figures.items()
+    ]
+    if FLEET in results and any(runs := results[FLEET][WARREN].runs):
         devices = (
             f"{runs[0]['devices']:,.0f} idle devices with a keep alive of {runs[0]['keep_alive_s']:.0f} s"
         )
@@ -21,7 +26,7 @@ def mqtt_table(results: Results) -> Table:
             (FLEET, "the same: time to connect and subscribe, s", "joined_s"),
             (FLEET, "the same: longest pause of another client, ms", "pause_ms"),
         ]
-    if REPLAY in results and (runs := results[REPLAY][WARREN].runs):
+    if REPLAY in results and any(runs := results[REPLAY][WARREN].runs):
         retained = (
             f"a wildcard delivers {runs[0]['delivered']:,.0f} of {runs[0]['stored']:,.0f} retained messages"
         )

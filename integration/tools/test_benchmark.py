@@ -1,11 +1,16 @@
 """The benchmark's clients on real nodes: each job does all of its work, and counts it truly."""
 
+import zlib
+
+import pika
 import pytest
 
-from bench import comparison
+from bench import comparison, generator
 from bench.clusters import Remote
+from bench.counts import workloads as counts
 from bench.generator import Figures, Settings
 from bench.workload import Plan, Workload
+from bench.workloads import ROUTED
 from integration.harness import HOST, Cluster
 
 SECONDS_MAX = 30
@@ -72,3 +77,39 @@ def test_celery_does_the_tasks_that_are_sent(clients: Remote) -> None:
     found = _measure(clients, "celery", {"count": 20})
     assert found["done"] == 20
     assert 0 < found["rate"] <= found["publish_rate"]
+
+
+def test_messages_differ_as_those_of_an_application(clients: Remote) -> None:
+    own: Settings = {"priorities": 9, "expiration": 600_000, "expiration_spread": 60_000}
+    settings: Settings = {**ROUTED, **own, "name": "varied", "queues": 2, "producers": 1, "consumers": 0}
+    generator.run("setup", clients.hosts, settings)
+    generator.run("traffic", clients.hosts, {**settings, "count": 20, "seconds": SECONDS_MAX})
+    with pika.Connection(pika.URLParameters(f"amqp://guest:guest@{clients.hosts[0]}")) as connection:
+        channel = connection.channel()
+        got = [channel.basic_get(f"varied-{number % 2}", auto_ack=True) for number in range(20)]
+    generator.run("teardown", clients.hosts, settings)
+    methods, properties, bodies = zip(*got, strict=True)
+    assert len({method.routing_key for method in methods}) == 20
+    assert len({each.message_id for each in properties}) == 20
+    assert len({each.headers["traceparent"] for each in properties}) == 20
+    assert len({each.expiration for each in properties}) > 10
+    assert {each.priority for each in properties} == set(range(10))
+    assert len(zlib.compress(b"".join(bodies))) > 0.95 * 20 * 512
+
+
+def test_a_session_counts_each_run_by_itself_and_consumes_every_queue(clients: Remote) -> None:
+    settings: Settings = {**ROUTED, "name": "session", "queues": 5, "consumers": 2}
+    generator.run("setup", clients.hosts, settings)
+    with generator.session(clients.hosts, settings) as run:
+        assert [run({"count": count, "seconds": SECONDS_MAX})["consumed"] for count in (30, 7)] == [30, 7]
+        with pytest.raises(generator.LoadError, match="unknown setting"):
+            run({"sise": 1})
+    generator.run("teardown", clients.hosts, settings)
+
+
+def test_each_message_of_a_waiting_publisher_costs_calls_envelopes_and_writes() -> None:
+    """A majority must write it, so another node must get it and answer."""
+    found = counts.count([Workload("counted", "", {"window": 1, "ack": 1})])["counted"]
+    assert found.error is None
+    assert min(found.values("envelopes") + found.values("wal_writes")) >= 1.9
+    assert found.values("calls")[0] > found.values("envelopes")[0]

@@ -8,7 +8,7 @@ import pytest
 
 from bench.mqtt import brokers, measure
 from bench.mqtt.brokers import Broker
-from bench.mqtt.loads import CLEAN, KEPT, Load
+from bench.mqtt.loads import CLEAN, KEPT, TELEMETRY, Load
 from bench.workload import Plan
 
 
@@ -26,6 +26,12 @@ def test_every_subscriber_gets_every_message(broker: Broker, load: Load) -> None
     )
     assert found["consumed"] > 0 and found["cpu_us"] > 0
     assert found["consumed"] % (few["consumers"] // few["producers"]) == 0
+
+
+@pytest.mark.parametrize("load", TELEMETRY, ids=lambda load: load.name)
+def test_one_wildcard_gets_the_messages_of_all_devices(broker: Broker, load: Load) -> None:
+    few = replace(load, settings=load.settings | {"producers": 5, "warmup": 0})
+    assert measure.one_round(few, broker, Plan(1, 0.2, 0), itertools.count())["consumed"] >= 5
 
 
 def test_idle_devices_ping_once_in_each_period(broker: Broker) -> None:

@@ -9,10 +9,11 @@ import pytest
 
 from bench import machine, page, report, svg, tables
 from bench.clusters import WARREN
-from bench.comparison import Results, Series, topology
+from bench.comparison import Results, Series, in_turns, ratios, topology
+from bench.generator import Figures, LoadError
 from bench.growth import GROWTH, Row
 from bench.workload import CLASSIC, QUORUM, Plan, Workload
-from bench.workloads import PUBLISHED, WORKLOADS
+from bench.workloads import HEADLINE, PUBLISHED, WORKLOADS
 
 RIVAL = "RabbitMQ quorum"
 
@@ -30,9 +31,11 @@ def document(results: Results, growth: report.Growth) -> report.Document:
 
 @pytest.fixture
 def docs(tmp_path: Path) -> Path:
-    (tmp_path / "performance").mkdir()
-    shutil.copy(page.DOCS / page.PAGE, tmp_path)
-    return tmp_path
+    folder = tmp_path / "docs"
+    (folder / "performance").mkdir(parents=True)
+    for name in (page.PAGE, page.README):
+        shutil.copy(page.DOCS / name, folder / name)
+    return folder
 
 
 def test_median_and_spread_of_the_rounds() -> None:
@@ -46,10 +49,10 @@ def test_median_and_spread_of_the_rounds() -> None:
 def test_table_has_a_row_for_each_broker() -> None:
     table = report.workload_table({"one": {WARREN: series(60, 90, 72), RIVAL: series(10)}})
     assert tables.markdown(table).splitlines() == [
-        "| workload | broker | per second | spread | p50 ms | p99 ms |",
-        "|---|---|---|---|---|---|",
-        "| 1 KiB messages | Warren | 72.0 | 42 % | - | 1.00 |",
-        "|  | RabbitMQ quorum | 10.0 | 0 % | - | 1.00 |",
+        "| workload | broker | per second | spread | p50 ms | p99 ms | CPU % |",
+        "|---|---|---|---|---|---|---|",
+        "| 1 KiB messages | Warren | 72.0 | 42 % | - | 1.00 | - |",
+        "|  | RabbitMQ quorum | 10.0 | 0 % | - | 1.00 | - |",
     ]
 
 
@@ -65,17 +68,47 @@ def test_table_shows_what_a_median_hides(rounds: Series, note: str) -> None:
     assert tables.plain(report.workload_table({"one": {WARREN: rounds}})).endswith(note)
 
 
-def test_every_figure_in_which_the_rival_is_ahead_is_listed() -> None:
+def test_a_failed_round_costs_only_itself() -> None:
+    """And the ratios still pair the rounds that ran together."""
+    rates = iter([10, None, 30])
+
+    def flaky() -> Figures:
+        if (rate := next(rates)) is None:
+            raise LoadError("no route")
+        return {"rate": rate}
+
+    (ours,) = in_turns({WARREN: flaky}, 3).values()
+    assert ours.error == "no route"
+    assert ratios(ours, series(1, 2, 3), "rate").values("ratio") == [10, 10]
+
+
+def test_every_figure_in_which_the_rival_is_ahead_is_bold() -> None:
     """At a fixed rate only latency counts."""
     results = {
-        "one": {WARREN: series(100, 100, 130), RIVAL: series(120, 120, 120, p99_ms=2)},
-        "small": {WARREN: series(100), RIVAL: series(10), "failed": Series(error="no route")},
-        "steady": {WARREN: series(2000), RIVAL: series(2001, p99_ms=0.75)},
+        "one": {WARREN: series(100), RIVAL: series(125, p99_ms=0.5)},
+        "small": {WARREN: series(100), RIVAL: series(10)},
+        "steady": {
+            WARREN: Series([{"rate": 1, "p50_ms": 1, "p99_ms": 4}]),
+            RIVAL: Series([{"rate": 2, "p50_ms": 2, "p99_ms": 2}]),
+        },
     }
-    assert report.rival_leads(results) == [
-        "- RabbitMQ quorum, 1 KiB messages: rate 20 % higher (ahead in 2 of 3 rounds).",
-        "- RabbitMQ quorum, a steady 2,000 messages a second: p99 25 % lower (ahead in 1 of 1 rounds).",
+    assert [row[1:] for row in report.ratio_table(report.lines(results))[1:]] == [
+        ["per second", "100", "125", "**0.80**"],
+        ["per second", "100", "10.0", "10.0"],
+        ["p50, ms", "1.00", "2.00", "0.50"],
+        ["p99, ms", "4.00", "2.00", "**2.00**"],
     ]
+
+
+def test_readme_and_chart_lead_with_the_traffic_of_applications(docs: Path) -> None:
+    counted = Series([{"p50_ms": 9}, {"calls": 4321}])
+    headline = {"thirty100": {WARREN: counted, RIVAL: Series([{"p50_ms": 3}])}}
+    others = {"small": {WARREN: series(100), RIVAL: series(10)}}
+    page.write_page({"workloads": document(others, {}), "headline": document(headline, {})}, docs)
+    chart = (docs / page.CHART).read_text()
+    assert chart.index("30 queues, 100 a second") < chart.index("128 B messages")
+    assert "ahead** with: 30 queues, 100 a second (latency)." in (docs / page.README).read_text()
+    assert "| 9.00 | 3.00 | **3.00** | 4,321 |" in (docs / page.PAGE).read_text()
 
 
 def test_page_keeps_nothing_of_the_previous_run(docs: Path) -> None:
@@ -91,18 +124,27 @@ def test_page_keeps_nothing_of_the_previous_run(docs: Path) -> None:
     assert second.rpartition(page.END)[2] == first.rpartition(page.END)[2] != ""
 
 
-def test_page_shows_the_parts_of_one_commit_only() -> None:
-    def run(part: str, commit: str) -> report.Document:
-        return {"part": part, "machine": {"commit": commit}}
+def test_each_part_names_its_own_commit(docs: Path) -> None:
+    old, new = (
+        {**document({"one": {WARREN: series(1)}}, {}), "part": part} for part in ("workloads", "headline")
+    )
+    old["machine"]["commit"], new["machine"]["commit"] = "abc123", "def456"
+    page.write_page(page.with_part({"workloads": old}, new), docs)
+    before, _, after = (docs / page.PAGE).read_text().partition(page.BEGIN.format("workloads"))
+    assert "def456" in before and "abc123" not in before
+    assert "abc123" in after and "def456" not in after
 
-    published = page.with_part({"workloads": run("workloads", "abc")}, run("mqtt", "abc"))
-    assert list(published) == ["workloads", "mqtt"]
-    assert list(page.with_part(published, run("counts", "def"))) == ["counts"]
+
+def test_page_shows_the_parts_of_one_machine_only() -> None:
+    old, new = ({**document({}, {}), "part": part} for part in ("workloads", "mqtt"))
+    new["machine"]["cores"] += 1
+    assert list(page.with_part({"workloads": old}, new)) == ["mqtt"]
 
 
 def test_page_shows_the_published_run(docs: Path) -> None:
     page.write_page(page.load_published(), docs)
-    for name in (page.PAGE, page.CHART):
+    charts = [file.relative_to(docs) for file in docs.glob("performance/*")]
+    for name in (page.PAGE, page.README, *charts):
         assert (docs / name).read_text() == (page.DOCS / name).read_text(), name
 
 
@@ -114,7 +156,7 @@ def test_figures_have_three_digits(value: float | None, text: str) -> None:
 
 
 def test_each_group_of_bars_has_its_own_scale() -> None:
-    chart = svg.bars("rates <1>", ["a", "b & c", "d"], {"x": [1000, 2, None], "y": [500, 4, None]})
+    chart = svg.bars({"rates <1>": {"a": {"x": 1000, "y": 500}, "b & c": {"x": 2, "y": 4}, "d": {}}})
     rects = ET.fromstring(chart).iter("{http://www.w3.org/2000/svg}rect")
     _legend, *bars = [rect for rect in rects if rect.get("x") == str(svg.LEFT)]
     longest = float(svg.WIDTH - svg.LEFT - svg.RIGHT)
@@ -124,7 +166,7 @@ def test_each_group_of_bars_has_its_own_scale() -> None:
 def test_workload_names_are_unique_and_the_published_ones_exist() -> None:
     names = [workload.name for workload in WORKLOADS] + list(GROWTH)
     assert len(set(names)) == len(names)
-    assert set(page.CHARTED) <= set(PUBLISHED) <= set(names)
+    assert {name for each in page.CHARTED.values() for name in each} <= {*HEADLINE, *PUBLISHED} <= set(names)
 
 
 def test_each_queue_type_has_its_own_topology() -> None:
