@@ -5,6 +5,7 @@ from typing import cast
 import pytest
 
 from node.broker.effects import QueueFlow
+from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import consumer_lag
 from tests.session.client import content
@@ -80,6 +81,14 @@ def test_queue_catches_up_with_a_publisher_at_full_speed(consumed_per_s: int, co
     scene.second()
     assert scene.second() == pytest.approx(consumed_per_s, rel=0.1)
     assert scene.waiting < consumed_per_s * consumer_lag.LAG_MS_MIN // 1000
+
+
+def test_messages_with_expirations_of_their_own_wait_too() -> None:
+    scene = Scene(1500)
+    scene.message = content(1, "q", b"", properties=BasicProperties(expiration="60000"))
+    scene.second()
+    scene.second()
+    assert scene.second() == pytest.approx(1500, rel=0.1)
 
 
 @pytest.mark.parametrize(

@@ -114,6 +114,17 @@ def messages_expire_early(patch: Patch) -> None:
     _expire_by_another_clock(patch, 1_500)
 
 
+def the_first_time_of_a_column_counts_for_all(patch: Patch) -> None:
+    """All messages of a command are due and expire with its first."""
+    original = commands.MessageOptions.times
+
+    def times(options: Any, count: int, now: int) -> Any:
+        dues, ttls_ms = original(options, count, now)
+        return [dues[0]] * count, [ttls_ms[0]] * count
+
+    patch.setattr(commands.MessageOptions, "times", times)
+
+
 def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
     """Dead letters still have the right time: that of the entry."""
     expire, dead_letter = Queue.expire, Queue.dead_letter
@@ -350,6 +361,7 @@ MUTANTS: list[tuple[Any, int]] = [
     (refused_messages_are_confirmed, 14),
     (expired_messages_are_delivered, 74),
     (messages_expire_early, 12),
+    (the_first_time_of_a_column_counts_for_all, 30),
     (two_consumers_are_active, 2),
     (a_new_consumer_takes_over, 6),
     (delays_are_over_twice, 34),
