@@ -3,7 +3,6 @@
 from collections import deque
 
 from node.broker.effects import Overflowed
-from node.broker.queues.state.sequence_window import merge_ranges
 from node.message import codec
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.publisher import Publisher
@@ -137,7 +136,7 @@ class RefusableReceipt(Receipt):
             numbers = [number for first, last in self.ranges for number in range(first, last + 1)]
             for bundle in bundles:
                 receipt = self if bundle is bundles[-1] else RefusableReceipt(self.publisher, bundle.plan)
-                receipt.ranges = merge_ranges([(numbers[at], numbers[at]) for at in bundle.positions])
+                receipt.ranges = [(numbers[at], numbers[at]) for at in bundle.positions]
                 Receipt._submit(receipt, [bundle])
         else:
             super()._submit(bundles)
