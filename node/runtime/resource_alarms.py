@@ -17,6 +17,8 @@ from node.system.memory import MemoryAlarm, usable_bytes
 
 POLL_S = 0.25
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
+RESTING_POLLS = 4
+"""A node at rest writes nothing, so it measures its disk only in one of so many polls."""
 
 
 class ResourceAlarms:
@@ -38,6 +40,7 @@ class ResourceAlarms:
         # Measuring fills the reserve up, and that waits for a disk that stalls.
         self._thread = ThreadPoolExecutor(1, "disk-space")
         self._measuring: asyncio.Future[str | None] | None = None
+        self._polls = 0
         self.disk: str | None = None
         self.memory: str | None = None
 
@@ -48,7 +51,9 @@ class ResourceAlarms:
 
     def _poll(self) -> None:
         loop = asyncio.get_running_loop()
-        if self._measuring is None:
+        self._polls += 1
+        is_due = self._polls % RESTING_POLLS == 0 or not self._host.is_resting
+        if is_due and self._measuring is None:
             self._measuring = loop.run_in_executor(
                 self._thread, disk_alarm, self._environment, self._free_bytes_min
             )

@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from node.system.procfs import read_fields
+
 TRIM_BYTES_MIN = 32 << 20
 """The peak from which trimming the heap is worth its 10 to 100 ms."""
 
@@ -73,7 +75,7 @@ class Reusable(NamedTuple):
 
 
 def usage() -> Usage:
-    size, resident, shared, _, _, data, _ = map(int, Path("/proc/self/statm").read_bytes().split())
+    size, resident, shared, _, _, data, _ = map(int, read_fields("/proc/self/statm"))
     return Usage((resident - shared) * _PAGE_BYTES, data * _PAGE_BYTES, size * _PAGE_BYTES)
 
 
