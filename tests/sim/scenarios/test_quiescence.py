@@ -6,6 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from cluster.cluster_time import TICK_MS
+from cluster.membership.leader_balancer import SETTLED_MS
 from cluster.membership.roster_changes import set_replicas
 from cluster.replication.envelope import Beat, Envelope, Health
 from cluster.replication.group import Group
@@ -154,6 +155,15 @@ def test_a_restarted_node_learns_the_leaders_and_commit_indexes_without_any_clie
     until(cluster, lambda: not cluster.cores[3].host.health.leases.lapsed, 1_000)
     until(cluster, lambda: not awake(cluster), 10_000)
     assert len({(group.id, group.applied) for group in replicas(cluster)}) == SHARDS + 1
+
+
+def test_a_node_that_returns_gets_its_leaderships_back_from_resting_nodes() -> None:
+    cluster = idle_cluster()
+    before = [group.leader for group in replicas(cluster)]
+    cluster.world.crash(3)
+    wait(cluster, 3_000)
+    cluster.world.start(3)
+    until(cluster, lambda: [group.leader for group in replicas(cluster)] == before, SETTLED_MS + 2_000)
 
 
 def test_a_follower_that_missed_the_last_entry_keeps_its_group_awake() -> None:
