@@ -68,7 +68,7 @@ def rabbitmq(nodes: int) -> Iterator[Broker]:
 
 @contextlib.contextmanager
 def mosquitto() -> Iterator[Broker]:
-    """With its default settings, but open to any user, and with room for what 1,000 devices send to one subscriber."""
+    """With its default settings, but open to any user, and with no limit at which it drops a client's messages."""
     program = shutil.which("mosquitto")
     if program is None:
         raise ClusterError("Mosquitto is not on PATH: on Debian, apt-get install mosquitto")
@@ -80,7 +80,7 @@ def mosquitto() -> Iterator[Broker]:
         port = ports.base + 1
         settings = Path(stack.enter_context(tempfile.TemporaryDirectory())) / "mosquitto.conf"
         settings.write_text(
-            f"listener {port} 127.0.0.1\nallow_anonymous true\nlog_type error\nmax_queued_messages 10000\n"
+            f"listener {port} 127.0.0.1\nallow_anonymous true\nlog_type error\nmax_queued_messages 0\n"
         )
         process = stack.enter_context(subprocess.Popen([program, "-c", settings], start_new_session=True))
         stack.callback(process.kill)
