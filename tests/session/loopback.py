@@ -13,6 +13,7 @@ from node.broker.effects import Probed, Reply
 from node.broker.metadata.effects import QueueDeleted, QueueEnd
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
+from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
 from node.net.client_socket import SessionFactory
@@ -79,10 +80,14 @@ class Loopback:
         self.submit(group, parts)
 
     def submit(self, group: int, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
-        """Queue a command of this node."""
-        self.submitted += 1
-        self.deferred += is_deferred
-        self.commands.append((group, b"".join(parts)))
+        """Queue a command of this node. The enqueue commands of a burst come together, and are recorded apart."""
+        data = b"".join(parts)
+        found = frames(data, 0) if group != METADATA_GROUP else []
+        is_burst = bool(found) and all(CommandKind(kind).name.startswith("ENQUEUE") for kind, *_ in found)
+        recorded = [data[start:end] for _, start, _, end in found] if is_burst else [data]
+        self.submitted += len(recorded)
+        self.deferred += is_deferred * len(recorded)
+        self.commands += [(group, command) for command in recorded]
         assert self.has_group(group)
         self._waiting.setdefault(group, []).append((NODE, parts))
 

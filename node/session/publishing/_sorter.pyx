@@ -1,7 +1,7 @@
 # cython: language_level=3, cdivision=True
 """The compiled loop over the runs of a burst. `sorter_reference.py` specifies it.
 
-It works on the objects of the Python code, and calls a Python function only for the first run of each bundle.
+It works on the objects of the Python code, and calls a Python function only for the first run of each plan.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
@@ -46,7 +46,7 @@ def sort_runs(list runs not None, Py_ssize_t start, dict cached not None, dict i
         size = len(packed)
         plan = entry.plan
         opened = bundles.get(plan)
-        if opened is None or <int64_t> opened[0].packed_bytes + size > BUNDLE_BYTES_MAX:
+        if opened is None or not have_room(opened[0], size):
             bundler.add(plan, count, packed, size + RUN_BYTES)
         else:
             extend(bundler, opened[0], opened[1], count, packed)
@@ -55,14 +55,22 @@ def sort_runs(list runs not None, Py_ssize_t start, dict cached not None, dict i
     return len(runs), published
 
 
-cdef int extend(bundler, bundle, receipt, int64_t count, bytes packed) except -1:
-    """What `Bundler.add` does for a bundle that has room."""
+cdef bint have_room(tuple bundles, int64_t size) except -1:
+    for bundle in bundles:
+        if <int64_t> bundle.packed_bytes + size > BUNDLE_BYTES_MAX:
+            return False
+    return True
+
+
+cdef int extend(bundler, tuple bundles, receipt, int64_t count, bytes packed) except -1:
+    """What `Bundler.add` does for bundles that have room."""
     cdef int64_t size = len(packed), first_seq = bundler.next_seq
     cdef list ranges
     cdef tuple last
-    bundle.count += count
-    (<list?> bundle.packed).append(packed)
-    bundle.packed_bytes += size
+    for bundle in bundles:
+        bundle.count += count
+        (<list?> bundle.packed).append(packed)
+        bundle.packed_bytes += size
     receipt.size_bytes += size + RUN_BYTES
     bundler.size_bytes += size + RUN_BYTES
     if first_seq:

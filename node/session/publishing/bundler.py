@@ -3,15 +3,29 @@
 Messages of a burst that go to the same queues make one bundle, whatever came between them: a queue keeps the order in
 which it was sent messages, and two bundles of a burst never share a queue.
 
+Routes may overlap, as when an audit queue takes every message beside its own queue. Then the open bundles are submitted
+first, and messages that alternate would be a command each. So from the second overlap on, a burst is sorted **by
+queue**: each queue has a bundle, and a message joins all of its own. To copy a small one costs less than a command.
+
 Replies mostly go to an empty exclusive queue whose consumer waits without acks. The queue would remove them at once,
 so they bypass it (ADR 42).
 """
 
+from typing import Final
+
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.session.publishing.bundle import Bundle, HeaderOptions
 from node.session.publishing.publisher import Publisher
-from node.session.publishing.receipt import Receipt, RefusableReceipt
+from node.session.publishing.receipt import GroupReceipt, Receipt, RefusableReceipt
 from node.session.publishing.route_cache import RETURN_PLAN, RoutePlan
+
+OVERLAPS_MIN: Final = 2
+COPIES_MAX: Final = 8
+COPIED_BYTES_MAX: Final = 4096
+"""A plan with more queues, or whose first messages are larger, is not sorted by queue: a group stores them once."""
+
+Opened = tuple[tuple[Bundle, ...], Receipt]
+"""The bundles that the messages of a plan join, and the receipt that confirms them."""
 
 
 class Bundler:
@@ -24,14 +38,17 @@ class Bundler:
     """
 
     __slots__ = (
-        "_publisher", "_receipt_by_groups", "_receipts", "_uids", "bundles", "next_seq", "size_bytes",
+        "_by_queue", "_overlaps", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "bundles", "next_seq",
+        "size_bytes",
     )  # fmt: skip
 
     def __init__(self, publisher: Publisher, first_seq: int) -> None:
         self._publisher = publisher
         self.next_seq = first_seq
         self.size_bytes = 0
-        self.bundles: dict[RoutePlan, tuple[Bundle, Receipt]] = {}
+        self.bundles: dict[RoutePlan, Opened] = {}
+        self._by_queue: dict[int, Bundle] = {}  # by uid; all open bundles, or none
+        self._overlaps = 0
         self._receipts: list[Receipt] = []
         self._receipt_by_groups: dict[tuple[int, ...], Receipt] = {}  # those that any bundle may join
         self._uids: set[int] = set()  # of all bundles, once there are two
@@ -52,15 +69,16 @@ class Bundler:
         if not self.bundles and header_options is None and self._try_bypass(plan, count, packed):
             self._confirm_unstored(count, size_bytes)
             return
-        entry = self.bundles.get(plan)
-        if entry is None or entry[0].packed_bytes + len(packed) > RUN_BYTES_MAX_DEFAULT:
-            entry = self._begin(plan)
-        bundle, receipt = entry
-        if header_options is not None:
-            bundle.header_options[bundle.count] = header_options
-        bundle.count += count
-        bundle.packed.append(packed)
-        bundle.packed_bytes += len(packed)
+        packed_bytes, opened = len(packed), self.bundles.get(plan)
+        if opened is None or not _have_room(opened[0], packed_bytes):
+            opened = self.bundles[plan] = self._open(plan, count, packed_bytes)
+        bundles, receipt = opened
+        for bundle in bundles:
+            if header_options is not None:
+                bundle.header_options[bundle.count] = header_options
+            bundle.count += count
+            bundle.packed.append(packed)
+            bundle.packed_bytes += packed_bytes
         receipt.size_bytes += size_bytes
         first_seq = self.next_seq
         if first_seq:
@@ -84,6 +102,9 @@ class Bundler:
         self._confirm_unstored(count, size_bytes)
 
     def submit(self) -> None:
+        if self._by_queue:
+            self._submit_by_queue()
+            return
         for receipt in self._receipts:
             receipt.submit()
 
@@ -107,12 +128,44 @@ class Bundler:
             self.next_seq += count
         self._publisher.session.release(size_bytes)
 
-    def _begin(self, plan: RoutePlan) -> tuple[Bundle, Receipt]:
-        if self.bundles and plan not in self.bundles:
-            self._submit_if_overlapping(plan)
-        bundle, receipt = self.bundles[plan] = Bundle(plan), self._receipt(plan)
+    def _open(self, plan: RoutePlan, count: int, packed_bytes: int) -> Opened:
+        """Find room for messages of a plan that has no bundle, or a full one."""
+        if self._by_queue:
+            if not self._may_copy(plan, count, packed_bytes):
+                self._restart()
+        elif self.bundles and plan not in self.bundles and self._overlaps_open(plan):
+            self._overlaps += 1
+            self._restart()
+        if (
+            self._overlaps >= OVERLAPS_MIN
+            and (self._by_queue or not self.bundles)
+            and self._may_copy(plan, count, packed_bytes)
+        ):
+            bundles = self._queue_bundles(plan)
+            if not _have_room(bundles, packed_bytes):
+                self._restart()
+                bundles = self._queue_bundles(plan)
+            return bundles, self._receipt(plan)
+        bundle, receipt = Bundle(plan), self._receipt(plan)
         receipt.bundles.append(bundle)
-        return bundle, receipt
+        return (bundle,), receipt
+
+    def _may_copy(self, plan: RoutePlan, count: int, packed_bytes: int) -> bool:
+        """A refusal names positions in a bundle, and only the plan has the options. Inboxes have no record."""
+        return (
+            len(plan.uids) == len(plan.records) <= COPIES_MAX
+            and packed_bytes <= count * COPIED_BYTES_MAX
+            and not plan.may_refuse
+            and plan.options is None
+            and self._publisher.transaction is None
+        )
+
+    def _queue_bundles(self, plan: RoutePlan) -> tuple[Bundle, ...]:
+        by_queue = self._by_queue
+        for record in plan.records:
+            if record.uid not in by_queue:
+                by_queue[record.uid] = Bundle(RoutePlan(((record.group, (record.uid,)),), (record,)))
+        return tuple([by_queue[record.uid] for record in plan.records])
 
     def _receipt(self, plan: RoutePlan) -> Receipt:
         """The receipt of all that go to the same groups; a new one where a reply counts the messages of a bundle."""
@@ -125,14 +178,39 @@ class Bundler:
         self._receipts.append(receipt)
         return receipt
 
-    def _submit_if_overlapping(self, plan: RoutePlan) -> None:
-        """Submit what there is if another bundle has a queue of this plan: its messages came before."""
+    def _overlaps_open(self, plan: RoutePlan) -> bool:
+        """Whether an open bundle has a queue of this new plan. Its messages came before, so it must leave first."""
         if not self._uids:
             self._uids.update(*[earlier.uids for earlier in self.bundles])
-        if not self._uids.isdisjoint(plan.uids):
-            self.submit()
-            self.bundles.clear()
-            self._receipts.clear()
-            self._receipt_by_groups.clear()
-            self._uids.clear()
+        is_overlapping = not self._uids.isdisjoint(plan.uids)
         self._uids.update(plan.uids)
+        return is_overlapping
+
+    def _restart(self) -> None:
+        """Submit the open bundles."""
+        self.submit()
+        self.bundles.clear()
+        self._by_queue.clear()
+        self._receipts.clear()
+        self._receipt_by_groups.clear()
+        self._uids.clear()
+
+    def _submit_by_queue(self) -> None:
+        by_group: dict[int, GroupReceipt] = {}
+        for bundle in self._by_queue.values():
+            if bundle.count:
+                (group,) = bundle.plan.groups
+                if group not in by_group:
+                    by_group[group] = GroupReceipt(self._publisher, bundle.plan)
+                by_group[group].bundles.append(bundle)
+        for receipt in self._receipts:
+            receipt.follow(by_group)
+        for each in by_group.values():
+            each.submit()
+
+
+def _have_room(bundles: tuple[Bundle, ...], packed_bytes: int) -> bool:
+    for bundle in bundles:  # noqa: SIM110 - `all` costs a call for each
+        if bundle.packed_bytes + packed_bytes > RUN_BYTES_MAX_DEFAULT:
+            return False
+    return True

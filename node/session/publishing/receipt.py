@@ -1,12 +1,17 @@
 """Confirms messages to their publisher when the groups have answered."""
 
 from collections import deque
+from typing import Final
 
 from node.broker.effects import Overflowed
+from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message import codec
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RoutePlan
+
+JOINED_PIECE_BYTES_MAX: Final = 4096
+"""Smaller pieces of a bundle are joined: the copy costs less than the loops over them on their way into the log."""
 
 
 class Receipt:
@@ -41,6 +46,8 @@ class Receipt:
         session, publisher = self.session, self.publisher
         bundles: list[Bundle] = []
         for bundle in self.bundles:
+            if bundle.count > 1 and bundle.packed_bytes < JOINED_PIECE_BYTES_MAX * len(bundle.packed):
+                bundle.packed = [b"".join(bundle.packed)]
             columns = codec.option_columns(bundle.packed, bundle.plan.priority_max)
             if bundle.header_options:
                 self._only = 0
@@ -69,12 +76,22 @@ class Receipt:
         for position, group in enumerate(self.groups):
             # A group applies in order, so the reply to the last command covers all.
             request_id = session.requests.issue(self, group, has_deadline=False)
+            parts: list[bytes] = []
+            parts_bytes = 0
             for bundle in bundles:
-                submit(
-                    group,
-                    bundle.command(request_id if bundle is last else 0, position),
-                    is_deferred=is_deferred,
-                )
+                if parts and parts_bytes + bundle.packed_bytes > RUN_BYTES_MAX_DEFAULT:
+                    submit(group, tuple(parts), is_deferred=is_deferred)
+                    parts, parts_bytes = [], 0
+                parts += bundle.command(request_id if bundle is last else 0, position)
+                parts_bytes += bundle.packed_bytes
+            submit(group, tuple(parts), is_deferred=is_deferred)
+
+    def follow(self, by_group: "dict[int, GroupReceipt]") -> None:
+        """Instead of `submit`: its messages are in the bundles of these receipts, which pass their replies on."""
+        self.publisher.in_flight += 1
+        self._only = 0
+        for group in self.groups:
+            by_group[group].followers.append(self)
 
     def answered(self, value: object) -> None:
         """One group has them (or has deleted the queue, with what would have been in it), or has refused some."""
@@ -116,6 +133,26 @@ class Receipt:
     def _confirm(self) -> None:
         if self.ranges:
             self.publisher.confirm(self.ranges)
+
+
+class GroupReceipt(Receipt):
+    """For the bundles of one group in a burst that is sorted by queue. Its `followers` confirm their messages."""
+
+    __slots__ = ("followers",)
+
+    def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
+        super().__init__(publisher, plan)
+        self._only = 0  # it does not know whether the publisher wants confirms, which lag control asks
+        self.followers: list[Receipt] = []
+
+    def answered(self, value: object) -> None:
+        super().answered(value)
+        for receipt in self.followers:
+            receipt.answered(value)
+
+    def abandoned(self) -> None:
+        for receipt in self.followers:
+            receipt.abandoned()
 
 
 class RefusableReceipt(Receipt):

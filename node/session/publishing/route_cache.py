@@ -37,6 +37,7 @@ class RoutePlan:
         groups: each once. Empty: no queue takes the message.
         targets: for each group its queues, as enqueue takes them.
         uids: all the queues.
+        records: of those that the metadata has.
         only: the uid of the queue, if there is just one and the messages have no options. Otherwise 0.
         may_refuse: one of them refuses messages when it is full.
         priority_max: the highest priority that one of them distinguishes.
@@ -46,7 +47,7 @@ class RoutePlan:
 
     __slots__ = (
         "_if_consumed", "_variants", "groups", "is_by_priority", "may_refuse", "only", "options",
-        "priority_max", "targets", "uids",
+        "priority_max", "records", "targets", "uids",
     )  # fmt: skip
 
     def __init__(self, route: Route, records: Sequence[QueueRecord] = ()) -> None:
@@ -54,6 +55,7 @@ class RoutePlan:
         self.targets = tuple([commands.targets(uids) for _, uids in route])
         self.uids = frozenset([uid for _, uids in route for uid in uids])
         self.only = min(self.uids) if len(self.uids) == 1 else 0
+        self.records = records
         settings = [record.settings for record in records]
         self.may_refuse = any(queue.can_refuse for queue in settings)
         priorities = [queue.priority_max for queue in settings]
