@@ -1,7 +1,7 @@
 """Permission checks for a client: by its grant if it has one (a token's, or a server's), else by the metadata."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -156,6 +156,22 @@ def may_write_any_key(session: Principal, exchange: str) -> bool:
     record = metadata.topology.exchange(session.vhost, exchange)
     rules: Sequence[TopicRule] = grant.topic_rules(session.vhost, "write", exchange, session.client_id)
     return (record is not None and record.type != "topic") or any(rule.allows_all for rule in rules)
+
+
+class _Writer(NamedTuple):
+    """A `Principal` that does not keep a session in memory."""
+
+    node: NodeInterface
+    user: str
+    grant: Grant | RemoteGrant | None
+    vhost: str
+    client_id: str | None
+
+
+def key_check(session: Principal) -> Callable[[str, str], bool]:
+    """Tells for an exchange and a routing key whether topic permissions allow a publish. It may outlive the session."""
+    writer = _Writer(session.node, session.user, session.grant, session.vhost, session.client_id)
+    return lambda exchange, key: topic_error(writer, "write", exchange, (key,)) is None
 
 
 class TopicRule(Protocol):

@@ -122,6 +122,8 @@ cdef tuple class_of(bytes args, dict indexes):
     for index in searched:
         if isinstance(index, dict):
             marks.append((<dict> index).get(routing_key))
+        elif callable(index):
+            marks.append(index(routing_key))
         elif not add_marks(marks, index.root, data + key_at, key_bytes):
             return None
     return tuple(marks)

@@ -4,12 +4,18 @@ A run whose plan is cached needs nothing but a look-up (`sorter.py`); `routing.p
 `bundler.py` joins what goes the same way, and `receipt.py` confirms it when the groups have it.
 """
 
-from node.message.published_run import PublishedRun, exchange_of
-from node.session.flow_control.accounting import charged_bytes
+from collections.abc import Hashable
+
+from node.message.published_run import SPECIAL_FLAG, PublishedRun, exchange_of
+from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.publisher import Publisher
+from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.routing import route
-from node.session.publishing.sorter import sort_runs
+from node.session.publishing.sorter import key_class, sort_runs
+
+Unroutable = dict[tuple[Hashable, int], RoutePlan]
+"""The plans of a burst that lead nowhere, by key class and flags. No cache has them: each burst needs its barrier."""
 
 
 def publish(
@@ -38,12 +44,15 @@ def publish(
     cached = plans.known(session.node.metadata.routes_version)
     bundler = Bundler(publisher, first_seq)
     sizes = session.context.counters.sizes
+    unroutable: Unroutable = {}
     done = published = 0
     try:
         while True:
             done, count = sort_runs(runs, done, cached, plans.indexes, bundler, sizes)
             published += count
-            if done == len(runs) or not _add_routed(publisher, runs[done], bundler, is_current=is_current):
+            if done == len(runs):
+                break
+            if not _add_routed(publisher, runs[done], bundler, unroutable, is_current=is_current):
                 break
             _, count, packed = runs[done]
             published += count
@@ -61,11 +70,22 @@ def publish(
     return done
 
 
-def _add_routed(publisher: Publisher, run: PublishedRun, bundler: Bundler, *, is_current: bool) -> bool:
+def _add_routed(
+    publisher: Publisher, run: PublishedRun, bundler: Bundler, unroutable: Unroutable, *, is_current: bool
+) -> bool:
     """Route a run whose plan is not cached, and add it. False: it must wait; see `route`."""
+    args, count, packed = run
+    plans, flags = publisher.session.plans, args[-1]
+    key = key_class(args, plans.indexes) if is_current and not flags & SPECIAL_FLAG else None
+    if (plan := unroutable.get((key, flags))) is not None:
+        plans.sent(exchange_of(args), plan, count)
+        bundler.drop(plan, count, packed, len(packed) + RUN_BYTES)
+        return True
     parts, error = route(publisher, run, is_current=is_current)
+    if key is not None and parts and not parts[0].plan.groups:
+        unroutable[key, flags] = parts[0].plan
     for part in parts:
-        publisher.session.plans.sent(exchange_of(run[0]), part.plan, part.count)
+        plans.sent(exchange_of(args), part.plan, part.count)
         if part.plan.groups:
             bundler.add(*part)
         else:

@@ -116,7 +116,8 @@ class CacheEntry:
         self.count = 0
 
 
-Indexes = dict[bytes, tuple[KeyIndex, ...] | None]
+Indexes = dict[bytes, tuple[KeyIndex | Callable[[str], bool], ...] | None]
+"""For each exchange, what decides the class of a key. A function tells whether a topic permission allows the key."""
 Account = Callable[[str, frozenset[int], int], None]
 """Takes an exchange, the uids of queues, and how many messages went that way."""
 
@@ -126,9 +127,10 @@ class PlanCache:
 
     Attributes:
         indexes: by the encoded name of an exchange. None: its plans are cached by the routing key.
+        allows_key: takes an exchange and a key, and caches the answers of the user's topic permissions.
     """
 
-    __slots__ = ("_account", "_by_key", "_by_route", "_version", "indexes")
+    __slots__ = ("_account", "_by_key", "_by_route", "_version", "allows_key", "indexes")
 
     def __init__(self, account: Account = lambda _exchange, _uids, _count: None) -> None:
         self._account = account
@@ -136,6 +138,7 @@ class PlanCache:
         self._by_key: dict[Hashable, CacheEntry] = {}
         self._by_route: dict[Route, RoutePlan] = {}
         self.indexes: Indexes = {}
+        self.allows_key: Callable[[str, str], bool] | None = None
 
     def known(self, version: int) -> dict[Hashable, CacheEntry]:
         """The entries for this version of the routes. The caller counts its messages in the entry that it uses.
@@ -152,6 +155,7 @@ class PlanCache:
         self._by_key.clear()
         self._by_route.clear()
         self.indexes.clear()
+        self.allows_key = None
 
     def account(self) -> None:
         """Flush the hit counts to the node's counters."""

@@ -6,7 +6,7 @@ Single messages are inspected only where a route depends on more than the routin
 
 from collections.abc import Hashable, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from node.broker.metadata.accounts.permissions import resource_name
@@ -22,6 +22,7 @@ from node.session.access_control import (
     TopicRights,
     check_access,
     check_topic,
+    key_check,
     may_write_any_key,
     topic_error,
     topic_rights,
@@ -33,10 +34,11 @@ from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.messages import Messages
 from node.session.publishing.publisher import Publisher
-from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, RoutePlan, options_for
+from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan, options_for
 from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.remote_checks import is_decided
+from node.session.remote_grant import RemoteGrant
 from node.session.token_scopes import Identity
 
 CACHED_KEYS_SIZE_MAX = 512
@@ -79,18 +81,12 @@ def route(
         return [], None
     messages = Messages(run, session.node.random_bytes)
     try:
-        _check_exchange(session, messages.destination.exchange, messages.destination.routing_key)
-    except NotFound:
-        if is_current:
-            raise
-        return [], None
-    topics = session.context.topics
-    if not is_current and topics.is_behind and topics.concerns(session.vhost, messages.destination.exchange):
-        return [], None
-    if (rights := _confinement(session, messages)) is not None and TOPIC_HEADER.encode() in run[2]:
-        _check_named_topics(rights, Messages(run, session.node.random_bytes))
-    try:
-        parts, error = _parts(publisher, run, messages)
+        if messages.is_special and (key := _cached_key(session, run[0], messages)) is not None:
+            parts, error = _special_parts(publisher, messages, key)
+        elif _check_destination(session, run, messages, is_current=is_current):
+            parts, error = _parts(publisher, run, messages)
+        else:
+            return [], None
     except QueueMoving:
         return [], None
     if not is_current and not all(part.plan.groups for part in parts):
@@ -112,6 +108,33 @@ def try_permissions(session: ClientSession, runs: list[PublishedRun]) -> None:
             while messages.is_special and messages.left:
                 topic_error(session, "write", exchange, directives_of(session, messages.header()).keys)
                 messages.skip()
+
+
+def _cached_key(session: ClientSession, args: bytes, messages: Messages) -> Hashable | None:
+    """The key of the cached plan for the destination of a special run, which has then passed its checks before."""
+    plans = session.plans
+    cached = plans.known(session.node.metadata.routes_version)
+    key = key_class(args, plans.indexes) or messages.destination
+    return key if key in cached else None
+
+
+def _check_destination(
+    session: ClientSession, run: PublishedRun, messages: Messages, *, is_current: bool
+) -> bool:
+    """Raises 403 or 404, as `route`. False: the metadata must be current first."""
+    exchange, routing_key, _ = messages.destination
+    try:
+        _check_exchange(session, exchange, routing_key)
+    except NotFound:
+        if is_current:
+            raise
+        return False
+    topics = session.context.topics
+    if not is_current and topics.is_behind and topics.concerns(session.vhost, exchange):
+        return False
+    if (rights := _confinement(session, messages)) is not None and TOPIC_HEADER.encode() in run[2]:
+        _check_named_topics(rights, Messages(run, session.node.random_bytes))
+    return True
 
 
 def _parts(
@@ -189,15 +212,21 @@ def _special_parts(
 
 
 def _key_class(session: ClientSession, args: bytes, exchange: str) -> tuple[Hashable, ...] | None:
-    """The cache key that a run shares with other routing keys. None: its own key must be checked or routed."""
+    """The cache key that a run shares with other routing keys. None: its own key must be routed."""
     if session.context.topics.concerns(session.vhost, exchange):
         return None
-    indexes, name = session.plans.indexes, args[1 : 1 + args[0]]
-    if name not in indexes:
-        topology = session.node.metadata.topology
-        is_free = may_write_any_key(session, exchange)
-        indexes[name] = topology.key_indexes(session.vhost, exchange) if is_free else None
-    return key_class(args, indexes)
+    plans, name = session.plans, args[1 : 1 + args[0]]
+    if name not in plans.indexes:
+        indexes = session.node.metadata.topology.key_indexes(session.vhost, exchange)
+        if indexes is None or may_write_any_key(session, exchange):
+            plans.indexes[name] = indexes
+        elif isinstance(session.grant, RemoteGrant):  # a key may have to wait for its server
+            plans.indexes[name] = None
+        else:
+            if plans.allows_key is None:
+                plans.allows_key = lru_cache(PLANS_MAX)(key_check(session))
+            plans.indexes[name] = (*indexes, partial(plans.allows_key, exchange))
+    return key_class(args, plans.indexes)
 
 
 def _keep(session: ClientSession, key: Hashable, messages: Messages, plan: RoutePlan) -> None:

@@ -1,8 +1,8 @@
 """Sorts a burst into bundles by cached plans, in plain Python: the specification of `_sorter.pyx`, and its fallback.
 
 Applications put ids into their routing keys, so a cache by key would never hit. A **key class** is an exchange, and
-the marks of the bindings that a key matches there and in the exchanges behind it. All keys of a class go the same way.
-The classes are found in the exchanges' own indexes, so a new binding rebuilds nothing.
+the marks of the bindings that a key matches there and in the exchanges behind it, and whether a topic permission allows
+the key. All keys of a class go the same way. The marks are in the exchanges' own indexes, so a bind rebuilds nothing.
 """
 
 from collections.abc import Hashable
@@ -64,10 +64,11 @@ def key_class(args: bytes, indexes: Indexes) -> tuple[Hashable, ...] | None:
     for index in searched:
         if isinstance(index, dict):
             marks.append(index.get(routing_key))
-            continue
-        reached = index.reached_within(routing_key, PATHS_MAX)
-        if reached is None:
+        elif callable(index):
+            marks.append(index(routing_key))
+        elif (reached := index.reached_within(routing_key, PATHS_MAX)) is None:
             return None
-        marks += [node.mark for node in reached if node.mark is not None]
-        marks.append(None)  # the end of this index's marks
+        else:
+            marks += [node.mark for node in reached if node.mark is not None]
+            marks.append(None)  # the end of this index's marks
     return tuple(marks)

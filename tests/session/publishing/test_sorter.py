@@ -17,6 +17,7 @@ from node.session.publishing import publish, routing, sorter, sorter_reference
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher
+from tests.session.test_tokens import ENDS_S, TOKEN, identity, refusal
 
 SORTERS = (sorter_reference, sorter)
 QUEUES = ("q0", "q1", "q2", "q3")
@@ -74,11 +75,11 @@ def _play(seed: int) -> list[object]:
             key = _key(draw, 3) if exchange else draw.choice(QUEUES)
             body = b"%d" % number + bytes(draw.choice((0, 200, 2000)))
             properties = BasicProperties(user_id="guest" if draw.random() < 0.1 else None)
-            frame = content(1, key, body, exchange=exchange, mandatory=True, properties=properties)
+            frame = content(1, key, body, exchange=exchange, mandatory=number % 4 > 0, properties=properties)
             count = draw.choice((1, 1, 3))
             frames.append(frame * count)
             route = broker.metadata.topology.route_all("/", exchange, (key,), message) or ()
-            for bodies in [expected[record.name] for record in route] or [unroutable]:
+            for bodies in [expected[record.name] for record in route] or [unroutable if number % 4 else []]:
                 bodies += [body] * count
         client.write(b"".join(frames))
         delivered, answered = reader.take(), client.take()
@@ -112,7 +113,7 @@ def test_compiled_key_class_is_that_of_the_reference(seed: int) -> None:
     for uid in range(draw.choice((0, 3, 30, 300))):
         pattern = _key(draw, 6)
         trie.add(pattern, uid, None).mark = pattern
-    indexes: Any = {b"e": (trie, {"a": "marked"}, trie), b"": None, b"f": ()}
+    indexes: Any = {b"e": (trie, {"a": "marked"}, trie, str.isascii), b"": None, b"f": ()}
     for _ in range(200):
         key = _key(draw, 8).encode()
         at = draw.randint(0, len(key))
@@ -174,8 +175,9 @@ def test_burst_of_new_keys_takes_as_many_calls_as_one_message(exchange: str, bin
 @pytest.mark.parametrize(
     ("pattern", "allowed", "refused"), [("^a", "a.1", "b.1"), ("^.*$", "a", "a\nb"), (".*", "$a", "$SYS.x")]
 )
+@pytest.mark.parametrize("user_id", [None, "guest"])
 def test_key_is_refused_though_an_allowed_one_went_the_same_way(
-    pattern: str, allowed: str, refused: str
+    pattern: str, allowed: str, refused: str, user_id: str | None
 ) -> None:
     broker = Loopback()
     client = _bound(broker, "amq.topic", ["#"])
@@ -184,8 +186,33 @@ def test_key_is_refused_though_an_allowed_one_went_the_same_way(
     for key in ("a", allowed):
         client.publish(key, b"", exchange="amq.topic")
         assert [type(method) for method in client.take_methods()] == [m.BasicAck]
-    client.publish(refused, b"", exchange="amq.topic")
+    client.publish(refused, b"", exchange="amq.topic", properties=BasicProperties(user_id=user_id))
     assert [method.reply_code for method in client.take_methods()] == [403]
+
+
+def test_key_that_was_allowed_is_refused_once_the_permission_has_changed() -> None:
+    broker = Loopback()
+    client = _bound(broker, "amq.topic", ["#"])
+    for pattern in ("^[ab]", "^a"):
+        broker.submit_elsewhere(0, changes.set_topic_permission(0, "guest", "/", "amq.topic", pattern, ".*"))
+        broker.run()
+        for key in "ab":
+            client.publish(key, b"", exchange="amq.topic")
+    assert [type(method) for method in client.take_methods()] == [*[m.BasicAck] * 3, m.ChannelClose]
+
+
+def test_refused_key_among_unroutable_ones_closes_the_channel() -> None:
+    broker = Loopback()
+    client = _bound(broker, "amq.topic", [])
+    broker.submit_elsewhere(0, changes.set_topic_permission(0, "guest", "/", "amq.topic", "^a", ".*"))
+    broker.run()
+    client.write(b"".join(content(1, key, b"", exchange="amq.topic") for key in ("a1", "a2", "b", "a3")))
+    confirm, close = client.take_methods()
+    assert (confirm, close.reply_code, broker.frontend.pending_bytes) == (
+        m.BasicAck(3, multiple=True),
+        403,
+        0,
+    )
 
 
 def test_keys_with_many_bindings_each_go_their_own_way() -> None:
@@ -201,3 +228,18 @@ def test_keys_with_many_bindings_each_go_their_own_way() -> None:
         client.take()
     counts = [client.call(m.QueueDeclare(queue=queue, passive=True), m.QueueDeclareOk) for queue in queues]
     assert [each.message_count for each in counts] == [4, *[6] * 9, 2]
+
+
+@pytest.mark.parametrize(
+    ("scope", "ends_s", "is_refused"), [("a.*", ENDS_S, True), ("*", ENDS_S, False), ("*", 30, True)]
+)
+def test_token_decides_each_key_until_it_expires(scope: str, ends_s: int, *, is_refused: bool) -> None:
+    broker = Loopback(takes_tokens=True)
+    _bound(broker, "amq.topic", ["#"])
+    broker.tokens[TOKEN] = identity(f"write:*/amq.topic/{scope}", ends_s=ends_s)
+    client = broker.connect().login(user=TOKEN).open()
+    client.write(b"".join(content(1, key, b"", exchange="amq.topic") for key in ("a.1", "a.2")))
+    assert not refusal(client)
+    broker.pass_time(30_000)
+    client.publish("b.1", b"", exchange="amq.topic")
+    assert bool(refusal(client)) == is_refused
