@@ -1,8 +1,8 @@
 """What finding the queues of a run costs: python -m bench.micro.route.
 
 `first`: a new key each time where the exchange allows it; `again`: the same key again and again. A channel
-asks only for keys that it has not used since the topology changed (node/session/publishing/publish.py); what it knows
-costs a dict look-up.
+asks only for key classes that it has not used since the topology changed (node/session/publishing/sorter_reference.py);
+bench/micro/deliver.py measures those that it knows.
 """
 
 from collections.abc import Iterator
