@@ -1,9 +1,11 @@
 """Notes which messages went from one consumer to another. Only such a message may come after later ones."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Any
 from unittest.mock import patch
 
+from node.broker.queues import engine
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run
@@ -19,21 +21,36 @@ class Takeovers:
     @contextmanager
     def watching(self) -> Iterator[None]:
         """Note each assignment that any replica makes."""
-        original_take, original_hold = Queue.take, Consumer.hold
-        uid = 0  # of the queue from which the last run was taken
+        original_hold, original_hold_all = Consumer.hold, Consumer.hold_all
+        uid = 0  # of the queue that is being served
 
-        def take(queue: Queue, limit: int) -> Run:
-            nonlocal uid
-            uid = queue.uid
-            return original_take(queue, limit)
+        def serving(original: Callable[..., Any]) -> Callable[..., Any]:
+            def serve(queue: Queue, *rest: Any, **flags: bool) -> Any:
+                nonlocal uid
+                uid = queue.uid
+                return original(queue, *rest, **flags)
 
-        def hold(consumer: Consumer, run: Run) -> int:
+            return serve
+
+        def note(consumer: Consumer, run: Run) -> None:
             for record in range(run[FIRST], run[FIRST] + run[COUNT]):
                 place = (run[LOG_INDEX], run[OFFSET], record)
                 self._holders.setdefault((uid, place), set()).add(consumer.key)
+
+        def hold(consumer: Consumer, run: Run) -> int:
+            note(consumer, run)
             return original_hold(consumer, run)
 
-        with patch.object(Queue, "take", take), patch.object(Consumer, "hold", hold):
+        def hold_all(consumer: Consumer, runs: list[Run]) -> int:
+            for run in runs:
+                note(consumer, run)
+            return original_hold_all(consumer, runs)
+
+        with (
+            patch.multiple(engine, assign=serving(engine.assign), hand_over=serving(engine.hand_over)),
+            patch.object(Queue, "take", serving(Queue.take)),
+            patch.multiple(Consumer, hold=hold, hold_all=hold_all),
+        ):
             yield
 
     def has(self, uid: int, places: list[Place]) -> bool:
