@@ -4,7 +4,7 @@ Their filters are no bindings: they match the true levels of a topic, and they c
 only the cached plans of the topics that the filter matches, and publishers to other exchanges notice nothing.
 """
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from cluster.types import transient_group_of
@@ -21,6 +21,9 @@ from node.session.publishing.route_cache import PlanCache
 TOPIC_EXCHANGE: Final = "amq.topic"
 WATCHED_MAX: Final = 65_536
 """Cached plans that depend on filters. If there are more, all are evicted."""
+MATCHES_MAX: Final = 16_384
+MATCHED_TOPIC_SIZE_MAX: Final = 128
+"""So many topics, each of at most so many characters, are remembered with their subscribers on this node."""
 FREE_STEPS: Final = 16
 WASTED_STEPS_PER_PLAN: Final = 2
 """A filter like `+/+/x` is compared with all cached topics. Once that has cost about as much as planning them anew, all
@@ -44,20 +47,21 @@ class TopicRoutes:
         clear_plans: empties all route caches of the node.
 
     Attributes:
-        local: the filters of this node's clean sessions, by vhost.
+        local: the filters of this node's clean sessions, by vhost. Call `forget_matches` with any change.
         remote: by node.
         version: rises with every change of a filter.
     """
 
     __slots__ = (
-        "_clear_plans", "_flooded", "_has_changed", "_node", "_revision_min", "_wasted_steps", "_watched",
-        "_watched_count", "local", "remote", "version",
+        "_clear_plans", "_flooded", "_has_changed", "_matches", "_node", "_revision_min", "_wasted_steps",
+        "_watched", "_watched_count", "local", "remote", "version",
     )  # fmt: skip
 
     def __init__(self, node: NodeInterface, clear_plans: Callable[[], None]) -> None:
         self._node = node
         self._clear_plans = clear_plans
         self.local: dict[str, FilterTrie[Any, Subscription]] = {}
+        self._matches: dict[tuple[str, str], Sequence[Mapping[Any, Subscription]]] = {}
         self.remote: dict[int, Filters] = {}
         self._flooded: tuple[int, ...] = ()
         self._revision_min = 0
@@ -121,13 +125,25 @@ class TopicRoutes:
             for peer, filters in self.remote.items()
             if peer not in self._flooded and vhost in filters and filters[vhost].matching(topic)
         ]
-        if is_local and vhost in self.local and self.local[vhost].matching(topic):
+        if is_local and self.local_matches(vhost, topic):
             nodes.append(node.node_id)
         if not nodes:
             return Targets(queues)
         inbox = commands.INBOX | metadata.vhosts.uid_of(vhost)
         groups = map(transient_group_of, sorted(nodes))
         return Targets(queues, [(group, inbox) for group in groups if node.has_group(group)])
+
+    def local_matches(self, vhost: str, topic: str) -> Sequence[Mapping[Any, Subscription]]:
+        """The subscribers of each filter in `local` that matches."""
+        matched = self._matches.get((vhost, topic))
+        if matched is None:
+            matched = self.local[vhost].matching(topic) if vhost in self.local else ()
+            if matched and len(topic) <= MATCHED_TOPIC_SIZE_MAX and len(self._matches) < MATCHES_MAX:
+                self._matches[vhost, topic] = matched
+        return matched
+
+    def forget_matches(self) -> None:
+        self._matches.clear()
 
     @property
     def is_behind(self) -> bool:
@@ -185,6 +201,7 @@ class TopicRoutes:
     def evict_all(self) -> None:
         self._note_change()
         self._wasted_steps = 0
+        self._matches.clear()
         watched, self._watched, self._watched_count = self._watched, {}, 0
         for tree in watched.values():
             for _, watchers in tree.items():  # noqa: PERF102 - no dict

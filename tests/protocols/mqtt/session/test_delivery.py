@@ -3,7 +3,9 @@
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.topics.filter_trie import FilterTrie
 from node.protocols.mqtt.session.delivery import fan_out, outbound
+from node.protocols.mqtt.session.publishing.batch import Batch
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import interest, subscriptions
 from node.relay import record_cache
@@ -278,3 +280,32 @@ def test_pubcomp_in_place_of_pubrec_is_a_protocol_error(fleet: Fleet) -> None:
     fleet.connect().publish("t", qos=2)
     (delivery,) = device.take()
     assert kinds(device.send(wire.ack("PUBCOMP", delivery.packet_id))) == [("DISCONNECT", 0x82)]
+
+
+def test_known_topic_follows_each_change_of_its_subscribers() -> None:
+    """The second subscriber of a filter changes no plan, and neither does the first that leaves it."""
+    fleet = Fleet(1)
+    first, publisher = fleet.subscriber("t/+"), fleet.connect()
+    publisher.publish("t/a", b"1")
+    second = fleet.subscriber("t/+")
+    publisher.publish("t/a", b"2")
+    third = fleet.subscriber("+/a")
+    publisher.publish("t/a", b"3")
+    assert [payload for _, payload in first.messages()] == [b"1", b"2", b"3"]
+    assert [payload for _, payload in third.messages()] == [b"3"]
+    for device, topic_filter in ((first, "t/+"), (third, "+/a")):
+        device.send(wire.unsubscribe(2, topic_filter))
+    publisher.publish("t/a", b"4")
+    assert [payload for _, payload in second.messages()] == [b"2", b"3", b"4"]
+    assert first.messages() == third.messages() == []
+
+
+def test_changing_topics_need_neither_a_batch_nor_a_match(monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet = Fleet(1)
+    device, publisher = fleet.subscriber("t/+"), fleet.connect()
+    packets = wire.publish("t/a") + wire.publish("t/b")
+    publisher.send(packets)
+    monkeypatch.delattr(Batch, "add")
+    monkeypatch.delattr(FilterTrie, "matching")
+    publisher.send(packets)
+    assert [topic for topic, _ in device.messages()] == ["t/a", "t/b"] * 2

@@ -70,6 +70,14 @@ def test_a_dot_in_a_name_opens_no_way_to_write(fleet: Fleet) -> None:
     assert topics(fleet.subscriber("#")) == ["phones/ann.lee/x"]
 
 
+def test_route_that_another_user_has_taken_permits_nothing(fleet: Fleet) -> None:
+    ann, bob = (fleet.connect(**login) for login in [add_user(fleet, name, OWN) for name in ("ann", "bob")])
+    watcher = fleet.subscriber("#")
+    for device, owner, reason in ((bob, "bob", 0), (ann, "ann", 0), (ann, "bob", NOT_AUTHORIZED)):
+        assert kinds(device.publish(f"phones/{owner}/x", qos=1)) == [("PUBACK", reason)]
+    assert topics(watcher) == ["phones/bob/x", "phones/ann/x"]
+
+
 def test_amqp_cannot_name_a_forbidden_topic_in_a_header(fleet: Fleet) -> None:
     watcher = fleet.connect(**add_user(fleet, "watcher"))
     watcher.subscribe(("#", 0))

@@ -77,8 +77,7 @@ class FanOut:
         sender: ClientSession | None,
     ) -> bool:
         """Returns whether the topic has a subscriber here."""
-        filters = self._context.topics.local.get(vhost)
-        matched = filters.matching(header.topic) if filters is not None else None
+        matched = self._context.topics.local_matches(vhost, header.topic)
         if not matched:
             return False
         count = len(matched[0]) if len(matched) == 1 else sum(map(len, matched))
@@ -98,8 +97,7 @@ class FanOut:
 
     def _steps(self, vhost: str, topic: str, sender: ClientSession | None) -> Iterator[Subscribers]:
         """Lists the subscribers only in the message's turn: the list may be far larger than the message."""
-        filters = self._context.topics.local.get(vhost)
-        matched = filters.matching(topic) if filters is not None else []
+        matched = self._context.topics.local_matches(vhost, topic)
         subscribers = list((matched[0] if len(matched) == 1 else _one_copy_each(matched, sender)).items())
         for at in range(0, len(subscribers), STEP_SUBSCRIBERS):
             yield subscribers[at : at + STEP_SUBSCRIBERS]

@@ -106,23 +106,22 @@ class Publishing:
         return sorted(filter(session.node.has_group, groups))
 
     def deliver_at_once(self, publish: Publish) -> bool:
-        """Do without a batch and a script, if the last topic comes again and only clean sessions of this node want it.
+        """Do without a batch and a script, if the topic has a plan and only clean sessions of this node want it.
 
         False: nothing has happened, and `publish` must get the messages. No earlier request may be waiting.
         """
         header, payloads, packet_ids = publish
         session = self.session
-        version = session.node.metadata.routes_version
-        if (
-            session.is_kept
-            or header.retain
-            or header.qos == EXACTLY_ONCE
-            or self._allowed != (header.topic, version)
-        ):
+        if session.is_kept or header.retain or header.qos == EXACTLY_ONCE:
             return False
-        entry = self._router.cached(header.topic, version)
+        topic, version = header.topic, session.node.metadata.routes_version
+        entry = self._router.cached(topic, version)
         if entry is None or entry.plan.groups or session.context.topics.is_behind:
             return False
+        if self._allowed != (topic, version):
+            if isinstance(session.grant, RemoteGrant) or publish_error(session, session.vhost, topic):
+                return False
+            self._allowed = (topic, version)
         size_bytes = size_of(header, payloads)
         if size_bytes > RUN_BYTES_MAX_DEFAULT or not session.service.fan_out.deliver(
             session.vhost, header, payloads, size_bytes, session

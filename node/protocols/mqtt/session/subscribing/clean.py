@@ -37,6 +37,7 @@ class CleanSubscriptions(Subscriptions):
             if vhost not in local:
                 local[vhost] = FilterTrie()
             service.subscription_count += self.backlog not in (local[vhost].get(topic_filter) or ())
+            session.context.topics.forget_matches()
             if local[vhost].add(topic_filter, self.backlog, subscription):
                 service.interest.change(vhost, topic_filter, is_wanted=True)
         yield from self._await_peers()
@@ -53,6 +54,7 @@ class CleanSubscriptions(Subscriptions):
             if vhost not in local or self.backlog not in (local[vhost].get(topic_filter) or ()):
                 continue
             service.subscription_count -= 1
+            session.context.topics.forget_matches()
             if local[vhost].remove(topic_filter, self.backlog):
                 service.interest.change(vhost, topic_filter, is_wanted=False)
             if not local[vhost]:
