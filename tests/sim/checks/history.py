@@ -45,6 +45,7 @@ class History:
         self.returns: dict[tuple[str, Message], int] = {}  # rejects with requeue that are known to be applied
         self.is_known: Callable[[str, Message], bool] = lambda queue, message: True
         self.is_taken_over: Callable[[str, Message], bool] = lambda queue, message: False
+        self._unmarked: set[tuple[str, Message]] = set()  # delivered without the flag
         self._channels = 0
         self._last: dict[tuple[int, str, int], int] = {}  # (consumer, queue, channel): number
 
@@ -102,7 +103,10 @@ class History:
         key = (queue, message)
         self.delivered[key] = self.delivered.get(key, 0) + 1
         if not redelivered:
-            require(self.delivered[key] == 1, "duplicate without redelivered", f"{message} of {queue}")
+            # What a timeout has taken back may reach its next consumer first, if the first one's node lags.
+            is_first = key not in self._unmarked if queue in self.takes_back else self.delivered[key] == 1
+            require(is_first, "duplicate without redelivered", f"{message} of {queue}")
+            self._unmarked.add(key)
             place = (consumer, queue, message[0])
             if self._last.get(place, 0) < message[1]:
                 self._last[place] = message[1]

@@ -209,9 +209,19 @@ class MqttClient:
         self.is_stopped = True
         if self.expiry_s and self.version == 5 and self.is_connected:
             self.send(packets.disconnect(0, {"session_expiry": self.rng.choice((0, 1))}))
-            return
-        socket = SimMqttClient(self.run.cluster, self.rng.choice(self.run.cluster.running()))
-        socket.on_packet = lambda _: socket.send(packets.disconnect())
+        else:
+            self._start_clean()
+
+    def _start_clean(self) -> None:
+        """Again, if the node closes the connection before it has accepted it: it may install a snapshot just then."""
+
+        def on_packet(packet: Packet) -> None:
+            if packet.kind == "CONNACK" and not packet.reason:
+                socket.on_gone = None
+                socket.send(packets.disconnect())
+
+        cluster = self.run.cluster
+        socket = SimMqttClient(cluster, self.rng.choice(cluster.running()), on_packet, self._start_clean)
         socket.send(packets.connect(self.name))
 
     # -- the server's packets --------------------------------------------------------------------------
