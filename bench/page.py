@@ -141,7 +141,7 @@ def _leads(results: Results) -> str:
         if QUORUM_QUEUES in brokers and report.is_behind(brokers[WARREN], brokers[QUORUM_QUEUES], figures[0])
     ]
     if not titles:
-        return "RabbitMQ's quorum queues are ahead in the rate or the median latency of no workload."
+        return "RabbitMQ's quorum queues lead in none of these workloads, in rate or median latency."
     return f"**RabbitMQ's quorum queues are ahead** with: {'; '.join(titles)}."
 
 

@@ -146,16 +146,16 @@ def measure_growth(run: Run, *, include_all: bool) -> Growth:
 
 PARTS = {
     "headline": Part(
-        5.5,
+        6.0,
         Plan(5, 1.5, 0.4, only=HEADLINE),
         measure_headline,
         lambda results: report.ratio_table(report.lines(results), workload_counts.TITLES),
     ),
     "curve": Part(4.0, Plan(3, 1.5, 0.2), measure_curve, curve.table),
     "perftest": Part(2.0, Plan(3, 3.0, 2.0), measure_perftest, perftest.table),
-    "mqtt": Part(3.5, Plan(3, 1.0, 0.2), measure_mqtt, mqtt_table),
+    "mqtt": Part(4.5, Plan(3, 1.0, 0.2), measure_mqtt, mqtt_table),
     "workloads": Part(
-        4.5,
+        5.0,
         Plan(3, 1.5, 0.4, only=PUBLISHED),
         measure_workloads,
         lambda results: report.ratio_table(report.lines(results)),
