@@ -72,6 +72,7 @@ class Bundle:
             part = Bundle(self.plan)
             part.positions, part.count = positions, len(positions)
             part.packed = [b"".join([records[at] for at in positions])]
+            part.packed_bytes = len(part.packed[0])
             part._set_options(
                 priorities[positions[0]] if priorities else 0,
                 [dedup_ids[at] for at in positions] if dedup_ids else (),

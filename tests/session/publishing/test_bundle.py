@@ -6,6 +6,7 @@ import pytest
 
 from node.broker.queues.commands import MessageOptions, TimeColumns
 from node.broker.version import Behaviour
+from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import content
@@ -86,3 +87,15 @@ def test_only_the_refused_messages_of_a_divided_bundle_are_nacked(
             answers.setdefault(number, isinstance(method, m.BasicNack))
     assert answers == {number: number in refused for number in range(1, 6)}
     assert broker.frontend.pending_bytes == 0
+
+
+def test_divided_bundles_are_not_joined_beyond_the_size_of_a_run() -> None:
+    broker = Loopback()
+    declare(broker, "ranked", {"x-max-priority": 5})
+    client, group = publisher(broker), broker.place("/", "ranked")
+    broker.held[group] = None
+    ranked = [BasicProperties(priority=number % 2) for number in range(90)]
+    client.write(b"".join(content(1, "ranked", bytes(10_000), properties=each) for each in ranked))
+    sizes = [sum(map(len, parts)) for parts in broker.waiting(group)]
+    assert sum(sizes) > 3 * RUN_BYTES_MAX_DEFAULT
+    assert max(sizes) < RUN_BYTES_MAX_DEFAULT + 1000
