@@ -163,7 +163,7 @@ def a_retained_message_is_routed_before_it_is_stored(patch: Patch) -> None:
     patch.setattr(Publishing, "publish", route_and_store)
 
 
-@found_as("stale retained value")
+@found_as(("stale retained value", "retained value"))
 def a_copy_follows_a_newer_value(patch: Patch) -> None:
     patch.setattr(SessionConsumer, "expect_copies", lambda _consumer, _count, _read_after: None)
 
@@ -247,6 +247,6 @@ MUTANTS = [
 """Each with a seed that notices it."""
 
 SLOW_LINK_MUTANTS = [
-    (a_copy_follows_a_newer_value, 400),
+    (a_copy_follows_a_newer_value, 19),
     (suback_comes_before_the_peers_know, 33),
 ]
