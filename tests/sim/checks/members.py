@@ -37,6 +37,9 @@ class MemberChecks:
         self._placed = {gid: (group.configuration.voters, 0) for gid, group in run.model.groups.items()}
         self._placed_ms = Counter[int]()
         self._roster_ms = {0: 0}  # when each revision was committed
+        self._evacuated: dict[
+            int, set[int]
+        ] = {}  # by revision: the members that were low on disk for long then
         self._down_ms: dict[int, int] = {}  # since when
         self._outside_terms: dict[tuple[int, int], int] = {}  # (group, term): the removed node that began it
         self._member_terms = Counter[int]()
@@ -54,6 +57,8 @@ class MemberChecks:
         elif entry.kind == EntryKind.ROSTER and gid == METADATA_GROUP:
             before, self._roster = self._roster, self._model.roster
             self._roster_ms[self._roster.revision] = self._world.now_ms
+            usages = [core.host.membership.lifecycle.usage for core in self._run.cluster.cores.values()]
+            self._evacuated[self._roster.revision] = {node for each in usages for node in each.evacuating}
             for added in range(len(self._placed), len(self._model.groups)):
                 self._placed[added] = (self._model.groups[added].configuration.voters, self._roster.revision)
                 self._counts["added shards"] += 1
@@ -165,6 +170,7 @@ class MemberChecks:
         is_forced = any(
             each.members.get(node) != roster.members.get(node)
             or (node in old and (node not in each.members or each.members[node].state is not State.ACTIVE))
+            or (node not in new.voters and node in self._evacuated.get(each.revision, ()))
             or len(each.placements[gid].voters) != len(old)
             for each in rosters[last:]
             for node in (*old, *new.voters)
