@@ -119,7 +119,10 @@ class Publishing:
         if entry is None or entry.plan.groups or session.context.topics.is_behind:
             return False
         if self._allowed != (topic, version):
-            if isinstance(session.grant, RemoteGrant) or publish_error(session, session.vhost, topic):
+            # A connection's first message must be charged in full: an alarm limits what new connections publish.
+            if not self._allowed[0] or isinstance(session.grant, RemoteGrant):
+                return False
+            if publish_error(session, session.vhost, topic):
                 return False
             self._allowed = (topic, version)
         size_bytes = size_of(header, payloads)
