@@ -84,7 +84,12 @@ def test_content_frame_by_frame_makes_the_same_record() -> None:
 def test_content_frame_by_frame_is_as_special_as_a_whole_one() -> None:
     """Whether a message is special must not depend on how the frames arrive."""
     pair = Pair().opened(1)
-    for properties, flag in ((b"\x01\0\x0260", 0x80), (b"\x08\0\x05", 0x80), (b"\x08\0\0", 0), (b"\0\0", 0)):
+    for properties, flag in (
+        (b"\x01\0\x02+6", 0x80),
+        (b"\0\x10\x01u", 0x80),
+        (b"\x01\0\x0260", 0),
+        (b"\0\0", 0),
+    ):
         whole = publish() + header(1, properties) + frame(3, 1, b"x")
         ((args, _, _),) = _runs(pair.receive(whole))
         pair.receive(publish() + header(1, properties) + frame(8, 0, b""))
