@@ -261,6 +261,8 @@ class MemberChecks:
                 return f"n{node} and revision {roster.revision} do not know each other"
             if any(group.raft.recovering for group in core.host.groups.values()):
                 return f"n{node} still recovers, and may get votes afterwards"
+        # A member that has given its votes away for lack of disk gets none for a minute, which is longer than a run.
+        backing_off = cluster.cores[roster.placements[0].leader].host.membership.lifecycle.usage.backing_off
         for gid, (voters, leader) in enumerate(roster.placements):
             learners = () if gid else tuple(node for node in roster.members if node not in voters)
             wanted = Configuration(voters, learners)
@@ -271,7 +273,7 @@ class MemberChecks:
             if not cluster.cores[leader].host.handles[gid].leads:
                 return f"n{leader} does not lead g{gid}"
             for old in voters:
-                for new in roster.members.keys() - voters:
+                for new in roster.members.keys() - voters - backing_off:
                     other = {*voters, new} - {old}
                     if len(roster.nodes_of(other)) == len(voters) and _sharing(roster, other) < _sharing(
                         roster, voters
