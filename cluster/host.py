@@ -260,7 +260,7 @@ class Host:
         """Go by a committed roster from now on, unless this node has a newer one. `Turn.roster` reports it."""
         if roster.revision > self.roster.revision:
             self.membership.follow(roster)
-            self.rest.stir()
+            self.rest.note_activity()
             self.open.turn.roster = roster
             self._update_peers(roster)
             for gid in self.replicas.follow(roster):
@@ -396,7 +396,7 @@ class Host:
             self._receive_expect(node, expect)
         for each in envelope.peer_messages:
             if each.__class__ not in ROUTINE:
-                self.rest.stirred_at = self.clock.ticks
+                self.rest.active_at = self.clock.ticks
             if validator.admits(each):
                 self.messenger.receive(node, each)
 
@@ -484,7 +484,7 @@ class Host:
         turn, transients = self.open.turn, self.transients
         if self.replicas.touched:
             self._runner.collect()
-            self.rest.stirred_at = self.clock.ticks
+            self.rest.active_at = self.clock.ticks
         if self.replicas.touched_gateways:
             self.gateways.collect(turn.number)
         if METADATA_GROUP in self.open.active:
@@ -498,10 +498,10 @@ class Host:
             self.backups.collect()
         if transients.own.dirty or transients.dirty_links:
             transients.collect()
-            self.rest.stirred_at = self.clock.ticks
+            self.rest.active_at = self.clock.ticks
         if self.senders.is_busy:
             self.senders.send()
-            self.rest.stir()
+            self.rest.note_activity()
         if self.receivers.is_busy:
             self.receivers.send(open_turn=turn.number, durable_turn=self.open.durable)
         if self.open.waiting and self.open.waiting[0].turn <= self.open.durable:

@@ -22,17 +22,17 @@ from cluster.replication.envelope import (
     UsageReport,
 )
 
-STIR_MS = 2_000
+IDLE_AFTER_MS = 2_000
 """After any work, all ticks are full ones for so long."""
-assert FREEZE_MS_MAX < STIR_MS, "a freeze ends on time"
+assert FREEZE_MS_MAX < IDLE_AFTER_MS, "a freeze ends on time"
 ROUTINE = frozenset((Beat, HealthReport, MemoryReport, UsageReport, StoredBytes, RelayStatus))
-"""The peer messages that idle nodes send. Any other one stirs its receiver."""
+"""The peer messages that idle nodes send. Any other one counts as activity."""
 
 _is_quiescent = attrgetter("is_quiescent")
 
 
 class Rest:
-    """Attributes: stirred_at: the tick of the last `stir`. On the path of messages, set it without that call."""
+    """Attributes: active_at: the tick of the last `note_activity`. On the path of messages, set it directly."""
 
     def __init__(
         self,
@@ -49,15 +49,15 @@ class Rest:
         self._requests = membership.requests
         self._backups = backups
         self._repair = repair
-        self.stirred_at = self._clock.ticks
+        self.active_at = self._clock.ticks
 
-    def stir(self) -> None:
+    def note_activity(self) -> None:
         """Something has happened that may leave work for the next ticks."""
-        self.stirred_at = self._clock.ticks
+        self.active_at = self._clock.ticks
 
     def is_possible(self) -> bool:
         """Whether the present tick has nothing to do, unless it is the turn of periodic work."""
-        if self._clock.ticks - self.stirred_at <= STIR_MS // TICK_MS:
+        if self._clock.ticks - self.active_at <= IDLE_AFTER_MS // TICK_MS:
             return False
         if not all(map(_is_quiescent, self._replicas.groups.values())):
             return False

@@ -315,7 +315,7 @@ class NodeCore:
         if self.metadata.moves.active:
             self.mover.step()  # a deadline may have passed
         if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
-            self.host.rest.stir()
+            self.host.rest.note_activity()
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         return self.host.broadcast_if_stalled(now_ms)

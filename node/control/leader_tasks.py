@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from cluster.directory import GroupDirectory
-from cluster.rest import STIR_MS
+from cluster.rest import IDLE_AFTER_MS
 from node.broker.backfill import Backfiller
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
@@ -72,7 +72,7 @@ class LeaderTaskRunner:
         for group, machine in self._queues.items():
             if (due_ts := machine.due_ts) and self._directory[group].leads:
                 left_ms = due_ts - self._directory.log_time(group)
-                is_due_soon = is_due_soon or left_ms <= STIR_MS
+                is_due_soon = is_due_soon or left_ms <= IDLE_AFTER_MS
                 if left_ms <= 0 and not self._directory[group].stream.is_busy:
                     self._directory[group].submit(commands.tick())
         return is_due_soon
