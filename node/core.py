@@ -21,6 +21,7 @@ from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.backfill import Backfiller
 from node.broker.effects import Reply, Slice
+from node.broker.merger import Merger
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
@@ -140,6 +141,7 @@ class NodeCore:
             self._services,
             active=host.open.active,
             backfiller=Backfiller(host.repair.entry, host.submit),
+            merger=Merger(host.repair.entry, host.submit),
         )
         self.mover = MoveCoordinator(directory, membership, metadata, shards, frontend)
         self.move_policy = MovePolicy(

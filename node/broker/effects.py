@@ -20,6 +20,7 @@ class Rejection(Enum):
     TAKEN_OVER = "taken over"  # the sender no longer owns the stored session
     OTHER_USER = "other user"  # open_session: the stored session to resume is another user's
     PRECEDED = "preceded"  # attach or open_session `in_turn`: a predecessor must answer or end first
+    TOO_MANY_NAMES = "too many names"  # attach_reader or store_offset: the stream stores no more offsets
 
 
 class Overflowed(NamedTuple):

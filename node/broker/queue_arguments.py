@@ -27,6 +27,9 @@ Check = Callable[[Any, Arguments], str | None]
 EXPIRY_MS_MAX = 315_360_000_000
 """The longest time that RabbitMQ takes: ten years."""
 PRIORITY_MAX = 255
+AGE_UNITS_S = {"Y": 365 * 86_400, "M": 30 * 86_400, "D": 86_400, "h": 3_600, "m": 60, "s": 1}
+AGE_MS_MAX = 100 * EXPIRY_MS_MAX
+"""A longer age counts as this one."""
 NEVER_REACHED_BYTES = 1 << 62
 """The limit of a queue that only has to count its bytes."""
 
@@ -92,12 +95,15 @@ def unsupported_version(value: int) -> str:
 
 
 def _max_age(value: Any, arguments: Arguments) -> str | None:
-    error = _text(value, arguments)
-    if error is not None:
-        return error
-    count, unit = value[:-1], value[-1:]
-    valid = count.isascii() and count.isdigit() and count.strip("0") != "" and unit in tuple("YMDhms")
-    return None if valid else "invalid_max_age"
+    return _text(value, arguments) or (None if age_ms(value) else "invalid_max_age")
+
+
+def age_ms(text: str) -> int:
+    """The time that an age such as `7D` stands for. 0: it is none."""
+    count, unit = text[:-1].lstrip("0"), text[-1:]
+    if not (count.isascii() and count.isdigit() and unit in AGE_UNITS_S):
+        return 0
+    return min(int(count[:20]) * AGE_UNITS_S[unit] * 1000, AGE_MS_MAX)
 
 
 def _filter_size(value: Any, arguments: Arguments) -> str | None:
@@ -108,7 +114,7 @@ def _filter_size(value: Any, arguments: Arguments) -> str | None:
 _STRATEGY = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
 _OVERFLOW = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
 _MODE = _one_of("default", "lazy", otherwise="\"unsupported queue mode '{value}'\"")
-_TYPE = _one_of("classic", "quorum", otherwise="\"unsupported queue type '{value}'\"")
+_TYPE = _one_of("classic", "quorum", "stream", otherwise="\"unsupported queue type '{value}'\"")
 _LOCATOR = _one_of(
     "client-local", "balanced", "random", "least-leaders", otherwise="invalid_queue_locator_arg"
 )
@@ -162,7 +168,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         QueueArgument("x-queue-type", _TYPE, "type"),
         QueueArgument("x-quorum-initial-group-size", _positive),
         QueueArgument("x-quorum-target-group-size", _positive, by_policy=True),
-        QueueArgument("x-max-age", _max_age, by_policy=True, streams_only=True),
+        QueueArgument("x-max-age", _max_age, "max_age", by_policy=True, online=True, streams_only=True),
         QueueArgument("x-stream-max-segment-size-bytes", _not_negative, by_policy=True, streams_only=True),
         QueueArgument("x-stream-filter-size-bytes", _filter_size, streams_only=True),
         QueueArgument("x-initial-cluster-size", _positive, streams_only=True),
@@ -176,6 +182,8 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         QueueArgument("x-member-placement-tag", _text),
     )
 }
+STREAM_SETTINGS = frozenset({"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout"})
+"""The arguments that have an effect on a stream. A policy may give it others."""
 
 
 # --- what the arguments mean -------------------------------------------------------------------------
@@ -186,7 +194,7 @@ class Settings:
     """What the arguments of a queue mean for its messages.
 
     Args:
-        type: classic or quorum. Both are the same kind of queue, except for x-delivery-count and some texts.
+        type: classic, quorum or stream. The first two differ only in x-delivery-count and some texts.
         ttl_ms: time to live of each message, -1: none.
         expires_ms: the queue ends when nobody has used it for so long, 0: never.
         length_max: most ready messages, -1: no limit.
@@ -202,6 +210,7 @@ class Settings:
         retry_ms: how long they wait, times the number of their returns. 0: not at all.
         retry_max_ms: the longest wait. If `retry_ms` is longer, that counts.
         consumer_timeout_ms: a consumer that holds a message for longer is cancelled, and loses its messages. 0: never.
+        max_age: how long a stream keeps a message; see `age_ms`.
     """
 
     type: str = "classic"
@@ -220,6 +229,16 @@ class Settings:
     retry_ms: int = 0
     retry_max_ms: int = 0
     consumer_timeout_ms: int = 0
+    max_age: str = ""
+
+    @cached_property
+    def is_stream(self) -> bool:
+        return self.type == "stream"
+
+    @cached_property
+    def retention_ms(self) -> int:
+        """How long a message stays in the queue's history. 0: its age does not matter."""
+        return age_ms(self.max_age)
 
     @cached_property
     def is_limited(self) -> bool:
@@ -274,11 +293,15 @@ class Settings:
 
 def read_settings(arguments: Arguments) -> Settings:
     """The settings that follow from arguments. `apply` calls this, so it never raises: a wrong value has no effect."""
+    is_stream = arguments.get("x-queue-type") == "stream"
     return Settings(
         **{
             row.setting: arguments[row.name]
             for row in QUEUE_ARGUMENTS.values()
-            if row.setting and row.name in arguments and row.check(arguments[row.name], arguments) is None
+            if row.setting
+            and row.name in arguments
+            and row.check(arguments[row.name], arguments) is None
+            and (row.name in STREAM_SETTINGS if is_stream else not row.streams_only)
         }
     )
 

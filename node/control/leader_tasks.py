@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from cluster.directory import GroupDirectory
 from cluster.rest import IDLE_AFTER_MS
 from node.broker.backfill import Backfiller
+from node.broker.merger import Merger
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.control.reconciler import Reconciler
@@ -13,7 +14,7 @@ from node.session.service import Service
 
 
 class LeaderTaskRunner:
-    """Fires timers, deletes expired queues, forwards dead letters, resumes assignments, and backfills."""
+    """Fires timers, deletes expired queues, forwards dead letters, resumes assignments, backfills and merges."""
 
     def __init__(
         self,
@@ -25,6 +26,7 @@ class LeaderTaskRunner:
         *,
         active: Iterable[int],
         backfiller: Backfiller,
+        merger: Merger,
     ) -> None:
         """`active`: the groups that had something to do in the open turn."""
         self._directory = directory
@@ -34,6 +36,7 @@ class LeaderTaskRunner:
         self._services = services
         self._active = active
         self._backfiller = backfiller
+        self._merger = merger
         self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
 
     def run(self) -> None:
@@ -48,6 +51,8 @@ class LeaderTaskRunner:
                 del self._pending[group]
             elif self._directory[group].leads:
                 self._run_group(group, machine)
+                continue
+            self._merger.leave(group)
         for group in self._dead_lettering.groups:
             if not self._directory[group].leads:
                 self._dead_lettering.leave(group)
@@ -56,7 +61,7 @@ class LeaderTaskRunner:
         """Returns whether the next ticks may have work, even if no group is active meanwhile."""
         if self._dead_lettering.groups or self._pending:
             self.run()
-        has_work = self._fire_queue_timers() or bool(self._dead_lettering.groups)
+        has_work = self._fire_queue_timers() or bool(self._dead_lettering.groups) or self._merger.is_busy
         for group, machine in self._queues.items():
             if machine.backfill_pending and group in self._directory.groups and self._directory[group].leads:
                 self._backfiller.step(group, machine)
@@ -88,6 +93,10 @@ class LeaderTaskRunner:
             )
         else:
             self._dead_lettering.leave(group)
+        if tasks.to_merge:
+            self._merger.step(group, machine, tasks.to_merge, self._directory[group].stream)
+        else:
+            self._merger.leave(group)
         for service in self._services:
             service.lead(group)
         if tasks.unfinished and not self._directory[group].stream.is_busy:

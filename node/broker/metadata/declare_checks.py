@@ -49,17 +49,19 @@ def check_queue_arguments(
         error = row.check(arguments[row.name], arguments)
         if version < Behaviour.RELEASE_0_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
             error = error or unsupported_version(1)
+        if version < Behaviour.RELEASE_0_5 and row.name == "x-queue-type" and arguments[row.name] == "stream":
+            error = "\"unsupported queue type 'stream'\""
         if error is not None:
             raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")
     kind = read_settings(arguments).type
     for row in given:
-        if row.streams_only:
+        if row.streams_only and kind != "stream":
             raise PreconditionFailed(
                 f"invalid arg '{row.name}' for {subject} of queue type rabbit_{kind}_queue"
             )
-    if kind == "quorum" and exclusive:
+    if kind != "classic" and exclusive:
         raise PreconditionFailed(f"invalid property 'exclusive-owner' for {subject}")
-    if kind == "quorum" and not durable:
+    if kind != "classic" and not durable:
         raise PreconditionFailed(f"invalid property 'non-durable' for {subject}")
 
 

@@ -12,6 +12,7 @@ import struct
 import zlib
 from bisect import bisect_left
 from collections.abc import Mapping
+from itertools import islice
 
 from node.broker.queues.state import packed
 from node.broker.queues.state.lane import Lane
@@ -66,6 +67,15 @@ def _checksum(queue: Queue) -> int:
             queue.outbox.run_count,
             taken & _MASK,
             queue.dedup_window.end_position,
+        )
+    if (history := queue.history) is not None:
+        numbers += (history.start, history.end, history.count, history.size_bytes, history.last_ts)
+        for extent in islice(history.extents(0), 1):
+            _add_run(extent.run, numbers)
+    if queue.stream is not None:
+        numbers += (
+            queue.stream.merged_end,
+            sum([each.offset for each in queue.stream.offsets.values()]) & _MASK,
         )
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)

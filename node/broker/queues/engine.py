@@ -19,7 +19,9 @@ from node.broker.queues.state.inbox import Inbox
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import live_counts
 from node.broker.queues.state.runs import COUNT, Run
+from node.broker.queues.state.stream import Stream
 from node.broker.queues.state.timer_heap import TimerHeap
+from node.broker.queues.streams import appending, merging, readers, retention
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
@@ -43,6 +45,7 @@ class Engine:
         inbox: only a transient group has one.
         unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
         with_dead_letters: queues whose outbox is not empty.
+        to_merge: streams in which a merge is due.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
         starved: queues in which a consumer waits for messages that are in another's read-ahead.
@@ -72,8 +75,9 @@ class Engine:
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
         self.rearm()
         self.refcounts = live_counts(queues.values())
-        self.unfinished = {
-            uid: None for uid, queue in queues.items() if queue.ready_count and queue.consumers.with_credit
+        self.unfinished = {uid: None for uid, queue in queues.items() if _is_unfinished(queue)}
+        self.to_merge = {
+            uid: None for uid, queue in queues.items() if queue.stream and queue.stream.is_merge_due
         }
         self.with_dead_letters = {uid: None for uid, queue in queues.items() if queue.outbox.run_count}
         self.backfill_pending = {
@@ -118,6 +122,9 @@ class Engine:
 
     def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:
         """Serve the consumers of a queue and enforce its rules. Call it after each change to the queue."""
+        if queue.stream is not None:
+            self._follow_up_stream(queue, queue.stream)
+            return
         now, uid, consumers = self._now, queue.uid, queue.consumers
         if queue.is_timed:
             queue.expire(now, is_served=False)
@@ -149,14 +156,37 @@ class Engine:
                 queue.expire(now, is_served=True)
         elif consumers.reading_ahead and (consumers.with_credit or consumers.pending_gets):
             self.starved[uid] = None
-        if queue.gone:
-            self.refcounts.release(queue, queue.gone)
-            queue.gone = []
-        if queue.gone_blocks:
-            self._release_blocks(queue, queue.gone_blocks)
-            queue.gone_blocks = []
+        if queue.gone or queue.gone_blocks:
+            self._release_gone(queue)
         if queue.outbox.run_count:
             self.with_dead_letters[uid] = None
+
+    def _follow_up_stream(self, queue: Queue, stream: Stream) -> None:
+        now, uid, history = self._now, queue.uid, stream.history
+        self.dirty.touched[uid] = None
+        if queue.ready_count:
+            appending.append_ready(queue, stream, now)
+        if queue.is_timed:
+            retention.enforce_age(queue, history, now)
+            self.retimed[uid] = None
+        if stream.has_standby:
+            readers.promote(queue, stream)
+        self._slices_left -= readers.assign(
+            queue, history, self._slices_left, now, refcounts=self.refcounts, assigned=self.effects.deliver
+        )
+        retention.enforce_size(queue, history)  # last, so that a reader at the end gets a message of any size
+        if history.start > stream.merged_end if stream.is_merge_due else stream.unweighed < 0:
+            merging.plan(stream)
+        for index, is_listed in (
+            (self.unfinished, _is_unfinished(queue)),
+            (self.to_merge, stream.is_merge_due),
+        ):
+            if is_listed:
+                index[uid] = None
+            elif uid in index:
+                del index[uid]
+        if queue.gone or queue.gone_blocks:
+            self._release_gone(queue)
 
     def recall_read_ahead(self) -> None:
         """Recall the read-ahead messages that other consumers could have at once."""
@@ -188,6 +218,13 @@ class Engine:
             if not holder.unacked:
                 self.consumers.remove(holder, queue)
 
+    def _release_gone(self, queue: Queue) -> None:
+        self.refcounts.release(queue, queue.gone)
+        queue.gone = []
+        if queue.gone_blocks:
+            self._release_blocks(queue, queue.gone_blocks)
+            queue.gone_blocks = []
+
     def _release_blocks(self, queue: Queue, blocks: Iterable[bytes]) -> None:
         for block in blocks:
             self.refcounts.release_block(queue, block)
@@ -218,6 +255,8 @@ class Engine:
 
     def _on_timer(self, queue: Queue) -> None:
         now = self._now
+        if queue.history is not None and not 0 < queue.next_due() <= now:
+            return  # it is early, and messages age between the whole seconds too
         self.dirty.touch(queue.uid)
         unused_ms = queue.settings.expires_ms
         if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
@@ -282,6 +321,19 @@ class Engine:
             if not self.targets[uid]:
                 del self.targets[uid]
         del self.queues[queue.uid]
-        for index in (self.unfinished, self.with_dead_letters, self.retimed, self.backfill_pending):
+        for index in (
+            self.unfinished,
+            self.with_dead_letters,
+            self.retimed,
+            self.backfill_pending,
+            self.to_merge,
+        ):
             index.pop(queue.uid, None)
         self.dirty.drop(queue)
+
+
+def _is_unfinished(queue: Queue) -> bool:
+    consumers = queue.consumers
+    if queue.stream is not None:
+        return bool(consumers.with_credit or consumers.with_read_ahead_credit)
+    return bool(queue.ready_count and consumers.with_credit)

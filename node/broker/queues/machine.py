@@ -35,6 +35,7 @@ from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
+from node.broker.queues.state.stream import Stream
 from node.broker.version import NEWEST
 
 UNSAVED_RUNS_MAX = 65_536
@@ -54,11 +55,13 @@ class LeaderTasks(NamedTuple):
         unfinished: `ASSIGN_SLICES_MAX` has stopped an assignment, or timers are overdue. The leader proposes
             `commands.tick()` to resume. Any other command does so too.
         with_dead_letters: queues whose dead letters the leader must forward.
+        to_merge: streams whose small entries the leader must merge.
     """
 
     expired: list[int]
     unfinished: bool
     with_dead_letters: list[int]
+    to_merge: list[int]
 
 
 class QueueMachine:
@@ -144,7 +147,9 @@ class QueueMachine:
             engine.rearm()
         if engine.unsaved_runs >= UNSAVED_RUNS_MAX:
             self.is_save_due = True
-        self.has_leader_tasks = bool(engine.expired or engine.unfinished or engine.with_dead_letters)
+        self.has_leader_tasks = bool(
+            engine.expired or engine.unfinished or engine.with_dead_letters or engine.to_merge
+        )
         for part in self._parts:
             self.has_leader_tasks |= part.has_leader_tasks
         effects, engine.effects.items = engine.effects.items, []
@@ -224,6 +229,11 @@ class QueueMachine:
         """Whether the queue is here and not expired."""
         return uid in self._queues
 
+    def stream(self, uid: int) -> Stream | None:
+        """None: there is no such stream here. Do not change it, or keep it."""
+        queue = self._queues.get(uid)
+        return queue.stream if queue is not None else None
+
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)
         return summarize(queue, priority) if queue is not None else None
@@ -238,6 +248,8 @@ class QueueMachine:
         if queue is None:
             return 0, 0, 0
         waiting = queue.waiting_count
+        if queue.stream is not None:  # what its readers hold is among these
+            return waiting, 0, queue.consumers.attached_count
         return waiting, queue.unacked_count + queue.ready_count - waiting, queue.consumers.attached_count
 
     def state(self, uid: int) -> QueueState | Rejection:
@@ -254,11 +266,15 @@ class QueueMachine:
     def stored_bytes(self, uid: int) -> int:
         """Return the bytes of all messages of a queue, wherever they wait. 0: the queue does not count them."""
         queue = self._queues.get(uid)
-        return queue.stored_bytes if queue is not None else 0
+        if queue is None:
+            return 0
+        return queue.stored_bytes + (queue.stream.history.size_bytes if queue.stream is not None else 0)
 
     def message_bytes(self, uid: int) -> int | None:
         """Return what `stored_bytes` does. None: the queue has messages whose bytes it has not counted."""
         queue = self._queues.get(uid)
+        if queue is not None and queue.stream is not None:
+            return self.stored_bytes(uid)
         if queue is None or not (
             queue.ready_count or queue.unacked_count or queue.delayed.count or queue.outbox.run_count
         ):
@@ -324,7 +340,9 @@ class QueueMachine:
         is_unfinished = bool(engine.unfinished)
         for part in self._parts:
             is_unfinished |= part.is_unfinished
-        return LeaderTasks(sorted(engine.expired), is_unfinished, sorted(engine.with_dead_letters))
+        return LeaderTasks(
+            sorted(engine.expired), is_unfinished, sorted(engine.with_dead_letters), sorted(engine.to_merge)
+        )
 
     @property
     def due_ts(self) -> int:

@@ -11,6 +11,7 @@ from node.broker.queues.commands import CommandKind
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import acks, admin, consuming, gets, internal, link_consumers, publishing
 from node.broker.queues.part import Handler, ShardPart, StoredRows
+from node.broker.queues.streams import handlers as streams
 from node.broker.version import Behaviour
 
 _OVERFLOW = b"Z"
@@ -46,6 +47,11 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.PROBE: admin.probe,
     CommandKind.ANSWER: internal.tick,  # only transient groups act on it
     CommandKind.ANNOUNCE: internal.announce,
+    CommandKind.ATTACH_READER: streams.attach_reader,
+    CommandKind.TRUNCATE: streams.truncate,
+    CommandKind.STORE_OFFSET: streams.store_offset,
+    CommandKind.DELETE_OFFSET: streams.delete_offset,
+    CommandKind.MERGE: streams.merge,
 }
 
 

@@ -43,7 +43,7 @@ Q = "queue 'q' in vhost '/'"
         ({"x-queue-type": "foo"}, f"invalid arg 'x-queue-type' for {Q}: \"unsupported queue type 'foo'\""),
         (
             {"x-queue-type": "stream"},
-            f"invalid arg 'x-queue-type' for {Q}: \"unsupported queue type 'stream'\"",
+            f"invalid arg 'x-queue-type' for {Q}: \"unsupported queue type 'ring'\"",
         ),
         ({"x-queue-version": 3}, f"invalid arg 'x-queue-version' for {Q}: \"unsupported queue version '3'\""),
         ({"x-max-age": "7W"}, f"invalid arg 'x-max-age' for {Q}: invalid_max_age"),

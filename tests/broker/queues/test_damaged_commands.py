@@ -18,6 +18,7 @@ from node.broker.queues.commands import (
     MessageRange,
     links,
     pause_queue,
+    streams,
 )
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.moves import commands as moving
@@ -105,6 +106,15 @@ VALID = [
     enqueue_with([7, 8], 2, packed(2, 2), columns=commands.TimeColumns((5, -1), (0, 9))),
     links.attach_link(REQUEST_ID, 1, 99, 7, prefetch=2, priority=0, link=1, sequence=2),
     links.release_link(7, 1),
+    streams.attach_reader(
+        commands.attach(REQUEST_ID, 1, 3, 2, prefetch=3, no_ack=False, exclusive=False, priority=0),
+        streams.Seek(streams.Whence.AGE, 9),
+        b"ann",
+    ),
+    streams.truncate(REQUEST_ID, 2, streams.Seek(streams.Whence.OFFSET, 1)),
+    streams.store_offset(REQUEST_ID, 2, b"a", streams.Seek(streams.Whence.LAST)),
+    streams.delete_offset(REQUEST_ID, 2, b"a"),
+    streams.skip_merge(2, 0, 1),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 
@@ -147,6 +157,8 @@ def busy_driver() -> Driver:
     driver.attach(1, prefetch=5)
     driver.run(commands.settle(1, [(2, 3)]))
     driver.run(commands.get_one(0, 1, 9, 7))
+    driver.queue(2, config(x_queue_type="stream", x_max_age="1s", x_max_length_bytes=90))
+    driver.publish(3, 2)
     return driver
 
 

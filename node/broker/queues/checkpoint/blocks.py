@@ -74,21 +74,21 @@ def restore(queue: Queue) -> None:
     for (section, priority), values in saved.items():
         for number, block in values.items():
             if section == READY_BLOCK:
-                put_ready(queue, priority, number, _checked(block, packed.FIELDS))
+                put_ready(queue, priority, number, checked(block, packed.FIELDS))
             elif section == DELAYED_BLOCK:
                 taken = saved.get((DELAYED_TAKEN, 0), {}).get(number)
-                remainder = Remainder(_checked(block, DUE + 1), TAKEN.unpack(taken)[0] if taken else 0)
+                remainder = Remainder(checked(block, DUE + 1), TAKEN.unpack(taken)[0] if taken else 0)
                 if remainder.run_count <= 0:
                     raise ValueError(f"queue {queue.uid} has taken all of its delayed block {number}")
                 queue.delayed.restore(number, remainder)
                 queue.stored_bytes += packed.size_of(remainder.as_block())
                 queue.is_timed = True
             elif section == DEAD_LETTER_BLOCK:
-                queue.outbox.add_block(number, _checked(block, dead_letter_outbox.FIELDS))
+                queue.outbox.add_block(number, checked(block, dead_letter_outbox.FIELDS))
                 queue.stored_bytes += packed.size_of(block)
 
 
-def _checked(block: bytes, fields: int) -> bytes:
+def checked(block: bytes, fields: int) -> bytes:
     if not columns.is_valid(block, fields):
         raise ValueError(f"a row of {len(block)} bytes is not a block of {fields} columns")
     return block

@@ -25,6 +25,8 @@ HAS_READ_AHEAD = 8
 """Flags a consumer whose row has the `READ_AHEAD` part, because one of its three values is not 0."""
 LINK = struct.Struct(">QI")  # key, bytes of the sequences that follow
 HAS_LINK = 16
+NAMED = struct.Struct(">?QB")  # on standby, first returned id, bytes of the name that follows
+HAS_NAME = 32
 ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
 SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
@@ -86,6 +88,10 @@ def _consumer_value(consumer: Consumer) -> bytes:
         flags |= HAS_LINK
         sequences = pack_sequences(consumer.sequences)
         link = LINK.pack(consumer.link, len(sequences)) + sequences
+    named = b""
+    if consumer.name:
+        flags |= HAS_NAME
+        named = NAMED.pack(consumer.is_standby, consumer.returned_id, len(consumer.name)) + consumer.name
     head = CONSUMER_VALUE.pack(
         consumer.session[1],
         consumer.window,
@@ -96,7 +102,7 @@ def _consumer_value(consumer: Consumer) -> bytes:
         consumer.number,
     )
     consumer.deadline()  # this also removes old times from `assigned_at`, so that equal states give equal rows
-    return head + ahead + link + b"".join([ASSIGNED_AT.pack(*mark) for mark in consumer.assigned_at])
+    return head + ahead + link + named + b"".join([ASSIGNED_AT.pack(*mark) for mark in consumer.assigned_at])
 
 
 def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
@@ -122,6 +128,10 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         consumer.link, size_bytes = LINK.unpack_from(value, at)
         at += LINK.size + size_bytes
         consumer.sequences = unpack_sequences(value[at - size_bytes : at])
+    if flags & HAS_NAME:
+        consumer.is_standby, consumer.returned_id, size_bytes = NAMED.unpack_from(value, at)
+        at += NAMED.size + size_bytes
+        consumer.name = value[at - size_bytes : at]
     consumer.assigned_at.extend((first_id, ts) for first_id, ts in ASSIGNED_AT.iter_unpack(value[at:]))
     queue.consumers.by_key[consumer.key] = consumer
     if consumer.request_id:

@@ -18,6 +18,9 @@ Keys, all big-endian:
     Q uid 11 0 number u64                    a block of delayed runs
     Q uid 12 0 number u64                    how many runs of that block were released; no row: none
     Q uid 13 0 number u64                    a block of dead letters, by the number of its first message
+    Q uid 14                                 its history: the next position, and how far a stream is merged
+    Q uid 15 position u64                    a block of the history
+    Q uid 16 name                            the stored offset of a stream's reader
     Z origin u16                             the next reply to this node must report rejected messages
 
 Version 18 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
@@ -38,6 +41,7 @@ CHUNK_SHIFT = 8
 VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
+HISTORY, HISTORY_BLOCK, STORED_OFFSET = range(14, 17)
 EXPIRED_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")

@@ -3,7 +3,16 @@
 from collections.abc import Iterable, Iterator, Mapping
 
 from cluster.replication.state_machine import Row
-from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, layout, returned, unpacked
+from node.broker.queues.checkpoint import (
+    blocks,
+    consumers,
+    duplicates,
+    header,
+    histories,
+    layout,
+    returned,
+    unpacked,
+)
 from node.broker.queues.checkpoint.layout import (
     EXPIRED_KEY,
     HEADER,
@@ -147,6 +156,8 @@ def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder:
             duplicates.read_dedup(queue, key, value)
         case layout.SOURCE:
             duplicates.read_source(queue, key, value)
+        case layout.HISTORY | layout.HISTORY_BLOCK | layout.STORED_OFFSET:
+            histories.read(queue, section, key, value)
         case _:
             raise _foreign_row(key)
 
@@ -162,7 +173,7 @@ def _all_rows(
     rows += [(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]
     for queue in queues.values():
         rows.append((QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue)))
-        for part in (returned, blocks if in_blocks else unpacked, consumers, duplicates):
+        for part in (returned, blocks if in_blocks else unpacked, consumers, duplicates, histories):
             rows += part.all_rows(queue)
     rows.sort()
     return rows
@@ -170,7 +181,7 @@ def _all_rows(
 
 def _add_changes(queue: Queue, rows: Rows) -> None:
     rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
-    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates):
+    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
         part.add_changes(queue, rows)
     _mark_saved_parts(queue)
 
@@ -178,7 +189,7 @@ def _add_changes(queue: Queue, rows: Rows) -> None:
 def _saved_keys(queue: Queue) -> Iterator[bytes]:
     """Yield the keys of all rows that the store may have of a queue."""
     yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
-    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates):
+    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
         yield from part.saved_keys(queue)
 
 
@@ -190,6 +201,7 @@ def _mark_saved(queue: Queue) -> None:
         queue.saved_consumers[key] = dict.fromkeys(consumer.chunks)
     for lane in queue.lanes.values():
         lane.saved = SavedLane()
+    histories.mark_saved(queue)
     _mark_saved_parts(queue)
 
 

@@ -84,6 +84,11 @@ class CommandKind(IntEnum):
     ENQUEUE_COLUMNS = 55
     ATTACH_LINK = 56
     RELEASE_LINK = 57
+    ATTACH_READER = 58
+    TRUNCATE = 59
+    STORE_OFFSET = 60
+    DELETE_OFFSET = 61
+    MERGE = 62
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -109,6 +114,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.HAND_OVER,
         CommandKind.VOUCH,
         CommandKind.RELEASE_LINK,
+        CommandKind.MERGE,
         CommandKind.PROBE,  # these two have a request id, but another group replies to it
         CommandKind.ANSWER,
     )

@@ -12,6 +12,7 @@ from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
+from node.broker.queues.streams import readers
 from node.broker.version import Behaviour
 
 
@@ -21,11 +22,20 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     if indexed is None:
         return
     consumer, queue = indexed
-    if queue.ready_count and needs_more(consumer) and queue.settings.is_plain_fifo:
+    stream = queue.stream
+    is_behind = (
+        queue.ready_count and queue.settings.is_plain_fifo
+        if stream is None
+        else consumer.next_id <= stream.history.end
+    )
+    if is_behind and needs_more(consumer):
         engine.effects.late = consumer
     held = consumer.unacked
     engine.refcounts.release(queue, release(engine, consumer, queue, ranges))
-    engine.settled[queue.uid] = engine.settled.get(queue.uid, 0) + held - consumer.unacked
+    if stream is not None:
+        readers.store_progress(stream, consumer, meta.ts)
+    else:
+        engine.settled[queue.uid] = engine.settled.get(queue.uid, 0) + held - consumer.unacked
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
     engine.effects.late = None
@@ -38,6 +48,8 @@ def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         return
     consumer, queue = indexed
     queue.dead_letter(release(engine, consumer, queue, ranges), DeathReason.REJECTED, meta.ts)
+    if queue.stream is not None:
+        readers.store_progress(queue.stream, consumer, meta.ts)
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
 
@@ -51,7 +63,9 @@ def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     if consumer.link:  # it returns only what has not arrived, which it cannot know of inherited messages
         own = [(max(first, consumer.sequences[-1][0]), last) for first, last in pairs(ranges)]
         failed, ranges = UNSENT, tuple([each for pair in own if pair[0] <= pair[1] for each in pair])
-    if failed == UNSENT:
+    if queue.stream is not None:
+        _return_to_stream(engine, consumer, queue, ranges, is_unsent=failed == UNSENT)
+    elif failed == UNSENT:
         if consumer.purged:
             purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
             engine.refcounts.release(
@@ -69,6 +83,23 @@ def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         queue.requeue(runs, failed=bool(failed), now=meta.ts)
     serve_or_remove(engine, consumer, queue)
     engine.follow_up(queue)
+
+
+def _return_to_stream(
+    engine: Engine, reader: Consumer, queue: Queue, ranges: tuple[int, ...], *, is_unsent: bool
+) -> None:
+    """A rewind sets the cursor back. Other messages do not come again, but the stored offset does not pass them."""
+    for first, last in pairs(ranges):
+        held, is_rewind = reader.first_held(first), is_unsent and last == ALL_IDS
+        if 0 < held <= last:
+            queue.gone += release(engine, reader, queue, (first, last))
+            if is_rewind:
+                reader.set_back(held)
+            elif reader.name:
+                reader.returned_id = min(reader.returned_id or held, held)
+        if is_rewind:
+            queue.consumers.drop_read_ahead(reader)
+            engine.effects.rewound(reader.key)
 
 
 def release(engine: Engine, consumer: Consumer, queue: Queue, ranges: tuple[int, ...]) -> list[Run]:

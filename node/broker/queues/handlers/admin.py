@@ -15,6 +15,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.streams import retention
 from node.broker.version import Behaviour
 
 
@@ -87,10 +88,13 @@ def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
     purged = queue.waiting_count
-    queue.drop_ready()
-    for key, consumer in sorted(queue.consumers.reading_ahead.items()):
-        consumer.purged = consumer.next_id - 1
-        queue.consumers.dirty[key] = None
+    if queue.stream is not None:
+        retention.truncate(queue, queue.stream.history, queue.stream.history.end)
+    else:
+        queue.drop_ready()
+        for key, consumer in sorted(queue.consumers.reading_ahead.items()):
+            consumer.purged = consumer.next_id - 1
+            queue.consumers.dirty[key] = None
     engine.effects.recall(queue.consumers.reading_ahead, needs_reply=True)
     engine.dirty.touch(uid)
     engine.follow_up(queue)

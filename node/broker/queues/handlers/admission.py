@@ -24,6 +24,8 @@ from node.broker.queues.state.runs import (
     last_part,
     size_of,
 )
+from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams import appending
 from node.broker.version import Behaviour
 
 _NO_OPTIONS = MessageOptions()
@@ -49,6 +51,10 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         The rejected messages: ranges of their numbers within the command.
     """
     options = options or _NO_OPTIONS
+    if queue.stream is not None:
+        _append(queue, queue.stream, run, options, sizes, now)
+        engine.follow_up(queue)
+        return []
     settings = queue.settings
     dedup_ids = options.dedup_ids
     runs = _without_duplicates(queue, run, dedup_ids) if dedup_ids else [run]
@@ -95,6 +101,28 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     if queue.ready_count > BLOCK_RUNS:
         queue.pack_backlog()
     return rejected
+
+
+def _append(  # noqa: PLR0917 - as `admit`
+    queue: Queue, stream: Stream, run: Run, options: MessageOptions, sizes: list[int], now: int
+) -> None:
+    """A stream rejects nothing. Of the options, it follows only the deduplication ids and the delays."""
+    runs = [run]
+    if options.dedup_ids:
+        runs = _without_duplicates(queue, run, options.dedup_ids)
+        _remember_ids(queue, run, options.dedup_ids, [])
+    dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not _NO_OPTIONS else [now]
+    if max(dues) <= now:
+        for part in runs:
+            appending.append(queue, stream, part, sizes, now)
+        return
+    runs = by_times([part for one in runs for part in by_size(one, sizes)], 0, dues, [0] * len(dues), 0)
+    queue.stored_bytes += size_of(runs)
+    for part in runs:
+        if dues[part[FIRST]] > now:
+            queue.delay(part, dues[part[FIRST]])
+        else:
+            queue.put(part)
 
 
 def is_linked(options: MessageOptions, engine: Engine) -> bool:

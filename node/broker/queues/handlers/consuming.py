@@ -6,16 +6,23 @@ from node.broker.queues import commands, read_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.commands.consuming import decode_attach
 from node.broker.queues.commands.framing import decode_pair
+from node.broker.queues.commands.streams import Seek
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.link_consumers import try_reserve
 from node.broker.queues.reservations import NO_NODE
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, Run
+from node.broker.queues.streams import readers
 from node.broker.version import Behaviour
 
+_NEXT = Seek()
 
-def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+
+def attach(
+    engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, start: Seek = _NEXT, name: bytes = b""
+) -> None:
+    """`start` and `name` are for the reader of a stream."""
     request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_attach(data, body, end)
     no_ack, exclusive = bool(flags & 1), bool(flags & 2)
     key = (meta.origin, number)
@@ -29,6 +36,8 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
         engine.effects.add(predecessor[0], Challenged(predecessor[1], meta.origin, number))
     elif queue.consumers.has_exclusive() or (exclusive and queue.consumers.attached_count):
         engine.effects.reply(meta, request_id, Rejection.EXCLUSIVE_USE)
+    elif queue.stream is not None and not readers.has_room_for(queue.stream, name):
+        engine.effects.reply(meta, request_id, Rejection.TOO_MANY_NAMES)
     else:
         window = commands.NO_ACK_WINDOW if no_ack else prefetch or UNLIMITED_WINDOW
         consumer = Consumer(
@@ -41,6 +50,8 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
             priority=priority,
             timeout_ms=0 if no_ack else timeout_ms or queue.settings.consumer_timeout_ms,
         )
+        if queue.stream is not None:
+            readers.place(queue.stream, consumer, start, name, meta.ts)
         if consumer.timeout_ms:
             queue.is_timed = queue.has_timeouts = True
         engine.dirty.touch(uid)
@@ -53,10 +64,11 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
 def _predecessor(engine: Engine, queue: Queue, origin: int) -> ConsumerKey | None:
     """A consumer of the one session that uses a queue, if that is another node's; see session/delivery/succession.py.
 
-    A single active consumer waits for its predecessor anyway. An auto-delete queue would end during the wait.
+    A single active consumer waits for its predecessor anyway, and so does a named reader of a stream. An auto-delete
+    queue would end during the wait.
     """
     consumers = queue.consumers.by_key
-    is_exempt = queue.settings.single_active or queue.config.auto_delete
+    is_exempt = queue.settings.single_active or queue.config.auto_delete or queue.stream is not None
     if not consumers or is_exempt or engine.version < Behaviour.RELEASE_0_5:
         return None
     session = next(iter(consumers.values())).session

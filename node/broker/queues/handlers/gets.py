@@ -31,7 +31,7 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
     engine.dirty.touch(uid)
     engine.follow_up(queue)
     is_empty = not (queue.ready_count or any(other != key for other in queue.consumers.reading_ahead))
-    if is_empty or queue.consumers.pause is not None:
+    if is_empty or queue.consumers.pause is not None or queue.stream is not None:
         engine.effects.reply(meta, request_id)
         return
     if holder is None:

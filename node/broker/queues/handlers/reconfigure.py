@@ -60,6 +60,8 @@ def change(queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
         queue.used_ts = meta.ts  # x-expires counts from here
     queue.revision = revision
     queue.use(queue.config._replace(arguments=arguments))
+    if queue.stream is not None:  # it knows the sizes, and its messages have no time to live
+        return
     settings = queue.settings
     has_messages = queue.ready_count or queue.unacked_count or queue.delayed.count
     counts_bytes_now = before.bytes_max < 0 <= settings.bytes_max

@@ -48,6 +48,9 @@ class Consumer:
     request_id: int = 0  # of a basic.get that waits for the read-ahead of others; 0: none waits
     link: int = 0  # the key of the link that consumes; see handlers/link_consumers.py
     sequences: Sequences = ()  # of a link. The last one is its own, the others are inherited
+    name: bytes = b""  # under which a stream stores its offset; see streams/readers.py
+    is_standby: bool = False  # it waits for another reader of that name
+    returned_id: int = 0  # the first delivery that a named reader has returned; 0: none
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
     dirty_chunks: dict[int, None] = field(default_factory=dict)
     assigned_at: deque[tuple[int, int]] = field(default_factory=deque)  # (first id, when), with a timeout
@@ -109,6 +112,22 @@ class Consumer:
         for run in released:
             self.unacked -= run[COUNT]
         return released
+
+    def first_held(self, first: int) -> int:
+        """The lowest id from `first` on that it holds. 0: there is none."""
+        for number, chunk in self.chunks.items():
+            if number >= first >> HELD_SHIFT:
+                at = max(bisect_left(chunk, (first, _NO_RUN)) - 1, 0)
+                for first_id, run in chunk[at : at + 2]:
+                    if first_id + run[COUNT] > first:
+                        return max(first_id, first)
+        return 0
+
+    def set_back(self, next_id: int) -> None:
+        """Use the ids from `next_id` on again. It must hold none of them."""
+        self.next_id = next_id
+        while self.assigned_at and self.assigned_at[-1][0] >= next_id:
+            self.assigned_at.pop()
 
     def mark(self, first_id: int, now: int) -> None:
         """Record when the deliveries from `first_id` on were assigned."""

@@ -46,7 +46,7 @@ class ConsumerSet:
     def serve(self, consumer: Consumer) -> None:
         """Put an eligible consumer into the rotations for which it has credit."""
         is_passive = self.is_single_active and self.active is not consumer
-        if not consumer.attached or is_passive or self.pause is not None:
+        if not consumer.attached or is_passive or consumer.is_standby or self.pause is not None:
             return
         credit = consumer.window - consumer.unacked
         if credit > 0 and not consumer.has_credit:
@@ -55,6 +55,16 @@ class ConsumerSet:
         if consumer.read_ahead and credit + consumer.read_ahead > 0 and not consumer.has_read_ahead_credit:
             consumer.has_read_ahead_credit = True
             self.with_read_ahead_credit.setdefault(consumer.priority, deque()).append(consumer)
+
+    def take_next(self) -> Consumer | None:
+        """Remove a consumer from both rotations until the next `serve`. Only streams do that."""
+        rotations = self.with_credit or self.with_read_ahead_credit
+        if not rotations:
+            return None
+        consumer = rotations[max(rotations)][0]
+        self._revoke_credit(consumer)
+        self._revoke_read_ahead_credit(consumer)
+        return consumer
 
     def attach(self, consumer: Consumer) -> None:
         self.attached_ever += 1

@@ -14,6 +14,7 @@ from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.delayed import DelayedRuns
+from node.broker.queues.state.history import History
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
 from node.broker.queues.state.runs import (
     COUNT,
@@ -32,6 +33,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 from node.broker.queues.state.sequence_window import SequenceWindow
+from node.broker.queues.state.stream import Stream
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
@@ -42,7 +44,9 @@ DelayedKey = tuple[int, int, int, int]
 
 @dataclass(slots=True, eq=False)
 class Queue:
-    """Invariant: each message is in one place: a lane, `delayed`, `outbox`, or a chunk of one `Consumer`.
+    """Invariant: each message is in one place: a lane, `delayed`, `outbox`, `history`, or a chunk of one `Consumer`.
+
+    Only the readers of a stream hold messages that are in the history too, each with a reference of its own.
 
     Runs that leave for good go to `gone` or `gone_blocks`, from where the engine releases them.
     """
@@ -54,7 +58,7 @@ class Queue:
     settings: Settings = field(init=False)
     skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
-    counts_bytes: bool = field(init=False)  # the number of bytes has a limit
+    counts_bytes: bool = field(init=False)  # the number of bytes has a limit, or it is a stream
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
     lanes: dict[int, Lane] = field(default_factory=dict)
     in_order: list[Lane] = field(default_factory=list)  # all lanes, highest priority first
@@ -65,6 +69,8 @@ class Queue:
     consumers: ConsumerSet = field(default_factory=ConsumerSet)
     delayed: DelayedRuns = field(default_factory=DelayedRuns)
     outbox: DeadLetterOutbox = field(default_factory=DeadLetterOutbox)
+    history: History | None = None
+    stream: Stream | None = None  # None: it is an ordinary queue
     sources: dict[int, SequenceWindow] = field(default_factory=dict)  # by the uid of the sending queue
     dedup_window: DedupWindow = field(default_factory=DedupWindow)
     used_ts: int = 0  # the last use of the queue; x-expires counts from here
@@ -86,6 +92,9 @@ class Queue:
 
     def __post_init__(self) -> None:
         self.base = self.lane(0)
+        if settings_of(self.config.arguments).is_stream:
+            self.history = History()
+            self.stream = Stream(self.history)
         self.use(self.config)
 
     def use(self, config: QueueConfig) -> None:
@@ -93,16 +102,20 @@ class Queue:
         self.config = config
         settings = self.settings = settings_of(config.arguments)
         self.is_limited = settings.is_limited
-        self.skips_admission = settings.ttl_ms < 0 and not settings.is_limited
-        self.is_timed = self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0
-        self.counts_bytes = settings.bytes_max >= 0
+        self.skips_admission = settings.ttl_ms < 0 and not settings.is_limited and self.stream is None
+        self.is_timed = (
+            self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
+        )
+        self.counts_bytes = settings.bytes_max >= 0 or self.stream is not None
         self.consumers.is_single_active = settings.single_active
 
     # --- ready messages ---
 
     @property
     def waiting_count(self) -> int:
-        """Number of messages that no client has: the ready ones, and the read-ahead of consumers."""
+        """Number of messages that no client has: the ready ones, and the read-ahead of consumers. In a stream: all."""
+        if self.stream is not None:
+            return self.stream.history.count
         holders = self.consumers.reading_ahead
         return self.ready_count + read_ahead_count(holders.values()) if holders else self.ready_count
 
@@ -187,6 +200,8 @@ class Queue:
         runs += [run for _, run in self.delayed.fresh]
         for consumer in self.consumers.by_key.values():
             runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
+        if self.history is not None:
+            runs += self.history.loose_runs()
         return runs + self.outbox.loose_runs() if with_dead_letters else runs
 
     def blocks(self, *, with_dead_letters: bool = True) -> Iterator[bytes]:
@@ -195,6 +210,8 @@ class Queue:
             yield from lane.blocks()
         for remainder in self.delayed.blocks.values():
             yield remainder.as_block()
+        if self.history is not None:
+            yield from self.history.blocks()
         for _, block in self.outbox.blocks if with_dead_letters else ():
             yield block
 
@@ -202,7 +219,8 @@ class Queue:
 
     def requeue(self, runs: list[Run], *, failed: bool, now: int) -> None:
         """Make returned runs ready again, in their old order. Each has one more return, and a failure if `failed`."""
-        if not runs:
+        if not runs or self.stream is not None:  # a stream still has them
+            self.gone += runs
             return
         settings = self.settings
         runs = self._within_delivery_limit(returned_runs(runs, failed=failed), now)
@@ -394,10 +412,11 @@ class Queue:
     # --- time ---
 
     def is_drained(self) -> bool:
-        """Whether nothing in the queue refers to its shard's log, and no request waits in it."""
+        """Whether nothing in the queue refers to its shard's log, and no request waits in it. A stream never is."""
         has_messages = self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count
         is_busy = self.backfill_pending[1] or len(self.consumers.by_key) > self.consumers.attached_count
-        return not (has_messages or is_busy)
+        has_history = self.stream is not None or (self.history is not None and self.history.count)
+        return not (has_messages or is_busy or has_history)
 
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
@@ -406,6 +425,10 @@ class Queue:
             run = lane.next_run()
             if run is not None and run[TRAITS][EXPIRES_AT]:
                 due = min(due or run[TRAITS][EXPIRES_AT], run[TRAITS][EXPIRES_AT])
+        if self.history is not None and self.history.count and self.settings.retention_ms:
+            # On whole seconds, or an idle queue would need an entry for each message that ages.
+            aged = -(-(self.history.first_ts + self.settings.retention_ms) // 1000) * 1000
+            due = min(due or aged, aged)
         if self.settings.expires_ms and not self.consumers.attached_count:
             unused = self.used_ts + self.settings.expires_ms
             due = min(due or unused, unused)

@@ -1,0 +1,246 @@
+"""A history: runs that a queue keeps although nobody waits for them, each with a position and a time.
+
+Positions count messages, and neither they nor the times ever fall. So a seek is a binary search. A history does not
+count references: its owner does, for what it adds and for what it gets back.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.lane import BLOCK_RUNS
+from node.broker.queues.state.runs import COUNT, Run, first_part, last_part
+
+START, TS, BYTES, IS_EVEN, FIELDS = range(packed.FIELDS, packed.FIELDS + 5)
+"""The columns of a block behind those of the runs."""
+OPEN_BLOCKS: Final = 4
+"""So many blocks at the end stay unpacked between checkpoints: readers and merges work there."""
+
+
+class Extent(NamedTuple):
+    """A run in a history.
+
+    Args:
+        start: the position of its first message.
+        ts: when its last message was added, in ms since 1970.
+        size_bytes: of all its bodies.
+        is_even: its bodies have the same size.
+    """
+
+    run: Run
+    start: int
+    ts: int
+    size_bytes: int
+    is_even: bool
+
+    @property
+    def end(self) -> int:
+        return self.start + self.run[COUNT]
+
+    def split(self, position: int) -> "tuple[Extent, Extent]":
+        """Cut it before a position inside. Unless it `is_even`, the bytes of each part are an estimate."""
+        run, start, ts, size_bytes, is_even = self
+        count = position - start
+        front_bytes = size_bytes * count // run[COUNT]
+        front = Extent(first_part(run, count), start, ts, front_bytes, is_even)
+        return front, Extent(last_part(run, count), position, ts, size_bytes - front_bytes, is_even)
+
+
+_Block = bytes | list[Extent]
+"""Packed, or open since it has changed. It is never empty."""
+
+_start_of, _ts_of = attrgetter("start"), attrgetter("ts")
+
+
+class History:
+    """Invariant: where blocks are cut follows from the changes alone. Replicas differ only in which are packed.
+
+    Attributes:
+        end: the position of the next message.
+        count: messages.
+        size_bytes: of their bodies.
+        saved: the blocks in the last checkpoint, by their first position.
+    """
+
+    __slots__ = ("_blocks", "_starts", "count", "end", "saved", "size_bytes")
+
+    def __init__(self, end: int = 0) -> None:
+        self.end = end
+        self.count = self.size_bytes = 0
+        self.saved: dict[int, bytes] = {}
+        self._blocks: list[_Block] = []
+        self._starts: list[int] = []
+
+    # --- reading ---
+
+    @property
+    def start(self) -> int:
+        """The position of the oldest message, or `end` if there is none."""
+        return self._starts[0] if self._starts else self.end
+
+    @property
+    def first_ts(self) -> int:
+        """0: there is no message."""
+        if not self._blocks:
+            return 0
+        block = self._blocks[0]
+        return block[0].ts if isinstance(block, list) else columns.bounds(block, TS)[0]
+
+    @property
+    def last_ts(self) -> int:
+        return _last_ts(self._blocks[-1]) if self._blocks else 0
+
+    def extents(self, position: int) -> Iterator[Extent]:
+        """Yield the extents that end behind a position. The history must not change meanwhile."""
+        for number in range(max(bisect_right(self._starts, position) - 1, 0), len(self._blocks)):
+            for extent in _extents_from(self._blocks[number], position):
+                if extent.end > position:
+                    yield extent
+
+    def position_at(self, ts: int) -> int:
+        """The position of the first extent of this time or a later one, or `end`."""
+        number = bisect_left(self._blocks, ts, key=_last_ts)
+        if number == len(self._blocks):
+            return self.end
+        block = self._blocks[number]
+        if isinstance(block, list):
+            return block[bisect_left(block, ts, key=_ts_of)].start
+        return columns.record(block, bisect_left(columns.column(block, TS), ts))[START]
+
+    def position_within(self, size_bytes: int) -> int:
+        """The lowest position from which on the bodies are sure to take no more than so many bytes."""
+        excess = self.size_bytes - size_bytes
+        if excess <= 0:
+            return self.start
+        for block in self._blocks:
+            if isinstance(block, bytes) and (whole := sum(columns.column(block, BYTES))) < excess:
+                excess -= whole
+                continue
+            for extent in _extents_from(block, 0):
+                if extent.size_bytes >= excess:
+                    count = -(-excess * extent.run[COUNT] // extent.size_bytes)
+                    return extent.start + count if extent.is_even else extent.end
+                excess -= extent.size_bytes
+        return self.end
+
+    def loose_runs(self) -> list[Run]:
+        return [extent.run for block in self._blocks if isinstance(block, list) for extent in block]
+
+    def blocks(self) -> list[bytes]:
+        """The blocks with all other runs."""
+        return [block for block in self._blocks if isinstance(block, bytes)]
+
+    # --- changing ---
+
+    def append(self, run: Run, now: int, size_bytes: int, *, is_even: bool) -> None:
+        extent, blocks = Extent(run, self.end, max(now, self.last_ts), size_bytes, is_even), self._blocks
+        if blocks and _length(blocks[-1]) < BLOCK_RUNS:
+            self._open(-1).append(extent)
+        else:
+            if len(blocks) > OPEN_BLOCKS:
+                blocks[-OPEN_BLOCKS] = _packed(blocks[-OPEN_BLOCKS])
+            blocks.append([extent])
+            self._starts.append(self.end)
+        self.end += run[COUNT]
+        self.count += run[COUNT]
+        self.size_bytes += size_bytes
+
+    def drop_before(self, position: int) -> tuple[list[Run], list[bytes]]:
+        """Remove the messages before a position. Returns their runs, and blocks with more of them."""
+        if position <= self.start:
+            return [], []
+        whole = len(self._blocks) if position >= self.end else bisect_right(self._starts, position) - 1
+        blocks = [block for block in self._blocks[:whole] if isinstance(block, bytes)]
+        dropped = [extent for block in self._blocks[:whole] if isinstance(block, list) for extent in block]
+        del self._blocks[:whole], self._starts[:whole]
+        if self._blocks:
+            front, rest = _split(self._open(0), position)
+            dropped += front
+            self._put(0, 1, rest)
+        for block in blocks:
+            self._count_block(block, -1)
+        self._count(dropped, -1)
+        return [extent.run for extent in dropped], blocks
+
+    def replace(self, start: int, stop: int, extents: list[Extent]) -> list[Extent]:
+        """Put extents, or none, in place of the positions [start, stop). Returns those that were there."""
+        low = max(bisect_right(self._starts, start) - 1, 0)
+        if low and _length(self._blocks[low - 1]) < BLOCK_RUNS:  # or shrinking would leave many small blocks
+            low -= 1
+        high = max(bisect_left(self._starts, stop), low)
+        before, rest = _split([extent for at in range(low, high) for extent in self._open(at)], start)
+        replaced, behind = _split(rest, stop)
+        self._put(low, high, before + extents + behind)
+        self._count(replaced, -1)
+        self._count(extents, 1)
+        return replaced
+
+    def _open(self, number: int) -> list[Extent]:
+        block = self._blocks[number]
+        if isinstance(block, bytes):
+            more = [columns.column(block, field) for field in (START, TS, BYTES)]
+            evens = map(bool, columns.column(block, IS_EVEN))
+            block = self._blocks[number] = list(map(Extent, packed.unpack(block), *more, evens))
+        return block
+
+    def _put(self, low: int, high: int, extents: list[Extent]) -> None:
+        cuts = range(0, len(extents), BLOCK_RUNS)
+        self._blocks[low:high] = [extents[at : at + BLOCK_RUNS] for at in cuts]
+        self._starts[low:high] = [extents[at].start for at in cuts]
+
+    def _count(self, extents: Iterable[Extent], sign: int) -> None:
+        for extent in extents:
+            self.count += sign * extent.run[COUNT]
+            self.size_bytes += sign * extent.size_bytes
+
+    def _count_block(self, block: bytes, sign: int) -> None:
+        self.count += sign * packed.message_count(block)
+        self.size_bytes += sign * sum(columns.column(block, BYTES))
+
+    # --- checkpoints ---
+
+    def pack(self) -> dict[int, bytes]:
+        """Pack all blocks, and return them in the form of `saved`."""
+        blocks = [block if isinstance(block, bytes) else _packed(block) for block in self._blocks]
+        self._blocks[:] = blocks
+        return dict(zip(self._starts, blocks, strict=True))
+
+    def restore(self, start: int, block: bytes) -> None:
+        """Add the next block of a checkpoint."""
+        self._blocks.append(block)
+        self._starts.append(start)
+        self._count_block(block, 1)
+
+
+def _length(block: _Block) -> int:
+    return len(block) if isinstance(block, list) else columns.length(block)
+
+
+def _last_ts(block: _Block) -> int:
+    return block[-1].ts if isinstance(block, list) else columns.bounds(block, TS)[1]
+
+
+def _packed(block: _Block) -> bytes:
+    return packed.pack(*zip(*block, strict=True)) if isinstance(block, list) else block
+
+
+def _extents_from(block: _Block, position: int) -> Iterator[Extent]:
+    """Begin with the last extent that starts at or before a position. A packed block is decoded only as far as read."""
+    if isinstance(block, list):
+        yield from block[max(bisect_right(block, position, key=_start_of) - 1, 0) :]
+        return
+    starts = columns.column(block, START)
+    for at in range(max(bisect_right(starts, position) - 1, 0), len(starts)):
+        values = columns.record(block, at)
+        yield Extent(packed.run_of(values), values[START], values[TS], values[BYTES], bool(values[IS_EVEN]))
+
+
+def _split(extents: list[Extent], position: int) -> tuple[list[Extent], list[Extent]]:
+    at = bisect_left(extents, position, key=_start_of)
+    front, back = extents[:at], extents[at:]
+    if front and front[-1].end > position:
+        front[-1], rest = front[-1].split(position)
+        back.insert(0, rest)
+    return front, back

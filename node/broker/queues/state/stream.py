@@ -1,0 +1,38 @@
+"""What a stream has beyond other queues. Its messages are in the queue's history, where a position is an offset."""
+
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from node.broker.queues.state.history import History
+
+
+class StoredOffset(NamedTuple):
+    """Where a named reader goes on, and when that last changed."""
+
+    offset: int
+    ts: int
+
+
+@dataclass(slots=True, eq=False)
+class Stream:
+    """The rules are in `node.broker.queues.streams`.
+
+    Attributes:
+        merged_end: the extents before this offset are merged, or need no merging.
+        unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
+        is_merge_due: the leader must merge the extents at `merged_end`.
+        has_standby: a reader may be waiting for another of its name.
+    """
+
+    history: History
+    offsets: dict[bytes, StoredOffset] = field(default_factory=dict)  # by the name of the reader
+    dirty_offsets: dict[bytes, None] = field(default_factory=dict)
+    merged_end: int = 0
+    unweighed: int = 0
+    is_merge_due: bool = False
+    has_standby: bool = True
+    promoted_at: tuple[int, int] = (-1, -1)  # consumers ever attached, and attached then
+
+    def store(self, name: bytes, offset: int, now: int) -> None:
+        self.offsets[name] = StoredOffset(offset, now)
+        self.dirty_offsets[name] = None

@@ -1,0 +1,145 @@
+"""The consumers of a stream: each reads all messages, from its own cursor.
+
+A reader's delivery id is the message's offset plus one. So `Consumer.next_id` is its cursor, and its node knows each
+offset from the `Slice`. Ids come again after a rewind, which is safe: their messages were never sent.
+
+A reader has its own reference to what it holds. Every way of settling only releases that.
+
+In a stream, the rotations of the `ConsumerSet` are work lists: a reader leaves them when it has caught up, and `wake`
+brings it back. So an ack costs the same with any number of readers.
+
+Of the attached readers with one name, only the oldest is served. The others are on standby. The name's stored offset
+is that of the first message which its reader has neither acked nor rejected for good.
+"""
+
+from operator import attrgetter
+from typing import Final
+
+from node.broker.queues.assignment import Assigned
+from node.broker.queues.commands.streams import Seek, Whence
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.history import History
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.refcounts import EntryRefCounts
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, first_part, last_part
+from node.broker.queues.state.stream import Stream
+
+WINDOW_MAX: Final = 65_535
+"""The window of a reader without a prefetch: the highest that AMQP 0-9-1 can ask for."""
+NAMES_MAX: Final = 10_000
+"""Stored offsets in one stream."""
+TURN_SLICES: Final = 256
+"""After so many slices it is another reader's turn."""
+
+_number_of = attrgetter("number")
+
+
+def offset_of(history: History, seek: Seek, now: int) -> int:
+    """It may lie behind the end."""
+    match seek.whence:
+        case Whence.NEXT:
+            return history.end
+        case Whence.FIRST:
+            return history.start
+        case Whence.LAST:
+            return max(history.end - 1, history.start)
+        case Whence.OFFSET:
+            return max(seek.value, history.start)
+        case Whence.TIME:
+            return history.position_at(seek.value)
+        case Whence.AGE:
+            return history.position_at(now - seek.value)
+
+
+def has_room_for(stream: Stream, name: bytes) -> bool:
+    return not name or name in stream.offsets or len(stream.offsets) < NAMES_MAX
+
+
+def place(stream: Stream, reader: Consumer, start: Seek, name: bytes, now: int) -> None:
+    """Set the cursor of a reader that is about to be attached."""
+    offset = offset_of(stream.history, start, now)
+    reader.next_id = offset + 1
+    if name:
+        if name not in stream.offsets:
+            stream.store(name, offset, now)
+        reader.name = name
+        reader.is_standby = stream.has_standby = True
+
+
+def promote(queue: Queue, stream: Stream) -> None:
+    """Start the oldest standby of each name that has no other attached reader."""
+    consumers = queue.consumers
+    if stream.promoted_at == (consumers.attached_ever, consumers.attached_count):
+        return
+    stream.promoted_at, stream.has_standby = (consumers.attached_ever, consumers.attached_count), False
+    active = {each.name: each for each in consumers.by_key.values() if each.name and not each.is_standby}
+    standbys = [each for each in consumers.by_key.values() if each.is_standby and each.attached]
+    for reader in sorted(standbys, key=_number_of):
+        if (predecessor := active.get(reader.name)) is not None:
+            if predecessor.attached:
+                stream.has_standby = True
+                continue
+            disown(queue, predecessor)
+        active[reader.name] = reader
+        reader.is_standby, reader.next_id = False, stream.offsets[reader.name].offset + 1
+        consumers.dirty[reader.key] = None
+        consumers.serve(reader)
+
+
+def disown(queue: Queue, reader: Consumer) -> None:
+    """Keep the late acks of a cancelled reader from changing the stored offset."""
+    reader.name, reader.returned_id, reader.is_standby = b"", 0, False
+    queue.consumers.dirty[reader.key] = None
+
+
+def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
+    """Call this when a reader has settled messages."""
+    if reader.name and not reader.is_standby:
+        first_id = reader.first_held(1) or reader.next_id
+        offset = min(first_id, reader.returned_id or first_id) - 1
+        if offset > stream.offsets[reader.name].offset:
+            stream.store(reader.name, offset, now)
+
+
+def wake(queue: Queue) -> None:
+    """Call this when the stream has grown."""
+    for reader in sorted(queue.consumers.by_key.values(), key=_number_of):
+        queue.consumers.serve(reader)
+
+
+def assign(
+    queue: Queue,
+    history: History,
+    slices_max: int,
+    now: int,
+    *,
+    refcounts: EntryRefCounts,
+    assigned: Assigned,
+) -> int:
+    """Serve the readers in the rotations. Returns the number of slices; if readers are left, it is `slices_max`."""
+    consumers, live, slice_count = queue.consumers, refcounts.recent, 0
+    while slice_count < slices_max and (reader := consumers.take_next()) is not None:
+        credit = min(reader.window, WINDOW_MAX) + reader.read_ahead - reader.unacked
+        if credit <= 0 or reader.next_id > history.end or not history.count:
+            continue
+        reader.next_id = max(reader.next_id, history.start + 1)  # retention may have overtaken it
+        if reader.timeout_ms:
+            reader.mark(reader.next_id, now)
+        turn_end = min(slice_count + TURN_SLICES, slices_max)
+        for extent in history.extents(reader.next_id - 1):
+            run = last_part(extent.run, reader.next_id - 1 - extent.start)
+            if run[COUNT] > credit:
+                run = first_part(run, credit)
+            live[run[LOG_INDEX]] += run[COUNT]
+            queue.unacked_count += run[COUNT]
+            assigned(reader, run, reader.hold(run), 0)
+            credit -= run[COUNT]
+            slice_count += 1
+            if not credit:
+                break
+            if slice_count == turn_end:
+                consumers.serve(reader)
+                break
+        consumers.dirty[reader.key] = None
+        consumers.update_reading_ahead(reader)
+    return slice_count

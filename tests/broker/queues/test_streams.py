@@ -1,0 +1,217 @@
+"""Streams in the queue machine, on replicas of which one restarts before each entry."""
+
+import random
+
+import pytest
+
+from cluster.replication.origin import OriginStream
+from cluster.types import Entry
+from node.broker.effects import Deliver, Rejection, Reply
+from node.broker.merger import Merger
+from node.broker.queues import commands, engine
+from node.broker.queues.commands import streams
+from node.broker.queues.commands.streams import Seek, Whence
+from node.broker.queues.state import history
+from node.broker.queues.streams import merging, readers
+from tests.broker.queues.driver import config, enqueue_with
+from tests.broker.queues.replicas import START_MS, Replicas
+
+UID = 7
+FIRST = Seek(Whence.FIRST)
+
+
+class Scene(Replicas):
+    """Checks each delivery against what was published at its offset."""
+
+    def __init__(self, **arguments):
+        super().__init__()
+        self.published, self.got = [], {}
+        self.do(commands.create_queue(0, UID, config(x_queue_type="stream", **arguments)))
+
+    @property
+    def stream(self):
+        return self.machine.stream(UID)
+
+    def do(self, command):
+        return self.note(self.submit(command))
+
+    def note(self, effects):
+        for _, effect in effects:
+            for piece in effect.slices if isinstance(effect, Deliver) else ():
+                offsets = range(piece.first_id - 1, piece.first_id - 1 + piece.count)
+                assert list(self.bodies(piece)) == [self.published[offset] for offset in offsets]
+                self.got[effect.consumer] += offsets
+        return next((effect.value for _, effect in effects if isinstance(effect, Reply)), None)
+
+    def publish(self, *sizes, **options):
+        bodies = [(b"%d." % number * size)[:size] for number, size in enumerate(sizes, len(self.published))]
+        self.published += bodies
+        self.do(enqueue_with([UID], len(sizes), b"".join(len(b).to_bytes(8) + b for b in bodies), **options))
+
+    def attach(self, number, start=FIRST, name=b"", prefetch=0):
+        self.got[number] = []
+        attach = commands.attach(
+            9, number, number, UID, prefetch=prefetch, no_ack=False, exclusive=False, priority=0
+        )
+        return self.do(streams.attach_reader(attach, start, name))
+
+    def ack(self, number, first, last):
+        self.do(commands.settle(number, [(first + 1, last + 1)]))
+
+    def merges(self):
+        """What the leader would submit now."""
+        submitted = []
+        merger = Merger(
+            lambda _, index: Entry(index=index, term=1, kind=0, ts=0, data=self._log[index]),
+            lambda _, command: submitted.append(command),
+        )
+        merger.step(1, self.machine, self.machine.leader_tasks().to_merge, OriginStream(1, 1, 1))
+        return submitted
+
+
+@pytest.fixture(autouse=True)
+def small_limits(monkeypatch):
+    monkeypatch.setattr(history, "BLOCK_RUNS", 3)
+    monkeypatch.setattr(merging, "WINDOW_WEIGHT", 6 * merging.EXTENT_WEIGHT)
+    monkeypatch.setattr(merging, "COMMANDS_MIN", 3)
+
+
+@pytest.mark.parametrize(
+    ("start", "first"),
+    [
+        (Seek(), 6),
+        (FIRST, 0),
+        (Seek(Whence.LAST), 5),
+        (Seek(Whence.OFFSET, 3), 3),
+        (Seek(Whence.OFFSET, 7), 7),
+        (Seek(Whence.TIME, START_MS + 1000), 2),
+        (Seek(Whence.TIME, START_MS + 1001), 4),
+        (Seek(Whence.AGE, 1000), 4),
+    ],
+)
+def test_a_reader_begins_where_it_asks(start, first):
+    scene = Scene()
+    for _ in range(3):
+        scene.publish(4, 4)
+        scene.wait(1000)
+    scene.attach(1, start)
+    scene.publish(4, 4)
+    assert scene.got[1] == list(range(first, 8))
+
+
+@pytest.mark.parametrize(("sizes", "kept"), [([100] * 200, 10), ([300, 500, 400, 100, 450], 3), ([1001], 0)])
+def test_the_size_limit_is_exact_within_a_command(sizes, kept):
+    scene = Scene(x_max_length_bytes=1000)
+    scene.attach(1)
+    scene.publish(*sizes)
+    assert scene.machine.counts(UID) == (kept, 0, 1)
+    assert scene.machine.stored_bytes(UID) == sum(sizes[len(sizes) - kept :])
+    assert len(scene.got[1]) == len(sizes)
+
+
+def test_messages_age_in_an_idle_stream_but_not_under_a_reader():
+    scene = Scene(x_max_age="5s", x_expires=1, x_message_ttl=1)
+    scene.publish(4, 4, ttl_ms=1)
+    scene.attach(1, prefetch=1)
+    scene.wait(4999)
+    assert scene.stream.history.count == 2
+    scene.wait(1)
+    assert (scene.stream.history.count, sum(scene.machine.live().values())) == (0, 1)
+    scene.publish(4)
+    scene.ack(1, 0, 0)
+    assert scene.got[1] == [0, 2]
+    assert not scene.machine.is_drained(UID)
+
+
+def test_a_delayed_message_gets_its_offset_when_it_is_due():
+    scene = Scene()
+    scene.attach(1)
+    scene.publish(4, 5, delay_ms=100)
+    assert (scene.got[1], scene.machine.stored_bytes(UID)) == ([], 9)
+    scene.note(scene.wait(100))
+    assert (scene.got[1], scene.machine.stored_bytes(UID)) == ([0, 1], 9)
+
+
+def test_a_standby_goes_on_at_the_first_unacked_message():
+    scene = Scene()
+    scene.publish(4, 4, 4, 4)
+    scene.attach(1, name=b"a")
+    scene.attach(2, Seek(), name=b"a")
+    scene.ack(1, 0, 0)
+    scene.ack(1, 2, 3)
+    assert scene.got[2] == []
+    assert scene.do(streams.store_offset(9, UID, b"a", FIRST)) is Rejection.IN_USE
+    scene.do(commands.detach(0, 1))
+    scene.ack(1, 1, 1)
+    assert (scene.got[2], scene.stream.offsets[b"a"].offset) == ([1, 2, 3], 1)
+
+
+def test_the_stored_offset_passes_a_rejected_message_but_no_returned_one():
+    scene = Scene()
+    scene.publish(4, 4, 4)
+    scene.attach(1, name=b"a")
+    scene.do(commands.discard(1, [(1, 1)]))
+    scene.do(commands.requeue(1, [(2, 2)], failed=True))
+    scene.ack(1, 2, 2)
+    assert (scene.got[1], scene.stream.offsets[b"a"].offset) == ([0, 1, 2], 1)
+
+
+def test_names_are_limited_until_one_is_deleted(monkeypatch):
+    monkeypatch.setattr(readers, "NAMES_MAX", 1)
+    scene = Scene()
+    assert scene.do(streams.store_offset(9, UID, b"a", Seek(Whence.OFFSET, 5))) == 5
+    assert scene.attach(1, name=b"b") is Rejection.TOO_MANY_NAMES
+    assert scene.do(streams.delete_offset(9, UID, b"a")) == 1
+    assert scene.attach(1, name=b"b") is None
+
+
+def test_merging_frees_entries_and_keeps_the_seconds():
+    scene = Scene()
+    for _ in range(41):
+        scene.publish(4)
+        scene.wait(250)
+        for command in scene.merges():
+            scene.do(command)
+    assert len(scene.machine.live()) == 40 // 5 + 1
+    for second in range(10):
+        scene.attach(1 + second, Seek(Whence.TIME, START_MS + 1000 * second))
+        assert scene.got[1 + second] == list(range(4 * second, 41))
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_random_commands_keep_offsets_and_references_right(seed, monkeypatch):
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 5)
+    rng = random.Random(seed)
+    scene = Scene(**[{}, {"x_max_length_bytes": 200}, {"x_max_age": "4s"}][seed % 3])
+    proposed = [commands.tick()]
+    for step in range(1, 200):
+        number, end = rng.choice([*scene.got][-3:] or [0]), len(scene.published)
+        offset = rng.choice(scene.got.get(number, [])[-5:] or [0])
+        match rng.randrange(14):
+            case 0:
+                scene.attach(
+                    step, Seek(Whence.OFFSET, rng.randint(0, end)), rng.choice([b"", b"a"]), rng.randrange(6)
+                )
+            case 1:
+                scene.do(rng.choice([commands.close_session, commands.detach])(0, number))
+            case 2:
+                scene.do(
+                    rng.choice([commands.rewind(number, offset + 1), commands.set_read_ahead(number, 3)])
+                )
+            case 3 | 4:
+                scene.ack(number, rng.choice([0, offset]), offset)
+            case 5:
+                scene.note(scene.wait(rng.randrange(1500)))
+            case 6:
+                scene.do(streams.truncate(0, UID, Seek(Whence.OFFSET, rng.randint(0, end))))
+            case 7 | 8:  # also late ones, and twice
+                proposed += scene.merges()
+                scene.do(rng.choice(proposed[-2:]))
+            case _:
+                scene.publish(*[rng.choice([4, 4, 9]) for _ in range(rng.randint(1, 3))])
+    scene.attach(999)
+    while scene.machine.leader_tasks().unfinished:
+        scene.do(commands.tick())
+    assert scene.got[999] == list(range(scene.stream.history.start, len(scene.published)))
+    scene.do(commands.delete_queue(0, UID, if_unused=False, if_empty=False))
+    assert not scene.machine.live()
