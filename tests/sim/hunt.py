@@ -35,10 +35,12 @@ from tests.sim.mutants import (
     recovery,
     relay,
     stalls,
+    streams,
 )
 from tests.sim.recovery import failure as recovery_failure
 from tests.sim.run import EVENTS, Run
 from tests.sim.scripts import SCRIPTS
+from tests.sim.streams.run import failure as stream_failure
 
 MUTANTS = {
     "cluster": [
@@ -61,6 +63,7 @@ MUTANTS = {
     "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
+    "streams": [*streams.MUTANTS],
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
@@ -126,6 +129,7 @@ RUNS = {
     "members": lambda seed: Run(seed, EVENTS).execute().failure,
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
     "moves": move_failure,
+    "streams": stream_failure,
     "links": link_failure,
     "mqtt": mqtt_failure,
     "mqtt-lag": slow_link_failure,

@@ -8,6 +8,7 @@ from tests.sim.links.run import LinksRun
 from tests.sim.moves import MovingRun
 from tests.sim.mqtt.run import MqttRun
 from tests.sim.run import Report, Run
+from tests.sim.streams import run as streams
 
 MODES = ("safety", "liveness")
 
@@ -42,6 +43,11 @@ WORKLOADS = {
     "moves": Workload(
         "queues move all the time; odd seeds have fixed members",
         lambda seed, mode, keep: MovingRun(seed, mode, keep_trace=keep).execute(),
+    ),
+    "streams": Workload(
+        "streams, order by key and replay, with backups; odd seeds have fixed members",
+        lambda seed, _, keep: streams.run(seed, keep_trace=keep),
+        ("safety",),
     ),
     "links": Workload(
         "a chain of shovels in two clusters",

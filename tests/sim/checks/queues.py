@@ -1,6 +1,7 @@
 """What must hold of every replica's queues after every event, and of the rows that their bodies are read from."""
 
 import zlib
+from collections import Counter
 from typing import Any
 
 from cluster.replication.group import Group
@@ -8,7 +9,7 @@ from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import size_of
+from node.broker.queues.state.runs import COUNT, Run, size_of
 from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
@@ -105,7 +106,7 @@ def state_of(machine: Any) -> int:
 
 def audit(who: str, machine: QueueMachine) -> None:
     """Recount everything: each message is in one place, and every number is the sum of its parts."""
-    references: dict[int, int] = {}
+    references: Counter[int] = Counter()
     for uid, queue in machine._queues.items():
         seen: set[tuple[int, int, int]] = set()
         ready = sum(_place(who, uid, [*lane.runs(), *lane.returned], seen) for lane in queue.lanes.values())
@@ -113,10 +114,14 @@ def audit(who: str, machine: QueueMachine) -> None:
         _place(who, uid, [dead_letter.run for _, dead_letter in queue.outbox], seen)
         if delayed != queue.delayed.count:
             raise Violation("counts", f"{who} queue {uid}: {delayed} delayed, not {queue.delayed.count}")
+        kept = _history(f"{who} queue {uid}", queue)
+        _place(who, uid, kept, seen)
         held = 0
         for consumer in queue.consumers.by_key.values():
             runs = [run for chunk in consumer.chunks.values() for _, run in chunk]
-            count = _place(who, uid, runs, seen)
+            own: set[tuple[int, int, int]] = set()  # each reader of a stream has its own references
+            count = _place(who, uid, runs, seen if queue.stream is None else own)
+            references.update([index for index, _, _ in own])
             if count != consumer.unacked:
                 raise Violation("counts", f"{who} {consumer.key} holds {count}, says {consumer.unacked}")
             held += count
@@ -133,6 +138,7 @@ def audit(who: str, machine: QueueMachine) -> None:
         everything += [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
         for consumer in queue.consumers.by_key.values():
             everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
+        everything += kept
         if size_of(everything) != queue.stored_bytes:
             raise Violation(
                 "counts", f"{who} queue {uid}: {size_of(everything)}, not {queue.stored_bytes} bytes"
@@ -140,10 +146,21 @@ def audit(who: str, machine: QueueMachine) -> None:
         _rules(f"{who} queue {uid}", queue)
         _service(f"{who} queue {uid}", queue)
         _timer(f"{who} queue {uid}", machine, queue)
-        for index, _, _ in seen:
-            references[index] = references.get(index, 0) + 1
-    if references != machine.live():
+        references.update([index for index, _, _ in seen])
+    if dict(references) != machine.live():
         raise Violation("live", f"{who}: {references}, not {dict(machine.live())}")
+
+
+def _history(who: str, queue: Queue) -> list[Run]:
+    """Recount the history of a queue, and return its runs."""
+    history = queue.history
+    if history is None:
+        return []
+    extents = list(history.extents(0))
+    found = (sum(each.run[COUNT] for each in extents), sum(each.size_bytes for each in extents))
+    if found != (history.count, history.size_bytes):
+        raise Violation("counts", f"{who} keeps {found}, not {history.count, history.size_bytes}")
+    return [each.run for each in extents]
 
 
 def _rules(who: str, queue: Queue) -> None:
@@ -199,6 +216,10 @@ def _service(who: str, queue: Queue) -> None:
         raise Violation("pause", f"{who} serves consumers although it is paused")
     if queue.consumers.pause is None and not queue.settings.single_active:
         for taker in queue.consumers.by_key.values():
+            if queue.stream is not None:
+                history = queue.stream.history
+                if taker.is_standby or taker.next_id > history.end or not history.count:
+                    continue
             if taker.attached and taker.unacked < taker.window and not taker.has_credit:
                 raise Violation("service", f"{who}: {taker.key} gets nothing")
 

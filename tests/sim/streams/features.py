@@ -1,0 +1,5 @@
+"""The features of ordinary queues that the workload `streams` runs beside its streams: one in each seed, in turns."""
+
+from tests.sim.features.base import Feature
+
+FEATURES: tuple[type[Feature], ...] = ()
