@@ -5,7 +5,7 @@ mean. A check returns the Erlang term that RabbitMQ writes into the text of its 
 of RabbitMQ 4.x (rabbit_amqqueue:declare_args).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
@@ -18,6 +18,7 @@ from node.broker.argument_tables import (
     decode_table,
     type_class,
 )
+from node.broker.version import NEWEST, Behaviour
 from node.errors import AmqpError
 from node.message.field_types import type_name
 
@@ -30,6 +31,9 @@ PRIORITY_MAX = 255
 AGE_UNITS_S = {"Y": 365 * 86_400, "M": 30 * 86_400, "D": 86_400, "h": 3_600, "m": 60, "s": 1}
 AGE_MS_MAX = 100 * EXPIRY_MS_MAX
 """A longer age counts as this one."""
+BY_ROUTING_KEY = "routing-key"
+BY_HEADER = "header:"
+HEADER_NAME_BYTES_MAX = 255
 NEVER_REACHED_BYTES = 1 << 62
 """The limit of a queue that only has to count its bytes."""
 
@@ -106,6 +110,18 @@ def age_ms(text: str) -> int:
     return min(int(count[:20]) * AGE_UNITS_S[unit] * 1000, AGE_MS_MAX)
 
 
+def _retention(value: Any, arguments: Arguments) -> str | None:
+    return _text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
+
+
+def _order_by(value: Any, arguments: Arguments) -> str | None:
+    if not isinstance(value, str) or value == BY_ROUTING_KEY:
+        return _text(value, arguments)
+    name = value.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
+    is_valid = value.startswith(BY_HEADER) and 0 < len(name) <= HEADER_NAME_BYTES_MAX
+    return None if is_valid else f'"expected {BY_ROUTING_KEY} or {BY_HEADER}NAME"'
+
+
 def _filter_size(value: Any, arguments: Arguments) -> str | None:
     error = '"Invalid value for x-stream-filter-size-bytes"'
     return _not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
@@ -132,6 +148,8 @@ class QueueArgument(NamedTuple):
         by_policy: a policy may set it, too.
         online: it may change while the queue runs.
         streams_only: only streams have it. A queue that is declared with it is refused.
+        since: before this version it is an unknown argument: stored, but neither checked nor compared, and without
+            effect.
     """
 
     name: str
@@ -140,11 +158,12 @@ class QueueArgument(NamedTuple):
     by_policy: bool = False
     online: bool = False
     streams_only: bool = False
+    since: int = 0
 
 
-def _online(name: str, check: Check, setting: str) -> QueueArgument:
+def _online(name: str, check: Check, setting: str, since: int = 0) -> QueueArgument:
     """An argument that a policy may set, and that may change while the queue runs."""
-    return QueueArgument(name, check, setting, by_policy=True, online=True)
+    return QueueArgument(name, check, setting, by_policy=True, online=True, since=since)
 
 
 # The order is RabbitMQ's. If several arguments are wrong, the error names the first one in this order.
@@ -180,10 +199,25 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         QueueArgument("x-delayed-retry-min", _milliseconds, "retry_ms", by_policy=True),
         QueueArgument("x-delayed-retry-max", _milliseconds, "retry_max_ms", by_policy=True),
         QueueArgument("x-member-placement-tag", _text),
+        _online("x-order-by", _order_by, "order_by", Behaviour.RELEASE_0_5),
+        _online("x-retain-acked", _retention, "retain_acked", Behaviour.RELEASE_0_5),
     )
 }
 STREAM_SETTINGS = frozenset({"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout"})
 """The arguments that have an effect on a stream. A policy may give it others."""
+
+
+def known_arguments(version: int) -> dict[str, QueueArgument]:
+    """The rows of `QUEUE_ARGUMENTS` that a group knows at `version`."""
+    if version >= NEWEST:
+        return QUEUE_ARGUMENTS
+    return {name: row for name, row in QUEUE_ARGUMENTS.items() if row.since <= version}
+
+
+def version_to_set(names: Iterable[str]) -> Behaviour:
+    """The version from which a policy or an online change may have these arguments."""
+    since = [QUEUE_ARGUMENTS[name].since for name in names if name in QUEUE_ARGUMENTS]
+    return Behaviour(max([Behaviour.RELEASE_0_3, *since]))
 
 
 # --- what the arguments mean -------------------------------------------------------------------------
@@ -211,6 +245,8 @@ class Settings:
         retry_max_ms: the longest wait. If `retry_ms` is longer, that counts.
         consumer_timeout_ms: a consumer that holds a message for longer is cancelled, and loses its messages. 0: never.
         max_age: how long a stream keeps a message; see `age_ms`.
+        order_by: where the key of a message is: `BY_ROUTING_KEY`, or `BY_HEADER` and a name. Empty: it has none.
+        retain_acked: how long a queue keeps an acknowledged message; see `age_ms`.
     """
 
     type: str = "classic"
@@ -230,6 +266,8 @@ class Settings:
     retry_max_ms: int = 0
     consumer_timeout_ms: int = 0
     max_age: str = ""
+    order_by: str = ""
+    retain_acked: str = ""
 
     @cached_property
     def is_stream(self) -> bool:
@@ -291,13 +329,13 @@ class Settings:
         return self.delivery_limit >= 0 or self.type == "quorum"
 
 
-def read_settings(arguments: Arguments) -> Settings:
+def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
     """The settings that follow from arguments. `apply` calls this, so it never raises: a wrong value has no effect."""
     is_stream = arguments.get("x-queue-type") == "stream"
     return Settings(
         **{
             row.setting: arguments[row.name]
-            for row in QUEUE_ARGUMENTS.values()
+            for row in known_arguments(version).values()
             if row.setting
             and row.name in arguments
             and row.check(arguments[row.name], arguments) is None
@@ -306,14 +344,14 @@ def read_settings(arguments: Arguments) -> Settings:
     )
 
 
-def settings_of(table: bytes) -> Settings:
+def settings_of(table: bytes, version: int = NEWEST) -> Settings:
     """The settings that follow from an encoded table of arguments."""
-    return _cached_settings(table) if len(table) <= CACHED_BYTES_MAX else _decoded_settings(table)
+    return (_cached_settings if len(table) <= CACHED_BYTES_MAX else _decoded_settings)(table, version)
 
 
-def _decoded_settings(table: bytes) -> Settings:
+def _decoded_settings(table: bytes, version: int) -> Settings:
     try:
-        return read_settings(decode_table(table or EMPTY))
+        return read_settings(decode_table(table or EMPTY), version)
     except (AmqpError, ValueError):
         return Settings()
 

@@ -19,6 +19,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
+from node.broker.queue_arguments import version_to_set
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.core import NodeCore
@@ -156,7 +157,7 @@ class Administration:
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
     ) -> None:
         """Change arguments of a live queue; in effect on return. None restores an argument's declared value."""
-        await self.require(Behaviour.RELEASE_0_3)
+        await self.require(version_to_set(arguments))
         check_unframed(arguments)
         change = f"queue {queue!r} in vhost {vhost!r}: {dict(arguments)}"
         record = await self.change(

@@ -7,7 +7,7 @@ yet. These are checked, kept and compared like the others. Unknown arguments are
 from node.broker.argument_tables import Arguments, decode_table, is_same, show
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, read_settings, unsupported_version
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, known_arguments, read_settings, unsupported_version
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed, ResourceLocked
 from node.message.field_types import type_name
@@ -44,7 +44,7 @@ def check_queue_arguments(
     if not isinstance(target, str):
         kind = type_name(target)
         raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {subject}")
-    given = [row for key, row in QUEUE_ARGUMENTS.items() if key in arguments]
+    given = [row for key, row in known_arguments(version).items() if key in arguments]
     for row in given:
         error = row.check(arguments[row.name], arguments)
         if version < Behaviour.RELEASE_0_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
@@ -65,21 +65,23 @@ def check_queue_arguments(
         raise PreconditionFailed(f"invalid property 'non-durable' for {subject}")
 
 
-def changed_online(record: QueueRecord, updates: Arguments) -> Arguments:
+def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arguments:
     """Add a change to the arguments of a running queue. Returns all arguments that differ from the declaration.
 
     An update of None restores the declared value. Raises 406 for an invalid value, or one that cannot change online.
     """
     subject = describe_queue(record.vhost, record.name)
     for key in updates:
-        row = QUEUE_ARGUMENTS.get(key)
+        row = known_arguments(version).get(key)
         if row is None or not row.online:
             raise PreconditionFailed(
                 f"invalid arg '{key}' for {subject}: it cannot change while the queue runs"
             )
     merged = {**decode_table(record.online), **updates}
     online = {key: value for key, value in merged.items() if value is not None}
-    arguments = {**record.arguments, **online}
+    # A value that an older release has stored unchecked must not block changes of other arguments.
+    unchecked = {name for name, row in QUEUE_ARGUMENTS.items() if row.since}
+    arguments = {key: value for key, value in record.arguments.items() if key not in unchecked} | online
     check_queue_arguments(
         record.vhost, record.name, arguments, durable=record.durable, exclusive=record.exclusive
     )
@@ -123,7 +125,7 @@ def check_same_queue(
     subject = describe_queue(record.vhost, record.name)
     _check_same(subject, "durable", record.durable, durable and owner is None)
     _check_same(subject, "auto_delete", record.auto_delete, auto_delete)
-    for key in QUEUE_ARGUMENTS:
+    for key in known_arguments(version):
         if key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]:
             _check_same_argument(subject, key, record.arguments, arguments)
 

@@ -36,7 +36,7 @@ from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
 from node.broker.queues.state.stream import Stream
-from node.broker.version import NEWEST
+from node.broker.version import NEWEST, Behaviour
 
 UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
@@ -120,6 +120,8 @@ class QueueMachine:
         """
         batch, engine = framing.frames(data, offset), self._engine
         engine.begin(meta.ts, self.version)
+        if engine.awaits_upgrade and self.version >= Behaviour.RELEASE_0_5:
+            admin.upgrade_queues(engine, meta)
         for part in self._parts:
             if part.due_ts <= meta.ts:
                 part.fire_timers(meta.ts)

@@ -6,9 +6,11 @@ from typing import Any
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import LIMIT_NAMES
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.policies.definition import version_of_definition
 from node.broker.metadata.policies.parameter import JsonText, Names
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import Scope
+from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.links.kinds import COMPANIONS, KINDS
 from node.management.definitions.field_tables import exact_table, read_table, write_table
@@ -54,6 +56,9 @@ class PolicySection(Section):
 
     def commands(self, entity: Entity) -> list[Command]:
         return [_set_policy_command(entity["vhost"], entity["name"], entity, is_operator=False)]
+
+    def min_version(self, entity: Entity) -> Behaviour:
+        return version_of_definition(entity["definition"])
 
 
 class ParameterSection(Section):

@@ -7,7 +7,8 @@ from functools import lru_cache
 from typing import Any
 
 from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table, term
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, QueueArgument
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, QueueArgument, version_to_set
+from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
 LIMITS = frozenset({"x-expires", "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-delivery-limit"})
@@ -72,6 +73,11 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
         error = validation_error(key, value, is_operator=is_operator)
         if error:
             raise PreconditionFailed(f"Validation failed\n\n{term(value)} {error}\n")
+
+
+def version_of_definition(definition: Arguments) -> Behaviour:
+    """The version that all nodes need before a policy with this definition is set."""
+    return version_to_set(f"x-{key}" for key in definition)
 
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:

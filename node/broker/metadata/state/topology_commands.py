@@ -225,7 +225,7 @@ class TopologyCommands(MetadataPart):
             raise NotFound(f"no {describe_queue(vhost, name)}")
         if node.record.exclusive:
             raise locked_error(node.record)
-        online = encode_table(changed_online(node.record, decode_table(arguments)))
+        online = encode_table(changed_online(node.record, decode_table(arguments), self._context.version))
         if online != node.record.online:
             self._topology.put_online(
                 node, replace(node.record, online=online, changed=self._context.new_uid(meta))

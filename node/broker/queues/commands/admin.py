@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from node.broker.queue_arguments import Settings, settings_of
 from node.broker.queues.commands.fields import FieldReader, pack_numbers
 from node.broker.queues.commands.framing import (
     U64_PAIR,
@@ -16,6 +17,7 @@ from node.broker.queues.commands.framing import (
     frame,
 )
 from node.broker.queues.commands.publishing import EntryTraits
+from node.broker.version import Behaviour
 
 CONFIG_VERSION = 1
 USER_BYTES_MAX = 255
@@ -40,24 +42,42 @@ class QueueConfig(NamedTuple):
         exclusive: as declared. The metadata checks who owns the queue.
         auto_delete: the queue ends when its last consumer goes.
         arguments: the arguments in force, as an encoded field table; see `node.broker.queue_arguments`.
+        has_new_arguments: those that are new in `Behaviour.RELEASE_0_5` have their effect. Only the machine sets it.
     """
 
     durable: bool = True
     exclusive: bool = False
     auto_delete: bool = False
     arguments: bytes = b""
+    has_new_arguments: bool = False
+
+    @property
+    def settings(self) -> Settings:
+        return settings_of(
+            self.arguments, Behaviour.RELEASE_0_5 if self.has_new_arguments else Behaviour.RELEASE_0_4
+        )
+
+    @property
+    def awaits_upgrade(self) -> bool:
+        """Whether an argument has no effect yet, because the group's version did not know it."""
+        return self.settings != settings_of(self.arguments)
+
+    def with_arguments(self, arguments: bytes, version: int) -> "QueueConfig":
+        """The configuration that a group at `version` gives the queue."""
+        config = self._replace(arguments=arguments, has_new_arguments=False)
+        return config._replace(has_new_arguments=version >= Behaviour.RELEASE_0_5 and config.awaits_upgrade)
 
     def encode(self) -> bytes:
-        flags = self.durable | self.exclusive << 1 | self.auto_delete << 2
+        flags = self.durable | self.exclusive << 1 | self.auto_delete << 2 | self.has_new_arguments << 3
         return bytes((CONFIG_VERSION, flags)) + self.arguments
 
     @classmethod
     def decode(cls, data: bytes) -> "QueueConfig":
         """Raises MalformedCommand if the bytes are too short or of another version."""
-        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] > 7:
+        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] > 15:
             raise MalformedCommand("not a queue configuration")
         flags = data[1]
-        return cls(bool(flags & 1), bool(flags & 2), bool(flags & 4), data[2:])
+        return cls(bool(flags & 1), bool(flags & 2), bool(flags & 4), data[2:], bool(flags & 8))
 
 
 class MessageAction(IntEnum):

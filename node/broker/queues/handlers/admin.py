@@ -23,6 +23,8 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     request_id, uid, config = decode_create_queue(data, body, end)
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
     if uid not in engine.queues and uid not in engine.expired and uid not in engine.departed:
+        config = config.with_arguments(config.arguments, engine.version)
+        engine.awaits_upgrade |= config.awaits_upgrade
         engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.RELEASE_0_4)
     queue = engine.queues.get(uid)
     if queue is not None:
@@ -37,9 +39,21 @@ def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     request_id, uid, revision, arguments = decode_change_queue(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision > queue.revision:
-        reconfigure.change(queue, revision, arguments, meta)
+        reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
+        engine.awaits_upgrade |= queue.config.awaits_upgrade
         _reconfigured(engine, queue)
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
+
+
+def upgrade_queues(engine: Engine, meta: Meta) -> None:
+    """Put the arguments into effect that were stored before the group knew them, as if a policy set them now."""
+    engine.awaits_upgrade = False
+    for _, queue in sorted(engine.queues.items()):
+        if queue.config.awaits_upgrade:
+            config = queue.config.with_arguments(queue.config.arguments, engine.version)
+            # Only the header of a revised queue stores a pending backfill.
+            reconfigure.change(queue, queue.revision or 1, config, meta)
+            _reconfigured(engine, queue)
 
 
 def backfill(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues.commands import EntryTraits
+from node.broker.queues.commands import EntryTraits, QueueConfig
 from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
@@ -54,12 +54,12 @@ class Backfill(NamedTuple):
     last: int
 
 
-def change(queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
+def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None:
     before = queue.settings
-    if arguments != queue.config.arguments:
+    if config.arguments != queue.config.arguments:
         queue.used_ts = meta.ts  # x-expires counts from here
     queue.revision = revision
-    queue.use(queue.config._replace(arguments=arguments))
+    queue.use(config)
     if queue.stream is not None:  # it knows the sizes, and its messages have no time to live
         return
     settings = queue.settings

@@ -6,7 +6,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from node.broker.queue_arguments import Settings, settings_of
+from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state import packed
 from node.broker.queues.state.consumer import ConsumerKey, read_ahead_count
@@ -92,7 +92,7 @@ class Queue:
 
     def __post_init__(self) -> None:
         self.base = self.lane(0)
-        if settings_of(self.config.arguments).is_stream:
+        if self.config.settings.is_stream:
             self.history = History()
             self.stream = Stream(self.history)
         self.use(self.config)
@@ -100,7 +100,7 @@ class Queue:
     def use(self, config: QueueConfig) -> None:
         """Put a configuration into effect."""
         self.config = config
-        settings = self.settings = settings_of(config.arguments)
+        settings = self.settings = config.settings
         self.is_limited = settings.is_limited
         self.skips_admission = settings.ttl_ms < 0 and not settings.is_limited and self.stream is None
         self.is_timed = (

@@ -19,6 +19,7 @@ from node.broker.metadata.policies.definition import (
     effective_definition,
     explain,
     validation_error,
+    version_of_definition,
 )
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
@@ -85,6 +86,7 @@ class OnePolicy(
         await request.require(Behaviour.RELEASE_0_3)
         vhost, name = request.vhost, request["policy"]
         body = request.body(PolicyBody)
+        await request.require(version_of_definition(body.definition))
         check_unframed(body.definition)
         with suppress(PreconditionFailed):  # the command raises it again
             await asyncio.to_thread(check_pattern, body.pattern)  # caches the automaton for the command
