@@ -8,6 +8,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import QueueState, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import Owner, QueueRecord
+from node.broker.queues.streams.readers import NAMES_MAX
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
 from node.session.client import ClientSession
 from node.session.sequencer import Sequencer
@@ -81,5 +82,9 @@ def rejection_error(session: ClientSession, rejection: Rejection, name: str) -> 
             return PreconditionFailed(f"{queue} in use")
         case Rejection.NOT_EMPTY:
             return PreconditionFailed(f"{queue} not empty")
+        case Rejection.TOO_MANY_NAMES:
+            return PreconditionFailed(
+                f"{queue} stores the offsets of {NAMES_MAX} readers already: delete one"
+            )
         case _:
             return InternalError(f"{queue}: {rejection.value}")

@@ -11,19 +11,21 @@ from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
+from node.broker.queues.commands.streams import attach_reader
 from node.broker.version import Behaviour
 from node.errors import (
     AmqpError,
+    AmqpNotImplemented,
     InternalError,
     NotAllowed,
     PreconditionFailed,
     ResourceError,
     ResourceLocked,
 )
-from node.message.field_types import Table, type_name
 from node.session import direct_reply
 from node.session.access_control import require_access
 from node.session.channels.channel import ClientChannel
+from node.session.channels.consumer_arguments import ConsumerArguments, Reading
 from node.session.channels.events import consumer_created
 from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
 from node.session.counters import Traffic
@@ -31,6 +33,7 @@ from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
 from node.session.delivery.shared_prefetch import SharedPrefetch
+from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
 from node.session.lookup import find_queue, rejection_error
 from node.session.pending_requests import Script
@@ -69,7 +72,7 @@ def consume(
 def _start_consumer(
     channel: ClientChannel, name: str, tag: str, options: ConsumerOptions, head: bytes
 ) -> Script:
-    session = channel.session
+    session, reading = channel.session, None
     if name == direct_reply.QUEUE:
         group, uid = _open_reply_queue(channel, tag, no_ack=options.no_ack)
         priority, timeout_ms, is_single_active = 0, 0, False
@@ -80,10 +83,11 @@ def _start_consumer(
         if options.exclusive and is_single_active:
             raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
         group, uid = record.group, record.uid
-        priority = _int_argument(channel, options.arguments, name, "x-priority")
-        timeout_ms = _int_argument(channel, options.arguments, name, "x-consumer-timeout")
+        arguments = ConsumerArguments(options.arguments, resource_name("queue", name, session.vhost))
+        priority, timeout_ms = arguments.integer("x-priority"), arguments.integer("x-consumer-timeout")
+        reading = arguments.reading() if record.settings.is_stream else None
     limit = channel.limit.prefetch if channel.limit is not None else 0
-    consumer = (LinkConsumer if options.link else ClientConsumer)(
+    consumer = (LinkConsumer if options.link else StreamReader if reading else ClientConsumer)(
         session.context.consumers,
         session.node.next_id(),
         group,
@@ -100,7 +104,7 @@ def _start_consumer(
         value = yield from _attach_link(channel, consumer, options.link, priority)
     else:
         command = partial(
-            commands.attach, exclusive=options.exclusive, priority=priority, timeout_ms=timeout_ms
+            _attach_command, reading, exclusive=options.exclusive, priority=priority, timeout_ms=timeout_ms
         )
         value = yield from _attach_in_turn(channel, consumer, name, command)
     group, uid = consumer.group, consumer.uid
@@ -135,6 +139,11 @@ def _open_reply_queue(channel: ClientChannel, tag: str, *, no_ack: bool) -> tupl
     node.submit(group, commands.create_queue(0, uid, config))
     channel.reply_consumer = ReplyConsumer(tag, direct_reply.address(node.node_id, uid))
     return group, uid
+
+
+def _attach_command(reading: Reading | None, request_id: int, **fields: Any) -> commands.Parts:
+    command = commands.attach(request_id, **fields)
+    return command if reading is None else attach_reader(command, reading.start, reading.name)
 
 
 def _attach_in_turn(
@@ -218,6 +227,10 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
     session = channel.session
     yield from require_access(channel, "read", "queue", name)
     record = yield from find_queue(channel, name)
+    if record.settings.is_stream:
+        raise AmqpNotImplemented(
+            f"basic.get not supported by stream queues {resource_name('queue', name, session.vhost)}"
+        )
     if record.settings.single_active:
         raise ResourceLocked(
             f"cannot obtain access to locked {resource_name('queue', name, session.vhost)}. basic.get operations "
@@ -270,16 +283,3 @@ def _sent(holder: Holder, getter: Getter, result: GetResult, *, no_ack: bool) ->
             traffic.get += 1
         if result.slice.redelivered:
             traffic.redeliver += 1
-
-
-def _int_argument(channel: ClientChannel, arguments: Table, name: str, argument: str) -> int:
-    """Return a numeric argument of a consumer, 0 if it is missing. Raises 406 if it has the wrong type."""
-    value = arguments.get(argument, 0)
-    if not isinstance(value, int) or isinstance(value, bool):
-        reason = f'"expected integer, got {type_name(value)}"'
-    elif value < 0 and argument != "x-priority":
-        reason = f"{{value_negative,{value}}}"
-    else:
-        return value
-    queue = resource_name("queue", name, channel.session.vhost)
-    raise PreconditionFailed(f"invalid arg '{argument}' for {queue}: {reason}")

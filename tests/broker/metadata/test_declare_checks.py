@@ -41,10 +41,6 @@ Q = "queue 'q' in vhost '/'"
             f"invalid arg 'x-single-active-consumer' for {Q}: {{unacceptable_type,longstr}}",
         ),
         ({"x-queue-type": "foo"}, f"invalid arg 'x-queue-type' for {Q}: \"unsupported queue type 'foo'\""),
-        (
-            {"x-queue-type": "stream"},
-            f"invalid arg 'x-queue-type' for {Q}: \"unsupported queue type 'ring'\"",
-        ),
         ({"x-queue-version": 3}, f"invalid arg 'x-queue-version' for {Q}: \"unsupported queue version '3'\""),
         ({"x-max-age": "7W"}, f"invalid arg 'x-max-age' for {Q}: invalid_max_age"),
         ({"x-max-age": "7D"}, f"invalid arg 'x-max-age' for {Q} of queue type rabbit_classic_queue"),

@@ -1,0 +1,69 @@
+"""Reads the x-* arguments of a consumer. Other protocols translate their options into these."""
+
+from typing import Final, NamedTuple
+
+from node.broker.queue_arguments import age_ms
+from node.broker.queues.commands.streams import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
+from node.errors import PreconditionFailed
+from node.message.field_types import FieldValue, Table, Timestamp, type_name
+
+_PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
+
+
+class Reading(NamedTuple):
+    """What a consumer asks of a stream. The stream stores its offset under `name`, unless that is empty."""
+
+    start: Seek
+    name: bytes
+
+
+class ConsumerArguments(NamedTuple):
+    """The methods raise 406 for a wrong value. `queue` describes the queue for its text."""
+
+    table: Table
+    queue: str
+
+    def integer(self, key: str) -> int:
+        """0 if it is missing."""
+        value = self.table.get(key, 0)
+        if not isinstance(value, int) or isinstance(value, bool):
+            raise self._invalid(key, f'"expected integer, got {type_name(value)}"')
+        if value < 0 and key != "x-priority":
+            raise self._invalid(key, f"{{value_negative,{value}}}")
+        return value
+
+    def reading(self) -> Reading:
+        if "x-priority" in self.table:
+            raise PreconditionFailed(
+                f"invalid arg 'x-priority' for {self.queue} of queue type rabbit_stream_queue"
+            )
+        start = seek_of(self.table.get("x-stream-offset", "next"))
+        if start is None:
+            raise self._invalid(
+                "x-stream-offset", '"expected first, last, next, an offset, a timestamp or an age"'
+            )
+        return Reading(start, self._name())
+
+    def _name(self) -> bytes:
+        if "x-stream-consumer" not in self.table:
+            return b""
+        name = self.table["x-stream-consumer"]
+        if not isinstance(name, str) or not 0 < len(name.encode()) <= NAME_BYTES_MAX:
+            raise self._invalid("x-stream-consumer", f'"expected a string of 1 to {NAME_BYTES_MAX} bytes"')
+        return name.encode()
+
+    def _invalid(self, key: str, reason: str) -> PreconditionFailed:
+        return PreconditionFailed(f"invalid arg '{key}' for {self.queue}: {reason}")
+
+
+def seek_of(value: FieldValue) -> Seek | None:
+    """The place that a value of x-stream-offset names. None: it names none."""
+    if isinstance(value, Timestamp):
+        return Seek(Whence.TIME, min(value * 1000, SEEK_VALUE_MAX))
+    if isinstance(value, int) and not isinstance(value, bool):
+        return Seek(Whence.OFFSET, min(max(int(value), 0), SEEK_VALUE_MAX))
+    if not isinstance(value, str):
+        return None
+    if value in _PLACES:
+        return Seek(_PLACES[value])
+    return Seek(Whence.AGE, age) if (age := age_ms(value)) else None
