@@ -1,0 +1,52 @@
+"""Points in time as people write them on a command line."""
+
+import argparse
+import datetime as dt
+import re
+from typing import Final
+
+MOMENT_HELP: Final = (
+    "an age such as 90m or 2d, or a time such as 09:30, 'yesterday 22:00' or 2026-03-01T09:30Z"
+)
+
+_UNITS_S: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "D": 86_400, "w": 7 * 86_400}
+_AGE_PART: Final = re.compile(f"([0-9]{{1,12}})([{''.join(_UNITS_S)}]) ?")
+_AGE: Final = re.compile(f"({_AGE_PART.pattern})+(ago)?")
+_TIME: Final = re.compile(
+    r"(?P<day>\d{4}-\d\d-\d\d|today|yesterday)?[T ]?"
+    r"(?:(?P<hour>\d\d?)(?P<rest>:[\d:.,]+))? ?(?P<zone>Z|UTC|[+-][\d:]+)?"
+)
+
+
+def moment_ms(text: str, now: dt.datetime | None = None) -> int:
+    """An argparse type: ms since 1970. A time without a zone is local, and one without a day is today's."""
+    now = now or dt.datetime.now(dt.UTC)
+    if text == "now" or _AGE.fullmatch(text):
+        moment_s = now.timestamp() - sum(
+            int(count) * _UNITS_S[unit] for count, unit in _AGE_PART.findall(text)
+        )
+        return max(round(moment_s * 1000), 0)
+    try:
+        moment = _parse_time(text, now)
+        moment_s, other_s = moment.timestamp(), moment.replace(fold=1).timestamp()
+    except (ValueError, OverflowError):
+        raise argparse.ArgumentTypeError(f"{text!r} is not {MOMENT_HELP}") from None
+    if moment_s != other_s:
+        raise argparse.ArgumentTypeError(f"the clocks change at {text!r}: add the zone, such as +01:00")
+    return max(round(moment_s * 1000), 0)
+
+
+def _parse_time(text: str, now: dt.datetime) -> dt.datetime:
+    match = _TIME.fullmatch(text)
+    if match is None or not (match["day"] or match["hour"]):
+        raise ValueError(text)
+    day, hour, rest, zone = match.groups("")
+    time = dt.time.fromisoformat(f"{hour:0>2}{rest or ':00'}{zone.replace('UTC', 'Z')}")
+    if day[:1].isdigit():
+        return dt.datetime.combine(dt.date.fromisoformat(day), time)
+    return dt.datetime.combine(now.astimezone(time.tzinfo).date() - dt.timedelta(day == "yesterday"), time)
+
+
+def format_moment(ms: int) -> str:
+    """Local time with its zone, which `moment_ms` reads back."""
+    return dt.datetime.fromtimestamp(ms // 1000, dt.UTC).astimezone().isoformat()
