@@ -155,6 +155,125 @@ cdef int64_t expiration_ms(const uint8_t* at, const uint8_t* end) noexcept nogil
     return ttl_ms
 
 
+def body_sizes(bytes data not None, int64_t offset, int64_t count):
+    """The bytes of the body of each record; see reference.body_sizes."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t end = skip(data, offset, count)
+    cdef list sizes = []
+    while offset < end:
+        sizes.append(get32(raw + offset + 4))
+        offset = record_end(raw, end, offset)
+    return sizes
+
+
+# Single headers, without decoding the others.
+
+cdef struct Headers:  # offsets in the data
+    int64_t header  # of the content header
+    int64_t table  # of the property `headers`, or where it would be
+    int64_t fields
+    int64_t end  # of the table
+    int64_t body
+
+
+cdef bint find_headers(const uint8_t* raw, int64_t offset, Headers* at) noexcept nogil:
+    """Fill `at` for a record that lies within the data. False: its head is malformed."""
+    cdef int64_t head_bytes = get32(raw + offset)
+    cdef int64_t exrk_bytes = exrk_size(raw + offset + 8, head_bytes)
+    if exrk_bytes < 0 or header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == MALFORMED:
+        return False
+    at.header = offset + 8 + exrk_bytes
+    at.body = offset + 8 + head_bytes
+    at.table = at.header + HEADER_BYTES_MIN
+    if raw[at.header + 12] & 0x80:
+        at.table += 1 + raw[at.table]
+    if raw[at.header + 12] & 0x40:
+        at.table += 1 + raw[at.table]
+    at.fields = at.end = at.table
+    if raw[at.header + 12] & 0x20:
+        at.fields += 4
+        at.end = at.fields + get32(raw + at.table)
+    return True
+
+
+cdef inline bint is_named(const uint8_t* field, bytes name) noexcept:
+    return field[0] == PyBytes_GET_SIZE(name) and memcmp(field + 1, PyBytes_AS_STRING(name), field[0]) == 0
+
+
+cdef inline uint8_t* append(uint8_t* to, const uint8_t* source, int64_t size) noexcept nogil:
+    memcpy(to, source, size)
+    return to + size
+
+
+def with_header(
+    bytes data not None, int64_t offset, int64_t count, bytes name not None, uint64_t value,
+    *, uint64_t step=0, int64_t header_bytes_max=0,
+):
+    """The records with an integer in one header; see reference.with_header."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef uint8_t name_bytes = <object> len(name)
+    cdef int64_t end = skip(data, offset, count), field_bytes = name_bytes + 10
+    cdef int64_t size = end - offset + count * field_bytes, pos = offset, following, field_end, header_bytes
+    cdef Headers at
+    while pos < end:  # the size is exact unless a header is replaced or left out, so nothing is copied twice
+        if find_headers(raw, pos, &at) and at.fields == at.table:
+            size += 4
+        pos = record_end(raw, end, pos)
+    cdef bytes out = PyBytes_FromStringAndSize(NULL, size)
+    cdef uint8_t* to = <uint8_t*> PyBytes_AS_STRING(out)
+    cdef uint8_t* record
+    cdef uint8_t* fields
+    while offset < end:
+        following = record_end(raw, end, offset)
+        if find_headers(raw, offset, &at):
+            record = to
+            to = fields = append(to, raw + offset, at.table - offset) + 4
+            pos = at.fields
+            while pos < at.end:
+                field_end = skip_value(raw, pos + 1 + raw[pos], at.end, 1)
+                if not is_named(raw + pos, name):
+                    to = append(to, raw + pos, field_end - pos)
+                pos = field_end
+            header_bytes = (to - record) - (at.header - offset) + (at.body - at.end)
+            if not at.body - at.header <= header_bytes_max < header_bytes + field_bytes:
+                to[0] = name_bytes
+                to = append(to + 1, <const uint8_t*> PyBytes_AS_STRING(name), name_bytes)
+                to[0] = c"l"
+                put64(to + 1, value)
+                to += 9
+                record[at.header - offset + 12] |= 0x20
+            if record[at.header - offset + 12] & 0x20:
+                put32(fields - 4, <uint32_t> (to - fields))
+            else:
+                to -= 4
+            put32(record, <uint32_t> ((to - record) - 8 + (at.body - at.end)))
+            offset = at.end
+        to = append(to, raw + offset, following - offset)
+        offset = following
+        value += step
+    return out[: to - <uint8_t*> PyBytes_AS_STRING(out)]
+
+
+def match_header(bytes data not None, int64_t offset, int64_t count, bytes name not None, frozenset values not None):
+    """For each record, whether a header has one of these strings; see reference.match_header."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t end = skip(data, offset, count), number, pos, value
+    cdef bytearray matches = bytearray(count)
+    cdef Headers at
+    for number in range(count):
+        text = None
+        if find_headers(raw, offset, &at):
+            pos = at.fields
+            while pos < at.end:
+                value = pos + 1 + raw[pos]
+                if raw[value] == c"S" and is_named(raw + pos, name):
+                    text = PyBytes_FromStringAndSize(<const char*> raw + value + 5, get32(raw + value + 1))
+                pos = skip_value(raw, value, at.end, 1)
+        matches[number] = text in values
+        offset = record_end(raw, end, offset)
+    return bytes(matches)
+
+
 # Field tables. A frame holds up to 131,000 values, and Python takes a microsecond for each.
 # What is malformed goes to `field_types`, so that the errors and their texts exist once.
 

@@ -3,13 +3,16 @@
 try:
     from node.message._codec import (
         are_records,
+        body_sizes,
         check_header,
         is_special,
+        match_header,
         option_columns,
         read_table,
         skip,
         split,
         totals,
+        with_header,
         write_table,
     )
 
@@ -17,13 +20,16 @@ try:
 except ImportError:  # installed without a compiler
     from node.message.reference import (
         are_records,
+        body_sizes,
         check_header,
         is_special,
+        match_header,
         option_columns,
         read_table,
         skip,
         split,
         totals,
+        with_header,
         write_table,
     )
 
@@ -32,12 +38,15 @@ except ImportError:  # installed without a compiler
 __all__ = [
     "COMPILED",
     "are_records",
+    "body_sizes",
     "check_header",
     "is_special",
+    "match_header",
     "option_columns",
     "read_table",
     "skip",
     "split",
     "totals",
+    "with_header",
     "write_table",
 ]

@@ -143,15 +143,25 @@ def _expiration(payload: bytes) -> bytes:
 
 
 def _header_names(payload: bytes) -> set[bytes]:
-    pos = _skip_to_headers(payload)
-    end = pos + 4 + int.from_bytes(payload[pos : pos + 4], "big")
-    pos += 4
-    names = set()
+    return {name for name, _ in header_fields(payload)}
+
+
+def header_fields(payload: bytes) -> list[tuple[bytes, bytes]]:
+    """The name and the tagged value of each header in a valid content header."""
+    pos, end = _skip_to_headers(payload) + 4, _skip_properties(payload, _HEADERS + 1)
+    fields = []
     while pos < end:
-        value = pos + 1 + payload[pos]
-        names.add(payload[pos + 1 : value])
+        name, value = pos + 1, pos + 1 + payload[pos]
         pos = skip_value(payload, value, end, 1)
-    return names
+        fields.append((payload[name:value], payload[value:pos]))
+    return fields
+
+
+def with_header_fields(payload: bytes, fields: list[tuple[bytes, bytes]]) -> bytes:
+    """A valid content header with other headers, in the form of `header_fields`."""
+    table = b"".join([bytes((len(name),)) + name + value for name, value in fields])
+    front = payload[:12] + bytes((payload[12] | 0x80 >> _HEADERS,)) + payload[13 : _skip_to_headers(payload)]
+    return front + len(table).to_bytes(4, "big") + table + payload[_skip_properties(payload, _HEADERS + 1) :]
 
 
 def _skip_nested(data: bytes, pos: int, end: int, *, is_table: bool, depth: int) -> int:

@@ -8,15 +8,13 @@ from __future__ import annotations
 import struct
 from typing import NamedTuple
 
-from node.message.field_types import Reader, encode_longstr, encode_shortstr, encode_value
+from node.message.field_types import Reader, encode_shortstr
 from node.message.properties import BasicProperties, decode_header, encode_header
 
 _LENGTHS = struct.Struct(">II")
 _CLASS_BASIC = 60
 _HEADER_START = struct.Struct(">HHQ")  # class, weight, bytes of the body
 _PROPERTIES_AT = _HEADER_START.size
-_BEFORE_HEADERS, _HEADERS = (0x80, 0x40), 0x20
-"""In the first byte of the flags: content-type and content-encoding, and headers."""
 
 
 class Record(NamedTuple):
@@ -85,34 +83,3 @@ def joined_record(head: bytes, properties: bytes, body: bytes) -> bytes:
     size = _HEADER_START.size + len(properties)
     lengths = _LENGTHS.pack(len(head) + size, len(body))
     return b"".join((lengths, head, _HEADER_START.pack(_CLASS_BASIC, 0, len(body)), properties, body))
-
-
-def with_header(data: bytes, offset: int, count: int, name: str, value: int) -> bytes:
-    """Set one header of `count` records, and return the records."""
-    packed: list[bytes] = []
-    encoded_name = encode_shortstr(name)
-    field = encoded_name + encode_value(value)
-    for _ in range(count):
-        head, properties, body, end = parts_of(data, offset)
-        if encoded_name in properties:  # it may have this header already
-            record, _ = read_record(data, offset)
-            decoded = record.properties
-            decoded.headers = {**(decoded.headers or {}), name: value}
-            packed.append(pack_record(record.exchange, record.routing_key, decoded, body))
-        else:
-            packed.append(joined_record(head, _with_field(properties, field), body))
-        offset = end
-    return b"".join(packed)
-
-
-def _with_field(properties: bytes, field: bytes) -> bytes:
-    """Append an encoded name and value to the headers in encoded properties, without decoding the others."""
-    flags, start = properties[0], 2
-    for flag in _BEFORE_HEADERS:
-        if flags & flag:
-            start += 1 + properties[start]
-    end = start
-    if flags & _HEADERS:
-        end += 4 + int.from_bytes(properties[start : start + 4], "big")
-    table = encode_longstr(properties[start + 4 : end] + field)
-    return b"".join((bytes((flags | _HEADERS,)), properties[1:start], table, properties[end:]))

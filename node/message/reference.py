@@ -9,19 +9,29 @@ from collections.abc import Mapping
 from typing import Final
 
 from node.errors import AmqpError
-from node.message.content_header import check_header, is_special, is_valid_header, priority_and_ttl
+from node.message.content_header import (
+    check_header,
+    header_fields,
+    is_special,
+    is_valid_header,
+    priority_and_ttl,
+    with_header_fields,
+)
 from node.message.field_types import FieldValue, Reader, Table, encode_table
 from node.message.published_run import PublishedRun
 
 __all__ = [
     "are_records",
+    "body_sizes",
     "check_header",
     "is_special",
+    "match_header",
     "option_columns",
     "read_table",
     "skip",
     "split",
     "totals",
+    "with_header",
     "write_table",
 ]
 
@@ -86,6 +96,60 @@ def option_columns(pieces: list[bytes], priority_max: int) -> tuple[list[int], l
         ttls_ms.append(ttl_ms)
     columns = priorities if any(priorities) else [], ttls_ms if max(ttls_ms, default=-1) >= 0 else []
     return columns if any(columns) else None
+
+
+def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
+    """The bytes of the body of each of `count` records. Raises ValueError if the data ends before."""
+    check_range(data, offset, count)
+    sizes = []
+    for _ in range(count):
+        _, body, offset = record_at(data, offset)
+        sizes.append(offset - body)
+    return sizes
+
+
+def with_header(
+    data: bytes, offset: int, count: int, name: bytes, value: int, *, step: int = 0, header_bytes_max: int = 0
+) -> bytes:
+    """`count` records whose header `name` is a long integer: `value` in the first, and `step` more in each next one.
+
+    It replaces all headers of that name. It is left out where only it would make the content header longer than
+    `header_bytes_max`. A record with a malformed head stays as it is. Raises ValueError if the data ends before.
+    """
+    records = split([data[offset : skip(data, offset, count)]])
+    for number, record in enumerate(records):
+        if header := _valid_header(record):
+            start, body, end = record_at(record, 0)
+            others = [field for field in header_fields(header) if field[0] != name]
+            tagged = b"l" + (value + number * step).to_bytes(8, "big")
+            changed = with_header_fields(header, [*others, (name, tagged)])
+            if len(header) <= header_bytes_max < len(changed):
+                changed = with_header_fields(header, others) if header_fields(header) else header
+            head = record[start : body - len(header)] + changed
+            records[number] = RECORD_HEAD.pack(len(head), end - body) + head + record[body:]
+    return b"".join(records)
+
+
+def match_header(data: bytes, offset: int, count: int, name: bytes, values: frozenset[bytes | None]) -> bytes:
+    """A byte for each of `count` records: 1 if the string in its header `name` is among `values`, else 0.
+
+    None stands for a record without such a string. Raises ValueError if the data ends before.
+    """
+    matches = []
+    for record in split([data[offset : skip(data, offset, count)]]):
+        fields = header_fields(header) if (header := _valid_header(record)) else []
+        texts = {key: tagged[5:] for key, tagged in fields if tagged.startswith(b"S")}
+        matches.append(texts.get(name) in values)
+    return bytes(matches)
+
+
+def _valid_header(record: bytes) -> bytes | None:
+    start, body, _ = record_at(record, 0)
+    try:
+        header = record[exrk_end(record, start, body) : body]
+    except ValueError:
+        return None
+    return header if is_valid_header(header) else None
 
 
 def read_table(data: bytes, offset: int, text_errors: str) -> tuple[Table, int]:

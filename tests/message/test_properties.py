@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from node.errors import UnexpectedFrame
 from node.message.properties import (
@@ -16,7 +13,6 @@ from node.message.properties import (
     decode_only_headers,
     encode_header,
 )
-from node.message.records import pack_record, with_header
 from tests.protocols.amqp091.wire.streams import DIRECTIVE_NAMES, PROPERTIES
 from tests.sweeps import examples
 
@@ -87,10 +83,3 @@ def test_header_of_another_class_is_refused() -> None:
 def test_octet_out_of_range_is_refused() -> None:
     with pytest.raises(ValueError, match="300"):
         encode_header(0, BasicProperties(priority=300))
-
-
-@given(PROPERTIES, st.sampled_from(["x-delivery-count", "CC"]))
-def test_one_header_is_set_and_all_else_stays(properties: BasicProperties, name: str) -> None:
-    wanted = replace(properties, headers={**(properties.headers or {}), name: 7})
-    packed = pack_record("e", "k", properties, b"body")
-    assert with_header(packed * 2, 0, 2, name, 7) == pack_record("e", "k", wanted, b"body") * 2

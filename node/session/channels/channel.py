@@ -108,6 +108,11 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def has_unacked(self) -> bool:
         """Whether the client has deliveries for which no `Settle` has come."""
 
+    @property
+    def header_bytes_max(self) -> int:
+        """The largest content header that the client takes. 0: any."""
+        return 0
+
     def held_since_ms(self) -> dict[int, int]:
         """When the oldest unsettled delivery of each holder was sent, if the protocol keeps track of that."""
         return {}
@@ -253,7 +258,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if type(consumer) is LinkConsumer:
             self.write_numbers(consumer, piece)
         elif type(consumer) is StreamReader:
-            data, offset = with_offsets(data, offset, piece), 0
+            data, offset = with_offsets(data, offset, piece, self.header_bytes_max), 0
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         count = piece.count
         counters = self.holders[consumer.id].traffic

@@ -11,8 +11,6 @@ from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.errors import InternalError
 from node.message import codec
-from node.message.field_types import Long
-from node.message.records import with_header
 from node.session.interfaces import NodeInterface
 
 _NO_ENTRY = (0, 0, b"")
@@ -84,4 +82,4 @@ class Locator:
 
 
 def _with_attempts(data: bytes, offset: int, count: int, attempts: int) -> tuple[bytes, int]:
-    return with_header(data, offset, count, "x-delivery-count", Long(attempts)), 0
+    return codec.with_header(data, offset, count, b"x-delivery-count", attempts), 0

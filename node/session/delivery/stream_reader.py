@@ -4,20 +4,26 @@ from typing import Final
 
 from node.broker.effects import Slice
 from node.message import codec
-from node.message.field_types import Long
-from node.message.records import with_header
 from node.session.delivery.consumer import ClientConsumer
 
-OFFSET_HEADER: Final = "x-stream-offset"
+OFFSET_HEADER: Final = b"x-stream-offset"
 
 
-def with_offsets(data: bytes, offset: int, piece: Slice) -> bytes:
-    """The records of a reader's slice, each with its offset in a header."""
-    records = []
-    for delivery_id in range(piece.first_id, piece.first_id + piece.count):
-        records.append(with_header(data, offset, 1, OFFSET_HEADER, Long(delivery_id - 1)))
-        offset = codec.skip(data, offset, 1)
-    return b"".join(records)
+def with_offsets(data: bytes, offset: int, piece: Slice, header_bytes_max: int = 0) -> bytes:
+    """The records of a reader's slice, each with its offset in a header.
+
+    A message that only this header would make too large for the client comes without it. It would otherwise end each
+    connection that reads it, for as long as the stream keeps it.
+    """
+    return codec.with_header(
+        data,
+        offset,
+        piece.count,
+        OFFSET_HEADER,
+        piece.first_id - 1,
+        step=1,
+        header_bytes_max=header_bytes_max,
+    )
 
 
 class StreamReader(ClientConsumer):

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from node.limits import FRAME_MAX_BYTES_DEFAULT, MQTT_PROPERTIES_BYTES_MAX
+from node.message.codec import with_header
 from node.message.content_header import is_special
 from node.message.properties import BasicProperties
-from node.message.records import Record, pack_record, read_record, with_header
+from node.message.records import Record, pack_record, read_record
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, pack_will, record_key_of, unpack_records, user_of_will
 from tests.protocols.mqtt import samples
@@ -115,7 +116,7 @@ def test_round_trips() -> None:
             items.append((header, [random.randbytes(random.randrange(3)) for _ in range(3)]))
         data = b"pad" + b"".join(pack_records(*item) for item in items)
         assert unpack_records(data, 3, 9) == items, seed
-        assert unpack_records(with_header(data, 3, 9, "x-delivery-count", 1), 0, 9) == items, seed
+        assert unpack_records(with_header(data, 3, 9, b"x-delivery-count", 1), 0, 9) == items, seed
 
 
 def test_the_largest_header_fits_into_a_frame() -> None:

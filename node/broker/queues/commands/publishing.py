@@ -301,16 +301,10 @@ def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
     Raises:
         MalformedCommand: the data ends before the records do.
     """
-    sizes = []
-    for _ in range(count):
-        if offset + RECORD.size > len(data):
-            raise MalformedCommand
-        head_bytes, body_bytes = RECORD.unpack_from(data, offset)
-        sizes.append(body_bytes)
-        offset += RECORD.size + head_bytes + body_bytes
-    if offset > len(data):
-        raise MalformedCommand
-    return sizes
+    try:
+        return codec.body_sizes(data, offset, count)
+    except ValueError as error:
+        raise MalformedCommand from error
 
 
 def read_traits(

@@ -14,6 +14,7 @@ from node.protocols.amqp091.connection.events import AmqpHandle
 from node.protocols.amqp091.wire import codec
 from node.protocols.amqp091.wire.link_methods import LinkDeliveries
 from node.protocols.amqp091.wire.methods import BasicCancel, BasicPublish, ChannelOpenOk, Method, QueueDelete
+from node.protocols.amqp091.wire.scan_items import FRAME_OVERHEAD_BYTES
 from node.session.channels.channel import ClientChannel
 from node.session.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
@@ -133,6 +134,10 @@ class AmqpChannel(ClientChannel):
     @property
     def has_unacked(self) -> bool:
         return self.wire.unacked.count > 0
+
+    @property
+    def header_bytes_max(self) -> int:
+        return max(self._connection.frame_max - FRAME_OVERHEAD_BYTES, 0)
 
     def held_since_ms(self) -> dict[int, int]:
         oldest = self.wire.unacked.oldest_tags(UNACKED_RUNS_SCANNED_MAX)
