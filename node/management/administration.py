@@ -29,7 +29,7 @@ from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, UnansweredError
 from node.session.flow_control import charges
 from node.session.pending_requests import NoReply, Runner, Script
-from node.session.queue_creation import arguments_command
+from node.session.queue_creation import arguments_command, create_command
 from node.session.token_scopes import Identity
 from node.system.cooperative import yield_if_due, yield_to_loop
 
@@ -213,6 +213,18 @@ class Administration:
         """Commit a command in any group and return its reply. `change` describes it for the log."""
         logger.info("user %r requested a change: %s", caller.name, change[:LOGGED_MAX])
         return await self._request(group, command, caller.name)
+
+    async def submit_to_queue(
+        self, caller: Caller, change: str, record: QueueRecord, command: Callable[[int], commands.Parts]
+    ) -> object:
+        """Like `submit`. A shard learns of a queue on its first use, so the queue may have to be created there."""
+        core = self._core
+        is_deleted = core.metadata.topology.queue_by_uid(record.uid) is None
+        is_new = not (is_deleted or core.knows_queue(record.group, record.uid))
+        before = create_command(core.metadata, record) if is_new else ()
+        return await self.submit(
+            caller, change, record.group, lambda request_id: before + command(request_id)
+        )
 
     async def read(self, group: int, command: Callable[[int], commands.Parts]) -> object:
         """Like `submit`, for a command that changes nothing, and so is not logged."""

@@ -16,7 +16,13 @@ _LENIENT: Final = re.compile(r'(?:^|,)\s*handling\s*=\s*"?lenient"?\s*(?:$|[,;])
 def check_shards_reachable(unreachable: Collection[int], headers: Mapping[str, str]) -> None:
     """`unreachable`: the shards whose numbers the response would lack. Raises UnansweredError."""
     if unreachable and not _LENIENT.search(headers.get("Prefer", "")):
-        raise UnansweredError(
-            f"no replica of shard {', '.join(map(str, sorted(unreachable)))} responds: see `warren status`, "
-            "or send the header `Prefer: handling=lenient` to get the other numbers"
+        require_shards(
+            unreachable, ", or send the header `Prefer: handling=lenient` to get the other numbers"
         )
+
+
+def require_shards(unreachable: Collection[int], advice: str = "") -> None:
+    """The same for a response that cannot do without them."""
+    if unreachable:
+        shards = ", ".join(map(str, sorted(unreachable)))
+        raise UnansweredError(f"no replica of shard {shards} responds: see `warren status`{advice}")

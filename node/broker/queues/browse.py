@@ -34,6 +34,7 @@ The last three numbers name the message: log index, command offset, record. Befo
 - held messages: origin and id of the consumer, delivery id
 - ready messages: 255 - priority, then 0 and 0 if they came back from a consumer, else 1 and the position in the lane
 - delayed messages: when they are due, 0, 0
+- retained messages: 0, 0, the position in the history
 """
 START: Position = (0, 0, 0, 0, 0, 0)
 RUNS_AT_ONCE = 250
@@ -51,6 +52,7 @@ class MessageState(IntEnum):
     AHEAD = 1  # it is assigned to a consumer, and was not sent yet
     READY = 2
     DELAYED = 3
+    RETAINED = 4  # in the history, which is read by position, without `browse`
 
 
 class BrowsedRun(NamedTuple):
@@ -75,7 +77,7 @@ class BrowsedRun(NamedTuple):
 def cursor_after(browsed: BrowsedRun, skipped: int) -> Position:
     """The position of the message that comes `skipped` messages after the first one."""
     first, second, third, index, offset, record = browsed.position
-    if browsed.state <= MessageState.AHEAD:
+    if browsed.state <= MessageState.AHEAD or browsed.state == MessageState.RETAINED:
         third += skipped
     return first, second, third, index, offset, record + skipped
 
@@ -96,6 +98,8 @@ def first_waiting(queue: Queue) -> int:
 
     Read-ahead was in the queue a moment ago. So it counts only if nothing else waits.
     """
+    if queue.stream is not None:
+        return 0
     if queue.ready_count:
         return min([index for lane in queue.in_order if (index := lane.first_index)])
     return min([_first_ahead(consumer)[1] for consumer in queue.consumers.reading_ahead.values()], default=0)

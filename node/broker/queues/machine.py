@@ -9,6 +9,7 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 `apply` never raises on what a client can cause: it replies with a `Rejection`, or ignores the command.
 """
 
+from collections import Counter
 from collections.abc import Container, Iterable, Iterator, KeysView, Mapping
 from functools import partial
 from typing import NamedTuple, TypeVar
@@ -33,6 +34,7 @@ from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
+from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
 from node.broker.queues.state.stream import Stream
@@ -236,6 +238,17 @@ class QueueMachine:
         queue = self._queues.get(uid)
         return queue.stream if queue is not None else None
 
+    def history(self, uid: int) -> History | None:
+        """Like `stream`, for any queue that keeps messages."""
+        queue = self._queues.get(uid)
+        return queue.history if queue is not None else None
+
+    def attached_names(self, uid: int) -> Counter[bytes]:
+        """How many readers of a stream are attached under each name."""
+        queue = self._queues.get(uid)
+        consumers = queue.consumers.by_key.values() if queue is not None else ()
+        return Counter([each.name for each in consumers if each.attached])
+
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)
         return summarize(queue, priority) if queue is not None else None
@@ -253,6 +266,11 @@ class QueueMachine:
         if queue.stream is not None:  # what its readers hold is among these
             return waiting, 0, queue.consumers.attached_count
         return waiting, queue.unacked_count + queue.ready_count - waiting, queue.consumers.attached_count
+
+    def backlog(self, uid: int) -> tuple[int, int, int]:
+        """Like `counts`, but without the messages of a stream, which wait for nobody."""
+        counts = self.counts(uid)
+        return (0, 0, counts[2]) if counts[0] and self._queues[uid].stream is not None else counts
 
     def state(self, uid: int) -> QueueState | Rejection:
         """Return the counts for declare-ok, or `Rejection.NO_QUEUE`."""

@@ -14,7 +14,7 @@ from cluster.types import Query
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
-from node.management.metrics import links, queues
+from node.management.metrics import links, queues, streams
 from node.management.metrics.exposition import family_of, node_families, render
 from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX, identity
@@ -69,7 +69,7 @@ class Scrapes:
         return await self._serve(request, "detailed", vhosts, request.query.getall("family", []))
 
     async def _queues(self, request: web.Request) -> web.StreamResponse:
-        """Warren's own metrics of each queue and each link."""
+        """Warren's own metrics of each queue, stream and link."""
         return await self._serve(request, "queues", _vhosts())
 
     async def _serve(
@@ -105,6 +105,7 @@ class Scrapes:
         yield await render(identity(managed, "aggregated" if is_aggregated else "per-object"))
         if managed.links is not None:
             yield await render(map(family_of, links.totals(managed.links)))
+        yield await render(map(family_of, await streams.totals(managed.core)))
         totals = await queues.totals(managed.core)
         await yield_if_due()  # the next step reads /proc, which takes a while
         yield await render(rabbitmq_families(managed, totals, is_aggregated=is_aggregated))
@@ -124,7 +125,11 @@ class Scrapes:
     async def _of_queues_and_links(self, vhosts: Vhosts) -> Parts:
         async for part in self._lines("warren_", queues.WARREN, vhosts):
             yield part
-        if self._managed is not None and self._managed.links is not None:
+        if self._managed is None:
+            return
+        async for part in streams.lines(self._managed.core, vhosts):
+            yield part
+        if self._managed.links is not None:
             async for part in links.lines(self._managed.links, vhosts):
                 yield part
 

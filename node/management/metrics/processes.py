@@ -15,6 +15,7 @@ _SUMMED: Final = (
     "warren_memory_blocks", "warren_unfinished_message_bytes", "warren_unread_bytes", "warren_connections_waiting",
     "warren_shards_held", "warren_relay_cache_bytes",
     "warren_links", "warren_links_stalled", "warren_links_lag_messages",
+    "warren_streams_messages", "warren_streams_bytes",
     "warren_shards_led", "rabbitmq_connections", "rabbitmq_channels", "rabbitmq_consumers",
     "rabbitmq_channel_consumers", "rabbitmq_global_consumers", "rabbitmq_global_publishers", "rabbitmq_queues",
     "rabbitmq_queue_messages", "rabbitmq_queue_messages_ready", "rabbitmq_queue_messages_unacked",
@@ -25,6 +26,7 @@ _HIGHEST: Final = (
     "warren_raft_log_bytes", "warren_replica_lag_entries", "rabbitmq_alarms_memory_used_watermark",
     "rabbitmq_alarms_free_disk_space_watermark", "rabbitmq_alarms_file_descriptor_limit",
     "rabbitmq_raft_entry_commit_latency_seconds", "rabbitmq_raft_commit_latency_seconds",
+    "warren_streams_max_lag_messages",
 )  # fmt: skip
 COMBINE: Final[Mapping[str, Callable[[float, float], float]]] = {
     **dict.fromkeys(_SUMMED, add),

@@ -27,14 +27,16 @@ class Column(NamedTuple):
     read: Callable[[QueueMachine, int], int]
 
 
-READY: Final = Column("queue_messages_ready", "Messages ready for delivery.", lambda m, uid: m.counts(uid)[0])
+READY: Final = Column(
+    "queue_messages_ready", "Messages ready for delivery.", lambda m, uid: m.backlog(uid)[0]
+)
 UNACKED: Final = Column(
-    "queue_messages_unacked", "Messages delivered and not yet acknowledged.", lambda m, uid: m.counts(uid)[1]
+    "queue_messages_unacked", "Messages delivered and not yet acknowledged.", lambda m, uid: m.backlog(uid)[1]
 )
 MESSAGES: Final = Column(
-    "queue_messages", "Ready and unacknowledged messages.", lambda m, uid: sum(m.counts(uid)[:2])
+    "queue_messages", "Ready and unacknowledged messages.", lambda m, uid: sum(m.backlog(uid)[:2])
 )
-CONSUMERS: Final = Column("queue_consumers", "Consumers.", lambda m, uid: m.counts(uid)[2])
+CONSUMERS: Final = Column("queue_consumers", "Consumers.", lambda m, uid: m.backlog(uid)[2])
 DELAYED: Final = Column(
     "queue_messages_delayed", "Delayed messages that are not due yet.", lambda m, uid: m.waiting(uid)[0]
 )
@@ -65,7 +67,7 @@ async def lines(
     core: NodeCore, prefix: str, columns: Collection[Column], vhosts: Collection[str] | None = None
 ) -> AsyncIterator[bytes]:
     """The exposition text of `columns` for each queue that this node leads in `vhosts` (None: all)."""
-    led = await map_cooperatively(lambda queue: (*queue, _labels(core, queue[1], vhosts)), led_queues(core))
+    led = await map_cooperatively(lambda queue: (*queue, labels_of(core, queue[1], vhosts)), led_queues(core))
     named = await filter_cooperatively(itemgetter(2), led)
     for column in columns:
         name, read = prefix + column.name, column.read
@@ -78,7 +80,7 @@ async def lines(
             await yield_if_due()
 
 
-def _labels(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
+def labels_of(core: NodeCore, uid: int, vhosts: Collection[str] | None) -> str:
     """The labels of a queue; "" if it is deleted or filtered out."""
     record = core.metadata.topology.queue_by_uid(uid)
     if record is None or (vhosts is not None and record.vhost not in vhosts):

@@ -100,13 +100,14 @@ class QueueReader:
 
 
 class Lengths(NamedTuple):
-    """Sums over queues. The rates say how fast the first two change."""
+    """Sums over queues. The rates say how fast the first two change. These leave out the messages `in_streams`."""
 
     ready: int = 0
     unacked: int = 0
     consumers: int = 0
     ready_rate: float = 0.0
     unacked_rate: float = 0.0
+    in_streams: int = 0
 
 
 def add_lengths(parts: Iterable[Lengths]) -> Lengths:

@@ -9,6 +9,7 @@ from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.shard_queries import ShardQuery
+from node.management.stats.streams import read_readers, read_stream
 from node.management.stats.time_series import LENGTHS, Samples, key_of
 
 SCAN_BATCH: Final = 50
@@ -25,6 +26,7 @@ class QueueStats(NamedTuple):
         ready_rate, unacked_rate: how fast these numbers change.
         growth: see `Samples.growth`.
         sole_consumer: see `QueueMachine.sole_consumer`.
+        stream: see `StreamStats`.
     """
 
     ready: int = 0
@@ -39,6 +41,7 @@ class QueueStats(NamedTuple):
     unacked_rate: float = 0.0
     growth: int = 0
     sole_consumer: Sequence[int] | None = None
+    stream: Sequence[int] | None = None
 
 
 IDLE: Final = QueueStats()
@@ -58,11 +61,12 @@ def read_queue_stats(
         *length_rates(samples.rates(("replicated queue", uid))),
         read_growth(samples, machine, uid),
         machine.sole_consumer(uid),
+        read_stream(machine, uid),
     )
 
 
 def read_growth(samples: Samples, machine: QueueMachine, uid: int, kind: str = "replicated queue") -> int:
-    ready, unacked, _ = machine.counts(uid)
+    ready, unacked, _ = machine.backlog(uid)
     return samples.growth((kind, uid), ready + unacked) if ready or unacked else 0
 
 
@@ -87,6 +91,13 @@ class ShardVhosts(ShardQuery, about="vhosts"):
     uids: Mapping[str, Sequence[int]]
 
 
+class ShardReaders(ShardQuery, about="readers"):
+    """The `ReaderStats` of all named readers of a stream, or of one."""
+
+    uid: int
+    name: str | None
+
+
 class ShardSamples(ShardQuery, about="lengths"):
     """Like `OwnSamples`. Each key comes with its number and its shard; 0 for a vhost, which is in all."""
 
@@ -101,6 +112,7 @@ def serve(queries: Queries, core: NodeCore, samples: Samples) -> None:
 
     queries.serve(ShardQueues, partial(answer, _Replicas.queues))
     queries.serve(ShardVhosts, partial(answer, _Replicas.vhosts))
+    queries.serve(ShardReaders, partial(answer, _Replicas.readers))
     queries.serve(ShardSamples, partial(answer, _Replicas.changes))
 
 
@@ -118,11 +130,16 @@ class _Replicas:
                 queue_stats = read_queue_stats(self._core, self._samples, machine, gid, uid)
                 yield None if queue_stats == IDLE else (uid, *queue_stats)
 
+    def readers(self, query: ShardReaders) -> Iterator[Any]:
+        names = None if query.name is None else [query.name.encode(errors="surrogateescape")]
+        for machine in self.machines.values():
+            yield from read_readers(machine, query.uid, names)
+
     def vhosts(self, query: ShardVhosts) -> Iterator[Any]:
         return (row for gid in self.machines for row in self._totals(gid, range(*query.uids[str(gid)])))
 
     def _totals(self, gid: int, wanted: range) -> Iterator[Any]:
-        """Rows of the shard, a vhost, its ready and unacked messages and consumers, and the two rates.
+        """Rows of the shard, a vhost, and its `Lengths`.
 
         Only the queues with the `wanted` uids count, and the rates go with the first range. A uid stands for the vhost
         of a queue that this node's metadata does not have yet.
@@ -135,12 +152,14 @@ class _Replicas:
                 ready, unacked, consumers = machine.counts(uid)
                 if ready or unacked or consumers:
                     record = metadata.topology.queue_by_uid(uid)
-                    total = totals.setdefault(uid if record is None else record.vhost, [0, 0, 0])
-                    total[:] = total[0] + ready, total[1] + unacked, total[2] + consumers
+                    total = totals.setdefault(uid if record is None else record.vhost, [0, 0, 0, 0])
+                    total[0 if machine.stream(uid) is None else 3] += ready
+                    total[1:3] = total[1] + unacked, total[2] + consumers
             yield None
         for vhost in dict.fromkeys([*totals, *metadata.vhosts.names()]):
             rates = {} if wanted.start else self._samples.rates(("shard vhost", (gid, vhost)))
-            values = (*totals.get(vhost, (0, 0, 0)), *length_rates(rates))
+            *counts, in_streams = totals.get(vhost, (0, 0, 0, 0))
+            values = (*counts, *length_rates(rates), in_streams)
             yield (gid, vhost, *values) if any(values) else None
 
     def changes(self, query: ShardSamples) -> Iterator[Any]:

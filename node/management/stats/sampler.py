@@ -55,7 +55,7 @@ async def _sample_lengths(core: NodeCore, samples: Samples, gid: int, *, is_firs
     def note(uid: int, ready: int, unacked: int, _consumers: int) -> None:
         samples.record((kind, uid), (ready, unacked), is_first=is_first)
         record = core.metadata.topology.queue_by_uid(uid) if ready or unacked else None
-        if record is not None:
+        if record is not None and not record.settings.is_stream:
             before = totals.get(record.vhost, (0, 0))
             totals[record.vhost] = (before[0] + ready, before[1] + unacked)
 

@@ -40,7 +40,7 @@ def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
 
 
 async def count(queues: Queues) -> Totals:
-    counted = await map_cooperatively(lambda queue: queue[0].counts(queue[1]), queues)
+    counted = await map_cooperatively(lambda queue: queue[0].backlog(queue[1]), queues)
     await yield_if_due()
     return total(counted)
 

@@ -25,6 +25,7 @@ from node.management.api import errors
 from node.management.api.parsing.json_reader import VALUES_MAX
 from node.message.properties import BasicProperties
 
+LONG_DIGITS_MAX: Final = 18
 _EXPECTED: Final = {"string_type": "a string", "int_type": "an integer"}
 """By pydantic's error type."""
 _STRINGS: Final = {"type": "array", "items": {"type": "string"}}
@@ -113,6 +114,14 @@ def _count(value: Any) -> int:
     return value
 
 
+def _long_count(value: Any) -> int:
+    if isinstance(value, str) and value.isascii() and value.isdigit() and len(value) <= LONG_DIGITS_MAX:
+        return int(value)
+    if type(value) is not int or not 0 <= value < 10**LONG_DIGITS_MAX:
+        raise ValueError(f"a non-negative integer of at most {LONG_DIGITS_MAX} digits")
+    return value
+
+
 def _object(value: Any) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ValueError("an object")  # noqa: TRY004  # pydantic does not catch a TypeError
@@ -165,6 +174,8 @@ _STRINGS_OR_STRING: Final = WithJsonSchema(
 
 Flag = Annotated[bool, PlainValidator(_flag), WithJsonSchema({"enum": [True, False, "true", "false"]})]
 Count = Annotated[int, PlainValidator(_count), WithJsonSchema({"type": "integer", "minimum": 0})]
+LongCount = Annotated[int, PlainValidator(_long_count), WithJsonSchema({"type": "integer", "minimum": 0})]
+"""An offset or a time, which a command can carry."""
 Object = Annotated[dict[str, Any], PlainValidator(_object), WithJsonSchema({"type": "object"})]
 Arguments = Annotated[Object, BeforeValidator(lambda value: value or {})]
 Strings = Annotated[list[str], PlainValidator(_strings), WithJsonSchema(_STRINGS)]

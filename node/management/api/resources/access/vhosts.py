@@ -158,6 +158,7 @@ async def show_vhost(
         **show_lengths(totals.lengths),
         **show_unreachable(request, totals.unreachable_shards),
         "message_stats": message_stats(traffic.vhosts([name])),
+        "messages_in_streams": totals.lengths.in_streams,
     }
 
 

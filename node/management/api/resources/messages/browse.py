@@ -11,12 +11,14 @@ from pydantic import Field
 from cluster.roster import node_name_of
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
+from node.broker.version import Behaviour
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Payload, Resource
 from node.management.api.resources.connections import visible_consumers
+from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
 from node.message.properties import BasicProperties
@@ -34,13 +36,15 @@ class BrowseParams(SearchParams):
 
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
-    """The ready, delayed and unacked messages of a queue."""
+    """The messages of a queue or a stream."""
 
     @takes(query=BrowseParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Browse or search them without consuming. Returns one page, and the cursor `next`."""
         record = await open_queue(request)
         params = request.params(BrowseParams)
+        if params.state == "retained":
+            await request.require(Behaviour.RELEASE_0_5)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
         search = search_in(request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX))
         now_ms = request.node.core.host.directory.log_time(record.group)
@@ -64,12 +68,19 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
     async def get(self, request: ApiRequest) -> Payload:
         """Download it in full, as raw bytes. `id` comes from `.../messages`."""
         record = await open_queue(request)
-        params = SearchParams.parse({"ids": request["id"]})
+        params = SearchParams.parse({"ids": request["id"], "state": _state_of(request["id"], record)})
         search = search_in(request, record, params, count=0, body_bytes_max=sys.maxsize)
         async with aclosing(search.results()) as matches:
             async for each in matches:
                 return Payload(each.record.body)
         raise errors.not_found()
+
+
+def _state_of(message_id: str, record: QueueRecord) -> str:
+    """The `state` in which a search finds a message."""
+    if record.settings.is_stream:
+        return "retained" if message_id.isdigit() else "delayed"
+    return "retained" if message_id.isdigit() and record.settings.retention_ms else ""
 
 
 async def open_queue(request: ApiRequest, *, action: str = "read", name: str | None = None) -> QueueRecord:
@@ -107,13 +118,21 @@ def search_in(
 
     The caller takes at most `count` matches and looks at one more. It needs `body_bytes_max` of each body.
     """
+    if record.settings.is_stream and params.state != "delayed":
+        if params.state in ("unacked", "held"):
+            raise errors.bad_request(
+                f"queue '{record.name}' is a stream: its messages are retained or delayed"
+            )
+        params = params.model_copy(update={"state": "retained"})
     filters = Filters.of(params)
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("the operation does not apply to messages in this state")
     cursor = Cursor.parse(params.cursor) if params.cursor else None
+    if cursor is not None and (cursor.state == MessageState.RETAINED) != (params.state == "retained"):
+        raise errors.bad_request("from must be the next of an earlier response")
     if record.group in request.node.core.shards:
-        return Search(request.node.core, record.group, record.uid, filters, cursor)
+        return local_search(request.node.core, record.group, record.uid, filters, cursor)
     return RemoteSearch(
         request.node.stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
     )
@@ -139,6 +158,8 @@ def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
     }
     if run.state == MessageState.READY:
         shown_message["position"] = matches.cursor.number
+    if run.state == MessageState.RETAINED:
+        shown_message |= {"offset": matches.cursor.position[2], "retained_at_ms": matches.ts}
     if run.state == MessageState.DELAYED:
         shown_message["deliver_at_ms"] = matches.cursor.position[0]
     if run.expires_ms:

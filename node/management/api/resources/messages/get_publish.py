@@ -11,7 +11,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
 from node.management.api.resources.messages.browse import shown_properties
 from node.management.api.resources.topology.exchanges import exchange_name
-from node.management.api.resources.topology.queues import find_queue
+from node.management.api.resources.topology.queues import find_queue, refuse_stream
 from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
 from node.management.api.responses.json_writer import drain
 from node.message.field_types import shown_text
@@ -50,7 +50,7 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
     async def post(self, request: ApiRequest) -> LargeRows:
         """Fetch up to `count` with basic.get, then ack, reject or requeue them according to `ackmode`."""
         body = request.body(GetBody)
-        find_queue(request)
+        refuse_stream(find_queue(request), "it does not support basic.get, so browse its messages")
         deliveries: list[Received] = []
         size_bytes = 0
         async with request.amqp(request.vhost) as client:

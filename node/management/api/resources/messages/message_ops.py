@@ -21,6 +21,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import continuation, open_queue, search_in
 from node.management.api.resources.messages.search import FoundMessage, Search, SearchParams
+from node.management.api.resources.topology.queues import refuse_stream
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
 SELECTED_MAX = 10_000
@@ -133,6 +134,7 @@ async def _select(
     request: ApiRequest, body: Selection, record: QueueRecord, *states: MessageState
 ) -> tuple[Search, list[FoundMessage]]:
     """The selected messages that are in one of `states`. Raises 400 if there is no criterion or another state."""
+    refuse_stream(record, "single messages cannot be changed, but the oldest can be truncated")
     await request.require(Behaviour.RELEASE_0_3)
     limit = min(body.limit, SELECTED_MAX)
     search = search_in(request, record, body, states, count=limit, body_bytes_max=0)

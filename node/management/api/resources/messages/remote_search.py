@@ -4,14 +4,15 @@ import time
 from base64 import b64decode, b64encode
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any, Final
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import BrowsedRun, MessageState
 from node.core import NodeCore
+from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
-from node.management.interfaces import UnansweredError
+from node.management.partial_results import require_shards
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
 from node.message.records import Record
@@ -80,6 +81,8 @@ class RemoteSearch(Search):
         parts, size_bytes = [found.record.body], len(found.record.body)
         index, command_offset, record = found.cursor.position[3:]
         only = Filters(self.filters.states, names={(index, command_offset): frozenset([record])})
+        if found.run.state == MessageState.RETAINED:
+            only = Filters(self.filters.states, offsets=[found.cursor.position[2]])
         while size_bytes < min(found.size_bytes, self._body_bytes_max):
             again, _ = await self._query(only, found.cursor, matches=1, offset=size_bytes)
             if not again:
@@ -96,8 +99,7 @@ class RemoteSearch(Search):
             [self._group], self._uid, _pack_filters(filters), str(cursor), budget, matches, part
         )
         rows, unreachable = await self._stats.query_shards([self._group], lambda _: query)
-        if unreachable:
-            raise UnansweredError(f"no replica of shard {self._group} responds: see `warren status`")
+        require_shards(unreachable)
         found: list[tuple[Any, list[bytes]]] = []
         for row in rows[:-1]:
             if isinstance(row, str):
@@ -117,7 +119,7 @@ async def answer_search(core: NodeCore, query: MessageSearch) -> AsyncIterator[l
     if group not in core.shards:
         yield [[]]
         return
-    search = Search(core, group, query.uid, _unpack_filters(query.filters), Cursor.parse(query.cursor))
+    search = local_search(core, group, query.uid, _unpack_filters(query.filters), Cursor.parse(query.cursor))
     search.left, search.left_bytes = query.budget
     search.ends_s = time.monotonic() + PART_S
     matches_left, left_bytes = query.matches, BODY_PART_BYTES_MAX if offset else PART_BYTES_MAX
@@ -166,8 +168,11 @@ def _unpack_found(row: Any, body: bytes) -> FoundMessage:
 
 
 def _pack_filters(filters: Filters) -> Row:
+    """A field that has its default is left out, because an older release fails on one that it does not know."""
     names = filters.names
-    return {name: getattr(filters, name) for name in Filters.__slots__} | {
+    given = [each.name for each in fields(filters) if getattr(filters, each.name) != each.default]
+    return {name: getattr(filters, name) for name in given} | {
+        "header": filters.header,
         "text": None if filters.text is None else filters.text.hex(),
         "names": None if names is None else [(*command, *records) for command, records in names.items()],
     }

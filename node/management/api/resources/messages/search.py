@@ -19,7 +19,7 @@ from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
 from node.core import NodeCore
 from node.management.api import errors
-from node.management.api.parsing.models import CommaStrings, Count, Model, check_unicode
+from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode
 from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
@@ -34,6 +34,7 @@ STATES = {
     "held": (MessageState.HELD,),
     "ready": (MessageState.READY,),
     "delayed": (MessageState.DELAYED,),
+    "retained": (MessageState.RETAINED,),
     "": (MessageState.HELD, MessageState.READY, MessageState.DELAYED),
 }
 """By the `state` parameter. Messages in a consumer's read-ahead buffer count as unacked."""
@@ -46,9 +47,9 @@ class SearchParams(Model):
     """A search, as a query string or a body gives it."""
 
     state: Annotated[
-        Literal["unacked", "ready", "delayed", "held"] | None,
+        Literal["unacked", "ready", "delayed", "held", "retained"] | None,
         BeforeValidator(lambda state: None if state == "" else state),
-    ] = Field(None, description="`held` is a deprecated alias of `unacked`.")
+    ] = Field(None, description="`held` is a deprecated alias of `unacked`. All in a stream are `retained`.")
     routing_key: str | None = None
     exchange: str | None = None
     header: str | None = Field(None, description="`name`, or `name=value`.")
@@ -56,6 +57,8 @@ class SearchParams(Model):
     age_s_min: Count = 0
     age_s_max: Count | None = None
     position: Count = Field(1, description="The first ready message to include; 1 is the head of the queue.")
+    offset: LongCount = Field(0, description="The first offset of a stream to include.")
+    since_ms: LongCount = Field(0, description="Only those retained since then, in ms since the epoch.")
     ids: CommaStrings = Field([])
     cursor: str | None = Field(None, alias="from", description="`next` of the previous response.")
 
@@ -64,7 +67,7 @@ class Cursor(NamedTuple):
     """Where a search resumes.
 
     Args:
-        state: HELD, READY or DELAYED.
+        state: any but AHEAD.
         number: the 1-based rank of the next ready message.
         position: see `browse`.
     """
@@ -82,7 +85,12 @@ class Cursor(NamedTuple):
         """Read what `str` wrote. Raises 400."""
         parts = text.split(".")
         numbers = [int(part) for part in parts if part.isascii() and part.isdigit() and len(part) <= 20]
-        if len(numbers) != len(parts) or len(parts) != 8 or max(numbers) >= NUMBER_END or numbers[0] > 3:
+        if (
+            len(numbers) != len(parts)
+            or len(parts) != 8
+            or max(numbers) >= NUMBER_END
+            or numbers[0] > max(MessageState)
+        ):
             raise errors.bad_request("from must be the next of an earlier response")
         state, number, *position = numbers
         return cls(
@@ -103,6 +111,8 @@ class Filters:
         age_ms_min, age_ms_max: how long the message has been in the queue.
         position: of the first ready message to include; 1 is the next one that a consumer gets.
         names: record numbers by (log index, command offset).
+        offset, since_ms: where a search of retained messages begins.
+        offsets: what `names` is for others, in ascending order.
     """
 
     states: tuple[MessageState, ...]
@@ -114,11 +124,19 @@ class Filters:
     age_ms_max: int | None = None
     position: int = 1
     names: Mapping[tuple[int, int], frozenset[int]] | None = None
+    offset: int = 0
+    since_ms: int = 0
+    offsets: Sequence[int] | None = None
 
     @classmethod
     def of(cls, params: SearchParams) -> "Filters":
         """Raises 400."""
         name, equals, value = (params.header or "").partition("=")
+        has_ids, is_retained = "ids" in params.model_fields_set, params.state == "retained"
+        if params.model_fields_set & {"offset", "since_ms"} and not is_retained:
+            raise errors.bad_request(
+                "only a stream, or retained messages, can be read from an offset or a time"
+            )
         return cls(
             STATES[params.state or ""],
             params.routing_key,
@@ -128,7 +146,10 @@ class Filters:
             1000 * params.age_s_min,
             None if params.age_s_max is None else 1000 * params.age_s_max,
             params.position,
-            _read_ids(params.ids) if "ids" in params.model_fields_set else None,
+            _read_ids(params.ids) if has_ids and not is_retained else None,
+            params.offset,
+            params.since_ms,
+            sorted([_read_id(text, 1)[0] for text in params.ids]) if has_ids and is_retained else None,
         )
 
     @property
@@ -161,14 +182,18 @@ def _read_ids(ids: list[str]) -> dict[tuple[int, int], frozenset[int]]:
     """Parse what `FoundMessage.id` wrote."""
     names: dict[tuple[int, int], list[int]] = {}
     for text in ids:
-        parts = text.split("-")
-        if len(parts) != 3 or not all(
-            part.isascii() and part.isdigit() and len(part) <= 20 for part in parts
-        ):
-            raise errors.bad_request("ids must be message ids from an earlier response")
-        index, command_offset, record = map(int, parts)
+        index, command_offset, record = _read_id(text, 3)
         names.setdefault((index, command_offset), []).append(record)
     return {command: frozenset(records) for command, records in names.items()}
+
+
+def _read_id(text: str, numbers: int) -> list[int]:
+    parts = text.split("-")
+    if len(parts) != numbers or not all(
+        part.isascii() and part.isdigit() and len(part) <= 20 for part in parts
+    ):
+        raise errors.bad_request("ids must be message ids from an earlier response")
+    return list(map(int, parts))
 
 
 def _has_header(properties: BasicProperties, name: str, value: str | None) -> bool:
@@ -199,7 +224,9 @@ class FoundMessage(NamedTuple):
 
     @property
     def id(self) -> str:
-        """Stable for as long as the message is in the queue."""
+        """Stable for as long as the message is in the queue. That of a retained message is its offset."""
+        if self.run.state == MessageState.RETAINED:
+            return str(self.cursor.position[2])
         return "-".join(map(str, self.cursor.position[3:]))
 
 

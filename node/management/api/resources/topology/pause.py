@@ -8,7 +8,6 @@ from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.topology.queues import find_queue
-from node.session.queue_creation import create_command
 
 
 class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", write_tag=Tag.ADMINISTRATOR):
@@ -24,23 +23,19 @@ class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", write_tag=Tag.AD
 
 
 async def _set(request: ApiRequest, *, is_paused: bool) -> None:
-    vhost, core = request.vhost, request.node.core
+    vhost = request.vhost
     record = find_queue(request)
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
     await request.require(Behaviour.RELEASE_0_3)
     await request.node.changes.await_moves([record.uid])
     record = find_queue(request)
-    # A shard learns of a queue on its first use, so the queue may have to be created there first.
-    before = () if core.knows_queue(record.group, record.uid) else create_command(core.metadata, record)
     text = f"queue {record.name!r} in vhost {vhost!r}: deliveries {'paused' if is_paused else 'resumed'}"
-    reply = await request.node.changes.submit(
+    reply = await request.node.changes.submit_to_queue(
         request.caller,
         text,
-        record.group,
-        lambda request_id: (
-            before + pause_queue(request_id, record.uid, is_paused=is_paused, by=request.caller.name)
-        ),
+        record,
+        lambda request_id: pause_queue(request_id, record.uid, is_paused=is_paused, by=request.caller.name),
     )
     if isinstance(reply, Rejection):
         raise errors.not_found()  # it was deleted at the same time

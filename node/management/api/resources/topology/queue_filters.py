@@ -16,8 +16,9 @@ from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.queue_reader import QueueReader
 from node.system.cooperative import filter_cooperatively
 
-FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing")
+FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream")
 FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
+    "stream": lambda settings: settings.is_stream,
     "ttl": lambda settings: settings.ttl_ms >= 0,
     "expires": lambda settings: settings.expires_ms,
     "limit": lambda settings: settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES,
@@ -43,7 +44,7 @@ def show_marks(
 
 
 async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list[QueueRecord]:
-    """Those that `only` selects. A queue without a replica in reach neither grows nor lacks a consumer.
+    """Those that `only` selects. A stream, or a queue that is out of reach, neither grows nor lacks a consumer.
 
     Raises 400, or UnansweredError if the caller needs all shards.
     """
@@ -52,6 +53,8 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
         records = await filter_cooperatively(lambda record: _is_mqtt(request, record), records)
     if "not_mqtt" in wanted:
         records = await filter_cooperatively(lambda record: not _is_mqtt(request, record), records)
+    if "stream" in wanted:
+        records = await filter_cooperatively(lambda record: record.settings.is_stream, records)
     if "no_consumer" not in wanted and "growing" not in wanted:
         return records
     reader, traffic = QueueReader(request.node.stats), await request.node.stats.traffic([])
@@ -80,7 +83,7 @@ def _is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
 def _is_unused(record: QueueRecord, reader: QueueReader, traffic: ClusterTraffic) -> bool:
     is_remote = owner_of(record.group) and not reader.is_local(record)
     counts = traffic.held.get(record.uid) if is_remote else reader.counts(record)
-    return counts is not None and not counts[2]
+    return counts is not None and not counts[2] and not record.settings.is_stream
 
 
 def _growth(record: QueueRecord, reader: QueueReader, traffic: ClusterTraffic) -> int:

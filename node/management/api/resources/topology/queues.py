@@ -27,6 +27,7 @@ from node.management.stats.message_stats import counter, message_stats
 from node.management.stats.queue_reader import Lengths, QueueReader, ShardTotals, add_lengths
 from node.management.stats.replicas import QueueStats, length_rates
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
+from node.management.stats.streams import StreamStats
 from node.management.stats.time_series import Key
 from node.management.stats.totals import total
 from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDelete, QueuePurge
@@ -103,7 +104,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         clients = await find_sole_clients(request.node.queries, reader, [record])
         queue_stats, placement = _queue_stats(reader, record, traffic), _placement(request.node, record.group)
         shown = _show(record, queue_stats, traffic, placement, clients)
-        shown |= show_marks(request, record, reader, traffic)
+        shown |= show_marks(request, record, reader, traffic) | _show_stream(record, queue_stats)
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
@@ -156,6 +157,12 @@ def find_queue(request: ApiRequest) -> QueueRecord:
     return errors.found(request.metadata.topology.queue(request.vhost, request["queue"]))
 
 
+def refuse_stream(record: QueueRecord, reason: str) -> None:
+    """Raises 400 for a stream."""
+    if record.settings.is_stream:
+        raise errors.bad_request(f"queue '{record.name}' is a stream: {reason}")
+
+
 async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[QueueRecord]:
     stats = request.node.stats
     lengths, counters = SampleRange(request, "lengths", ends_ahead=True), SampleRange(request, "msg_rates")
@@ -181,10 +188,9 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
         await counters.load((("queue", row.uid) for row in rows), rows=len(rows))
 
     def show(record: QueueRecord) -> dict[str, Any]:
-        shown = _show(
-            record, _queue_stats(reader, record, traffic), traffic, placement(record.group), clients
-        )
-        shown |= show_marks(request, record, reader, traffic)
+        queue_stats = _queue_stats(reader, record, traffic)
+        shown = _show(record, queue_stats, traffic, placement(record.group), clients)
+        shown |= show_marks(request, record, reader, traffic) | _show_stream(record, queue_stats)
         counters.add_to(shown["message_stats"], [("queue", record.uid)])
         return lengths.add_to(shown, [_lengths_key(record)])
 
@@ -241,6 +247,23 @@ def _show(
     }
 
 
+def _show_stream(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
+    if queue_stats is None or not record.settings.is_stream:
+        return {}
+    stream = StreamStats.of(queue_stats.stream)
+    is_empty = stream.start == stream.end
+    shown = {
+        "first_offset": None if is_empty else stream.start,
+        "last_offset": None if is_empty else stream.end - 1,
+        "next_offset": stream.end,
+        "first_at_ms": None if is_empty else stream.first_ms,
+        "last_at_ms": None if is_empty else stream.last_ms,
+        "named_readers": stream.names,
+        "max_lag": stream.lag_max,
+    }
+    return {"stream": shown}
+
+
 def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
     """Those that `messages` leaves out."""
     return {"messages_delayed": queue_stats.delayed, "messages_dlx": queue_stats.dead_letters}
@@ -249,7 +272,8 @@ def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
 def _show_derived(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
     """Only an exclusive queue keeps its messages in memory. A message waits only if no consumer can take it."""
     ready, unacked = queue_stats[:2]
-    capacity = float(queue_stats.consumers > 0 and not ready and queue_stats.pause is None)
+    has_backlog = ready and not record.settings.is_stream
+    capacity = float(queue_stats.consumers > 0 and not has_backlog and queue_stats.pause is None)
     ready_in_ram, unacked_in_ram = (ready, unacked) if record.exclusive else (0, 0)
     return {
         "consumer_capacity": capacity,

@@ -1,0 +1,178 @@
+"""`.../readers` and `.../truncate`: what only a stream has. Changes need the permission to read, as a purge does."""
+
+from collections.abc import Callable
+from typing import Annotated, Any, Final
+
+from pydantic import Field, PlainValidator, WithJsonSchema
+
+from node.broker.effects import Rejection
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues.commands import Parts, streams
+from node.broker.queues.commands.streams import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
+from node.broker.queues.streams.readers import NAMES_MAX
+from node.management.api import errors
+from node.management.api.parsing.models import LongCount, Model, check_unicode, takes
+from node.management.api.request import ApiRequest
+from node.management.api.resource import Resource
+from node.management.api.resources.messages.browse import open_queue
+from node.management.api.resources.topology.queues import find_queue
+from node.management.api.responses.pagination import Listing
+from node.management.partial_results import require_shards
+from node.management.stats.queue_reader import QueueReader
+from node.management.stats.replicas import IDLE, ShardReaders
+from node.management.stats.streams import ReaderStats, StreamStats
+from node.message.field_types import shown_text
+
+PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
+
+
+def _place(value: Any) -> Seek:
+    if isinstance(value, str) and value in PLACES:
+        return Seek(PLACES[value])
+    if type(value) is not int or not 0 <= value <= SEEK_VALUE_MAX:
+        raise ValueError("an offset, first, last or next")
+    return Seek(Whence.OFFSET, value)
+
+
+Place = Annotated[
+    Any,
+    PlainValidator(_place),
+    WithJsonSchema({"oneOf": [{"type": "integer", "minimum": 0}, {"enum": list(PLACES)}]}),
+]
+"""Parsed into a `Seek`."""
+
+
+class ReaderBody(Model):
+    may_be_empty = False
+    offset: Place = None
+    since_ms: LongCount | None = Field(None, description="In milliseconds since the epoch.")
+
+
+class TruncateBody(Model):
+    may_be_empty = False
+    before_offset: Place = None
+    before_ms: LongCount | None = Field(None, description="In milliseconds since the epoch.")
+
+
+class StreamReaders(Resource, path="queues/{vhost}/{queue}/readers"):
+    """The named readers of a stream."""
+
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them, each with its stored `offset`, its `lag`, and whether it is `attached`."""
+        return Listing(await _readers(request), _show, lambda row: ("", row[0]))
+
+
+class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
+    """One named reader of a stream. It can be changed only while no consumer has its name."""
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get its stored offset and its lag."""
+        rows = await _readers(request, request["name"])
+        return _show(errors.found(rows[0] if rows else None))
+
+    @takes(ReaderBody)
+    async def put(self, request: ApiRequest) -> dict[str, Any]:
+        """Store where it goes on: at an `offset`, or at the first message `since_ms`. Returns the offset."""
+        record = _stream(await open_queue(request))
+        name, body = _name(request), request.body(ReaderBody)
+        place = _either(body.offset, body.since_ms, "offset or since_ms")
+        await _check_reached(request, record, place)
+        offset = await _submit(
+            request,
+            record,
+            f"set reader {request['name']!r} to {_describe(place)}",
+            lambda request_id: streams.store_offset(request_id, record.uid, name, place),
+        )
+        return {"offset": offset}
+
+    async def delete(self, request: ApiRequest) -> None:
+        """Delete its stored offset."""
+        record = _stream(await open_queue(request))
+        name, text = _name(request), f"delete the offset of reader {request['name']!r}"
+        if not await _submit(
+            request, record, text, lambda request_id: streams.delete_offset(request_id, record.uid, name)
+        ):
+            raise errors.not_found()
+
+
+class TruncateStream(Resource, path="queues/{vhost}/{queue}/truncate"):
+    """The oldest messages of a stream."""
+
+    @takes(TruncateBody)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Delete those `before_offset`, or those stored `before_ms`. Returns how many they were."""
+        record = _stream(await open_queue(request))
+        body = request.body(TruncateBody)
+        place = _either(body.before_offset, body.before_ms, "before_offset or before_ms")
+        await _check_reached(request, record, place)
+        deleted = await _submit(
+            request,
+            record,
+            f"truncate before {_describe(place)}",
+            lambda request_id: streams.truncate(request_id, record.uid, place),
+        )
+        return {"deleted": deleted}
+
+
+def _stream(record: QueueRecord) -> QueueRecord:
+    if not record.settings.is_stream:
+        raise errors.bad_request(f"queue '{record.name}' is not a stream")
+    return record
+
+
+async def _readers(request: ApiRequest, name: str | None = None) -> list[Any]:
+    record = _stream(find_queue(request))
+    await request.node.changes.queue_barrier(record)
+    rows, unreachable = await request.node.stats.query_shards(
+        [record.group], lambda gids: ShardReaders(gids, record.uid, name)
+    )
+    require_shards(unreachable)
+    return rows
+
+
+def _show(row: Any) -> dict[str, Any]:
+    reader = ReaderStats(*row[: len(ReaderStats._fields)])  # a later release may send more
+    return reader._asdict() | {"name": shown_text(reader.name), "attached": reader.consumers > 0}
+
+
+def _name(request: ApiRequest) -> bytes:
+    name = check_unicode("the name", request["name"])
+    if not 0 < len(name) <= NAME_BYTES_MAX:
+        raise errors.bad_request(f"the name of a reader has 1 to {NAME_BYTES_MAX} bytes")
+    return name
+
+
+def _either(place: Seek | None, at_ms: int | None, fields: str) -> Seek:
+    if (place is None) == (at_ms is None):
+        raise errors.bad_request(f"give either {fields}")
+    return place or Seek(Whence.TIME, at_ms or 0)
+
+
+async def _check_reached(request: ApiRequest, record: QueueRecord, place: Seek) -> None:
+    """A mistyped offset would delete all messages, or make a reader skip those to come."""
+    if place.whence == Whence.OFFSET:
+        reader = QueueReader(request.node.stats)
+        await reader.load([record])
+        require_shards(reader.unreachable)
+        end = StreamStats.of((reader.queue_stats(record) or IDLE).stream).end
+        if place.value > end:
+            raise errors.bad_request(f"offset {place.value} is beyond the stream, whose next offset is {end}")
+
+
+def _describe(place: Seek) -> str:
+    word = place.whence.name.lower()
+    return word if word in PLACES else f"{word} {place.value}"
+
+
+async def _submit(
+    request: ApiRequest, record: QueueRecord, text: str, command: Callable[[int], Parts]
+) -> object:
+    text = f"stream {record.name!r} in vhost {record.vhost!r}: {text}"
+    reply = await request.node.changes.submit_to_queue(request.caller, text, record, command)
+    if reply is Rejection.IN_USE:
+        raise errors.bad_request(f"reader '{request['name']}' is attached: stop its consumers first")
+    if reply is Rejection.TOO_MANY_NAMES:
+        raise errors.bad_request(f"the stream has {NAMES_MAX} named readers: delete one first")
+    if isinstance(reply, Rejection):
+        raise errors.not_found()  # it was deleted at the same time
+    return reply

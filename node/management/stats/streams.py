@@ -1,0 +1,71 @@
+"""What a replica knows of a stream and of its named readers."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.stream import Stream
+
+
+class StreamStats(NamedTuple):
+    """The stream has the offsets [start, end). The times are 0 if it has none. `lag_max`: of its named readers."""
+
+    start: int = 0
+    end: int = 0
+    first_ms: int = 0
+    last_ms: int = 0
+    names: int = 0
+    lag_max: int = 0
+
+    @classmethod
+    def of(cls, row: Sequence[int] | None) -> "StreamStats":
+        """From `QueueStats.stream`. None: its shard has yet to learn of the stream."""
+        return cls(*(row or ())[: len(cls._fields)])
+
+
+class ReaderStats(NamedTuple):
+    """A named reader.
+
+    Args:
+        offset: where it goes on.
+        lag: stored messages from there on.
+        missed: messages from there on that the stream has dropped.
+        consumers: those attached under the name. All but one are on standby.
+    """
+
+    name: str
+    offset: int
+    lag: int
+    missed: int
+    consumers: int
+    updated_at_ms: int
+
+
+def read_stream(machine: QueueMachine, uid: int) -> StreamStats | None:
+    if (stream := machine.stream(uid)) is None:
+        return None
+    history = stream.history
+    return StreamStats(
+        history.start, history.end, history.first_ts, history.last_ts, len(stream.offsets), lag_max(stream)
+    )
+
+
+def read_readers(machine: QueueMachine, uid: int, names: list[bytes] | None = None) -> Iterator[ReaderStats]:
+    """All, or those of `names` that exist. The stream may change between two of them."""
+    if (stream := machine.stream(uid)) is None:
+        return
+    attached = machine.attached_names(uid)
+    for name in list(stream.offsets) if names is None else names:
+        if (stored := stream.offsets.get(name)) is not None:
+            text, missed = name.decode(errors="surrogateescape"), max(stream.history.start - stored.offset, 0)
+            yield ReaderStats(
+                text, stored.offset, _lag(stream, stored.offset), missed, attached[name], stored.ts
+            )
+
+
+def lag_max(stream: Stream) -> int:
+    return _lag(stream, min(stream.offsets.values()).offset) if stream.offsets else 0
+
+
+def _lag(stream: Stream, offset: int) -> int:
+    return min(max(stream.history.end - offset, 0), stream.history.count)
