@@ -43,6 +43,7 @@ class Merger:
         self._read = read
         self._submit = submit
         self._copies: dict[int, _Copy] = {}  # by group
+        self._last_uids: dict[int, int] = {}  # by group: its streams take turns
         self._in_flight: dict[int, dict[int, tuple[int, int]]] = {}  # by group and uid: epoch, command number
 
     @property
@@ -58,9 +59,11 @@ class Merger:
         }
         copy = self._copies.pop(group, None)
         if copy is None:
-            uid = next((uid for uid in uids if uid not in in_flight), 0)
+            due, last = [uid for uid in uids if uid not in in_flight], self._last_uids.get(group, 0)
+            uid = min(due, key=lambda uid: (uid <= last, uid), default=0)
             if len(in_flight) >= IN_FLIGHT_MAX or (stream := machine.stream(uid)) is None:
                 return
+            self._last_uids[group] = uid
             copy = _Copy(uid, next_window(stream)[0])
         if command := self._read_more(group, copy):
             self._submit(group, command)
@@ -72,6 +75,7 @@ class Merger:
         """Another node leads the group now, or no merge is due there."""
         self._copies.pop(group, None)
         self._in_flight.pop(group, None)
+        self._last_uids.pop(group, None)
 
     def _read_more(self, group: int, copy: _Copy) -> commands.Parts:
         """Returns the command, or nothing if more must be read."""

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
 
 
@@ -22,6 +23,8 @@ class Stream:
         unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
         has_standby: a reader may be waiting for another of its name.
+        to_wake: the readers that have left the rotations since the stream last grew, by their numbers. None: any may
+            have. It is not saved, because to wake the others changes nothing.
     """
 
     history: History
@@ -31,6 +34,7 @@ class Stream:
     unweighed: int = 0
     is_merge_due: bool = False
     has_standby: bool = True
+    to_wake: dict[int, Consumer] | None = None
     promoted_at: tuple[int, int] = (-1, -1)  # consumers ever attached, and attached then
 
     def store(self, name: bytes, offset: int, now: int) -> None:

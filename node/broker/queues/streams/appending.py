@@ -34,7 +34,7 @@ def append(queue: Queue, stream: Stream, run: Run, sizes: Sequence[int], now: in
                 run, count, size_bytes = last_part(run, count), 0, 0
             count, size_bytes = count + 1, size_bytes + size
         _add(stream, run, now, size_bytes, is_even=count == 1)
-    readers.wake(queue)
+    readers.wake(queue, stream)
 
 
 def append_ready(queue: Queue, stream: Stream, now: int) -> None:
@@ -44,7 +44,7 @@ def append_ready(queue: Queue, stream: Stream, now: int) -> None:
         size_bytes = run[COUNT] * run[TRAITS][SIZE]
         queue.stored_bytes -= size_bytes
         _add(stream, with_traits(run, PLAIN), now, size_bytes, is_even=True)
-    readers.wake(queue)
+    readers.wake(queue, stream)
 
 
 def _add(stream: Stream, run: Run, now: int, size_bytes: int, *, is_even: bool) -> None:

@@ -45,6 +45,8 @@ def plan(stream: Stream) -> None:
     while not stream.is_merge_due:
         window, stream.unweighed = next_window(stream)
         if stream.unweighed >= 0:
+            # Retention may keep a window almost full for ever. It must not be weighed again for each message.
+            stream.unweighed = max(stream.unweighed, WINDOW_WEIGHT // 8)
             return
         stream.is_merge_due = len({extent.run[: OFFSET + 1] for extent in window}) >= COMMANDS_MIN
         stream.merged_end = window[0].start if stream.is_merge_due else window[-1].end

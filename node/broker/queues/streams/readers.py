@@ -6,7 +6,7 @@ offset from the `Slice`. Ids come again after a rewind, which is safe: their mes
 A reader has its own reference to what it holds. Every way of settling only releases that.
 
 In a stream, the rotations of the `ConsumerSet` are work lists: a reader leaves them when it has caught up, and `wake`
-brings it back. So an ack costs the same with any number of readers.
+brings it back. So an ack costs the same with any number of readers, and a publish nothing for those without credit.
 
 Of the attached readers with one name, only the oldest is served. The others are on standby. The name's stored offset
 is that of the first message which its reader has neither acked nor rejected for good.
@@ -101,9 +101,11 @@ def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
             stream.store(reader.name, offset, now)
 
 
-def wake(queue: Queue) -> None:
+def wake(queue: Queue, stream: Stream) -> None:
     """Call this when the stream has grown."""
-    for reader in sorted(queue.consumers.by_key.values(), key=_number_of):
+    waiting = queue.consumers.by_key if stream.to_wake is None else stream.to_wake
+    stream.to_wake = {}
+    for reader in sorted(waiting.values(), key=_number_of):
         queue.consumers.serve(reader)
 
 
@@ -119,6 +121,7 @@ def assign(
     """Serve the readers in the rotations. Returns the number of slices; if readers are left, it is `slices_max`."""
     consumers, live, slice_count = queue.consumers, refcounts.recent, 0
     while slice_count < slices_max and (reader := consumers.take_next()) is not None:
+        _note_for_wake(queue, reader)
         credit = min(reader.window, WINDOW_MAX) + reader.read_ahead - reader.unacked
         if credit <= 0 or reader.next_id > history.end or not history.count:
             continue
@@ -143,3 +146,11 @@ def assign(
         consumers.dirty[reader.key] = None
         consumers.update_reading_ahead(reader)
     return slice_count
+
+
+def _note_for_wake(queue: Queue, reader: Consumer) -> None:
+    stream = queue.stream
+    if stream is not None and stream.to_wake is not None:
+        stream.to_wake[reader.number] = reader
+        if len(stream.to_wake) > len(queue.consumers.by_key):  # readers come and go in an idle stream
+            stream.to_wake = None
