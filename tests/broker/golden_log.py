@@ -32,6 +32,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
 from node.relay.frames import FrameCodec
 from tests.broker.golden_commands import make_change, make_command
+from tests.broker.golden_streams import make_stream_commands
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
@@ -112,6 +113,8 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
         else:
             count = rng.choice((2, 4))
             commands = [b"".join(make_command(rng, ts) if group else make_change(rng)) for _ in range(count)]
+            if group and index > UPGRADE_INDEX and rng.random() < 0.12:
+                commands += make_stream_commands(rng, ts, index)
             kind, data = EntryKind.BATCH, HEADER.pack(node, epoch, seq) + b"".join(commands)
             streams[node][1] += 1
         log.append(Entry(index, 1, kind, ts, data))

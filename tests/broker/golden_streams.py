@@ -1,0 +1,57 @@
+"""The commands of streams for golden logs."""
+
+import random
+from collections.abc import Sequence
+
+from node.broker.argument_tables import encode_table
+from node.broker.queues import commands
+from node.broker.queues.commands import MessageOptions, Parts, QueueConfig, streams
+from node.broker.queues.commands.streams import Seek, Whence
+from node.message.field_types import Table
+
+RETENTIONS: tuple[Table, ...] = ({}, {"x-max-length-bytes": 70}, {"x-max-age": "2s"})
+OPTIONS = (MessageOptions(), MessageOptions(delay_ms=500), MessageOptions(dedup_ids=(b"a", b"a", b"b")))
+
+
+def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
+    """The life of a new stream, for the entry of this time and index."""
+    uid = rng.randrange(1_000_000, 2_000_000, 4)
+    if rng.random() < 0.15:  # it fills a window, so that a merge is due
+        made = _create(uid, {"x-max-length-bytes": 1_000}) + _enqueue(uid, (1, 2) * 15) * 17
+        return made + streams.skip_merge(uid, 0, rng.choice((0, 30)))
+    made = _create(uid, rng.choice(RETENTIONS)) + _enqueue(uid, (1, 30, 30)) + _enqueue(uid, (30, 30))
+    for reader, name in enumerate((b"a", b"a", b""), uid):
+        attach = commands.attach(1, 1, reader, uid, prefetch=3, no_ack=False, exclusive=False, priority=0)
+        made += streams.attach_reader(attach, _seek(rng, ts), name)
+    steps = [
+        streams.merge(uid, 0, 5, index, _records((1, 30, 30, 30, 30))),
+        commands.enqueue_with(1, commands.targets([uid]), 3, _records((1, 1, 0)), rng.choice(OPTIONS)),
+        commands.settle(uid, [(1, rng.randint(1, 6))]),
+        commands.discard(uid, [(3, 4)]),
+        commands.requeue(uid, [(2, 2)], failed=True),
+        commands.set_read_ahead(uid + 2, 2),
+        commands.rewind(uid + 2, rng.randint(1, 5)),
+        commands.detach(1, uid),
+        streams.truncate(1, uid, _seek(rng, ts)),
+        streams.store_offset(1, uid, rng.choice((b"a", b"b", b"b")), _seek(rng, ts)),
+        streams.delete_offset(1, uid, rng.choice((b"a", b"b"))),
+    ]
+    return made + tuple(part for step in rng.sample(steps, 8) for part in step)
+
+
+def _create(uid: int, arguments: Table) -> Parts:
+    config = QueueConfig(arguments=encode_table({"x-queue-type": "stream"} | arguments))
+    return commands.create_queue(1, uid, config.encode())
+
+
+def _records(sizes: Sequence[int]) -> list[bytes]:
+    return [size.to_bytes(8) + bytes(size) for size in sizes]
+
+
+def _enqueue(uid: int, sizes: Sequence[int]) -> Parts:
+    return commands.enqueue(1, commands.targets([uid]), len(sizes), _records(sizes))
+
+
+def _seek(rng: random.Random, ts: int) -> Seek:
+    whence = rng.choice(list(Whence))
+    return Seek(whence, ts + rng.randint(0, 1) if whence is Whence.TIME else rng.randint(0, 6))
