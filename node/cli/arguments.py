@@ -136,6 +136,12 @@ def count(text: str) -> int:
     return number
 
 
+def offset(text: str) -> int:
+    if not (text.isascii() and text.isdigit()):
+        raise argparse.ArgumentTypeError(f"{text!r} is not an offset: a number from 0")
+    return int(text)
+
+
 def complete(argument: argparse.Action, collection: str, field: str = "name") -> None:
     """Have the shell complete an argument with the names in a collection of the API, such as "queues"."""
 

@@ -5,8 +5,9 @@ import time
 from typing import Any
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_json, complete, count
+from node.cli.arguments import Commands, add_command, add_json, complete, count, offset
 from node.cli.output import print_note, show_json, show_list
+from node.cli.times import MOMENT_HELP, moment_ms
 
 PREVIEW_BYTES = 60
 """So much of a message is in the table."""
@@ -33,11 +34,18 @@ def add_browse(commands: Commands) -> None:
     browse.add_argument(
         "--position", type=count, help="begin at this ready message; 1 is the next one that a consumer gets"
     )
-    add_filters(browse)
+    browse.add_argument("--offset", type=offset, help="begin at this offset of a stream")
+    browse.add_argument(
+        "--since",
+        type=moment_ms,
+        metavar="TIME",
+        help=f"where to begin in a stream or in retained messages: {MOMENT_HELP}",
+    )
+    add_filters(browse, "retained")
     add_json(browse)
 
 
-def add_filters(parser: argparse.ArgumentParser) -> None:
+def add_filters(parser: argparse.ArgumentParser, *more_states: str) -> None:
     """Add the options that select messages of a queue."""
     parser.add_argument(
         "--id",
@@ -46,7 +54,7 @@ def add_filters(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--state",
-        choices=("ready", "unacked", "delayed", "held"),
+        choices=("ready", "unacked", "delayed", "held", *more_states),
         help="only messages in this state; held is the old name of unacked",
     )
     parser.add_argument("--key", metavar="KEY", help="only messages with this routing key")
@@ -80,8 +88,8 @@ def filters_of(options: argparse.Namespace) -> dict[str, str]:
 
 def _browse(api: ApiClient, options: argparse.Namespace) -> None:
     query = filters_of(options)
-    if options.position:
-        query["position"] = str(options.position)
+    starts = {"position": options.position, "offset": options.offset, "since_ms": options.since}
+    query |= {name: str(value) for name, value in starts.items() if value is not None}
     if options.id:
         query["ids"] = ",".join(options.id)
     if not options.json:

@@ -17,6 +17,7 @@ _COLUMNS = {
     "POLICY": "policy",
     "STATE": "state",
     "LEADER": "leader",
+    "TYPE": "type",
 }
 
 

@@ -28,6 +28,7 @@ _COLUMNS = {
     "CONSUMERS": "consumers",
     "IN/S": "message_stats.publish_details.rate",
     "OUT/S": "message_stats.deliver_get_details.rate",
+    "TYPE": "type",
 }
 
 

@@ -302,3 +302,40 @@ def test_a_node_that_lags_shows_what_another_has_confirmed(cluster: Cluster) -> 
     assert cluster.apis[leader]("PUT", "vhosts/new").status == 201
     assert cluster.sim.cores[slow].metadata.topology.exchange("new", "") is None
     assert cluster.apis[slow]("GET", "vhosts/new").status == 200
+
+
+def test_stream_is_managed_from_afar(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(remote_search, "PART_BYTES_MAX", 100_000)
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    declare = changes.declare_queue(
+        0, "/", "log", **flags, arguments={"x-queue-type": "stream"}, group=cluster.shard, session=1
+    )
+    cluster.sim.cores[1].submit(0, declare)
+    cluster.run(500)
+    far, log = cluster.far, "queues/%2F/log"
+    assert far("PUT", f"{log}/readers/a", {"offset": "first"}).json == {"offset": 0}
+    cluster.publish("log", b"0", b"1", b"2", LARGE)
+    assert far("POST", f"{log}/truncate", {"before_offset": 1}).json == {"deleted": 1}
+    for path in (
+        f"{log}?columns=stream",
+        f"{log}/readers",
+        f"{log}/readers/a",
+        "overview?columns=queue_totals",
+    ):
+        assert far("GET", path).json == cluster.near("GET", path).json
+    assert far("GET", log).json["stream"]["max_lag"] == 3
+    assert [each["offset"] for each in far("GET", f"{log}/messages?offset=2").json["messages"]] == [2, 3]
+    assert far("GET", f"{log}/messages/3/payload").body == LARGE
+
+
+def test_search_of_a_queue_has_only_the_filters_of_release_0_4(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """That release fails on any other, and needs the first four."""
+    sent: list[Any] = []
+    ask = cluster.far.node.queries.ask
+    monkeypatch.setattr(
+        cluster.far.node.queries, "ask", lambda node, query: sent.append(query) or ask(node, query)
+    )
+    assert cluster.far("GET", f"{QUEUE}/messages?state=ready&count=1&position=2").status == 200
+    assert sent[0].filters.keys() == {"states", "header", "text", "names", "position"}

@@ -1,0 +1,137 @@
+"""`warren streams`: list, declare and truncate streams, and manage the offsets of their named readers."""
+
+import argparse
+from typing import Any
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, Run, add_command, add_group, add_list, complete, count, offset
+from node.cli.listing import chosen_columns
+from node.cli.output import print_line, show_json, show_list
+from node.cli.times import MOMENT_HELP, format_moment, moment_ms
+
+_COLUMNS = {
+    "STREAM": "name",
+    "VHOST": "vhost",
+    "MESSAGES": "messages",
+    "BYTES": "message_bytes",
+    "FIRST": "stream.first_offset",
+    "LAST": "stream.last_offset",
+    "OLDEST": "oldest",
+    "NEWEST": "newest",
+    "CONSUMERS": "consumers",
+    "LAG": "stream.max_lag",
+}
+_READER_COLUMNS = {
+    "READER": "name",
+    "OFFSET": "offset",
+    "LAG": "lag",
+    "MISSED": "missed",
+    "ATTACHED": "attached",
+    "UPDATED": "updated",
+}
+
+
+def add_streams(commands: Commands) -> None:
+    group = add_group(
+        commands, "streams", _list, "list streams, or change them", "warren streams", has_vhost=True
+    )
+    declare = _add(group, "declare", _declare, "declare a stream", "--max-age 7D")
+    declare.add_argument("--max-age", metavar="AGE", help="how long it keeps a message, such as 12h or 7D")
+    declare.add_argument("--max-bytes", type=count, metavar="BYTES", help="how much it keeps")
+
+    text = "list the named readers of a stream, with their lag"
+    _add_stream(add_list(group, "readers", _readers, text, "warren streams readers events", has_vhost=True))
+
+    seek = _add(group, "set-offset", _set_offset, "set where a named reader goes on", "billing --since 2h")
+    delete = _add(group, "delete-offset", _delete_offset, "forget a named reader", "billing")
+    for parser in (seek, delete):
+        parser.add_argument("reader", help="its x-stream-consumer; it must not be attached")
+    place = seek.add_mutually_exclusive_group(required=True)
+    place.add_argument("--offset", type=_place, help="a number, first, last or next")
+    place.add_argument("--since", type=moment_ms, metavar="TIME", help=MOMENT_HELP)
+
+    truncate = _add(group, "truncate", _truncate, "delete the oldest messages of a stream", "--before 7d")
+    before = truncate.add_mutually_exclusive_group(required=True)
+    before.add_argument(
+        "--before-offset", type=_place, metavar="OFFSET", help="the first that stays; next: none"
+    )
+    before.add_argument("--before", type=moment_ms, metavar="TIME", help=MOMENT_HELP)
+
+
+def _add(group: Commands, word: str, run: Run, text: str, example: str) -> argparse.ArgumentParser:
+    parser = add_command(group, word, run, text, f"warren streams {word} events {example}", has_vhost=True)
+    _add_stream(parser)
+    return parser
+
+
+def _add_stream(parser: argparse.ArgumentParser) -> None:
+    complete(parser.add_argument("stream", help="name of the stream"), "queues")
+
+
+def _place(text: str) -> int | str:
+    return text if text in ("first", "last", "next") else offset(text)
+
+
+def _list(api: ApiClient, options: argparse.Namespace) -> None:
+    queues = api.get("queues", *[options.vhost] if options.vhost else [], only="stream", **_query(options))
+    if options.json:
+        show_json(queues)
+        return
+    queues = [queue for queue in queues if queue["type"] == "stream"]  # an older release ignores `only`
+    for queue in queues:
+        for column, field in (("oldest", "first_at_ms"), ("newest", "last_at_ms")):
+            at_ms = queue.get("stream", {}).get(field)
+            queue[column] = at_ms and format_moment(at_ms)
+    show_list(queues, chosen_columns(options, _COLUMNS), of="streams")
+
+
+def _declare(api: ApiClient, options: argparse.Namespace) -> None:
+    arguments = {
+        "x-queue-type": "stream",
+        "x-max-age": options.max_age,
+        "x-max-length-bytes": options.max_bytes,
+    }
+    is_new = api.put(*_path(options), body={"durable": True, "arguments": _given(arguments)})
+    print_line(f"stream {options.stream} {'declared' if is_new else 'was there already'}")
+
+
+def _readers(api: ApiClient, options: argparse.Namespace) -> None:
+    readers = api.get(*_path(options), "readers", **_query(options))
+    if options.json:
+        show_json(readers)
+        return
+    rows = [reader | {"updated": format_moment(reader["updated_at_ms"])} for reader in readers]
+    show_list(rows, chosen_columns(options, _READER_COLUMNS), of="named readers")
+
+
+def _set_offset(api: ApiClient, options: argparse.Namespace) -> None:
+    body = _given({"offset": options.offset, "since_ms": options.since})
+    stored = api.replace(*_path(options), "readers", options.reader, body=body)["offset"]
+    print_line(f"reader {options.reader} of {options.stream} goes on at offset {stored}")
+
+
+def _delete_offset(api: ApiClient, options: argparse.Namespace) -> None:
+    api.delete(*_path(options), "readers", options.reader)
+    print_line(f"offset of reader {options.reader} deleted from {options.stream}")
+
+
+def _truncate(api: ApiClient, options: argparse.Namespace) -> None:
+    body = _given({"before_offset": options.before_offset, "before_ms": options.before})
+    deleted = api.post(*_path(options), "truncate", body=body)["deleted"]
+    print_line(f"{deleted} {'message' if deleted == 1 else 'messages'} deleted from {options.stream}")
+
+
+def _path(options: argparse.Namespace) -> tuple[str, str, str]:
+    return "queues", options.vhost or "/", options.stream
+
+
+def _query(options: argparse.Namespace) -> dict[str, str]:
+    return (
+        {"columns": ",".join(chosen_columns(options, {}).values())}
+        if options.json and options.columns
+        else {}
+    )
+
+
+def _given(fields: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if value is not None}
