@@ -32,9 +32,8 @@ CHARTED = {
         *("small", "16k", "backlog1", "lockstep", "rpc", "celery"),
     ),
 }
-HARDWARE = ("processor", "cores", "memory_gib")
 RIVALS = {"rabbitmq": "RabbitMQ", "mosquitto": "Mosquitto", "perftest": "PerfTest"}
-BESIDE_RABBITMQ = ("headline", "curve", "perftest", "mqtt", "workloads", "links")
+BESIDE_RABBITMQ = ("headline", "curve", "perftest", "mqtt", "workloads", "links", "streams")
 
 Published = dict[str, Document]
 """By part."""
@@ -46,21 +45,10 @@ def load_published() -> Published:
 
 
 def publish(*documents: Document) -> None:
-    published = load_published()
-    for document in documents:
-        published = with_part(published, document)
+    """Other parts keep their figures, also those of another machine: each table names its own run."""
+    published = load_published() | {document["part"]: document for document in documents}
     write_page(published, DOCS)
     report.save(published, "published")
-
-
-def with_part(published: Published, document: Document) -> Published:
-    """The page describes one machine, so a part of another machine takes the place of all parts."""
-    kept = {
-        name: each
-        for name, each in published.items()
-        if all(each["machine"][key] == document["machine"][key] for key in HARDWARE)
-    }
-    return kept | {document["part"]: document}
 
 
 def write_page(published: Published, docs: Path) -> None:
@@ -68,7 +56,7 @@ def write_page(published: Published, docs: Path) -> None:
     results = {name: results_of(document) for name, document in published.items()}
     workloads = results.get("workloads", {}) | results.get("headline", {})
     sections = {name: _section(name, published.get(name)) for name in PARTS}
-    _fill(docs / PAGE, {"machine": [_machine(list(published.values()))], **sections})
+    _fill(docs / PAGE, {"machine": [_machines(published)], **sections})
     _fill(docs / README, {"leads": [_leads(workloads)]})
     (docs / CHART).write_text(_chart(workloads))
     if "curve" in results:
@@ -102,7 +90,7 @@ def _provenance(document: Document) -> str:
     rivals = [f"{title} {machine[key]}" for key, title in RIVALS.items() if key in machine]
     return (
         ("**A smoke run (`--quick`): do not quote these figures.** " if plan["quick"] else "")
-        + f"{plan['rounds']} rounds of {plan['seconds']:g} s on {machine['taken']}"
+        + f"{plan['rounds']} rounds of {plan['seconds']:g} s on {machine['taken']}, on {_hardware(machine)}"
         + (f", at {machine['stolen_percent']:.0f} % CPU steal" if "stolen_percent" in machine else "")
         + f": {', '.join([f'commit {_commit(machine)}', *rivals])}."
     )
@@ -125,12 +113,17 @@ def _remarks(name: str, results: Results) -> list[str]:
     ]
 
 
-def _machine(documents: list[Document]) -> str:
-    machine = max((document["machine"] for document in documents), key=lambda each: each["taken"])
-    return (
-        f"All ran on one machine: {machine['cores']} cores ({machine['processor']}), {machine['memory_gib']} GiB, "
-        f"Linux {machine['kernel']}, Python {machine['python']}."
+def _hardware(machine: Document) -> str:
+    return f"{machine['cores']} cores ({machine['processor']})"
+
+
+def _machines(published: Published) -> str:
+    machines = dict.fromkeys(
+        f"{_hardware(each)}, {each['memory_gib']} GiB, Linux {each['kernel']}, Python {each['python']}"
+        for each in [document["machine"] for document in published.values()]
     )
+    lead = "All ran on one machine" if len(machines) == 1 else "Each table ran on one of these machines"
+    return f"{lead}: {'; '.join(machines)}."
 
 
 def _leads(results: Results) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from bench import comparison, curve, growth, links, perftest, report, scaling
+from bench import comparison, curve, growth, links, perftest, report, scaling, streams
 from bench.clusters import SCRATCH, WARREN, Cluster, ClusterError, Remote, Warren
 from bench.comparison import Results
 from bench.counts import measure as counts
@@ -85,6 +85,11 @@ def measure_links(run: Run) -> Results:
     with _clusters(run, links.PLUGINS) as (ours, rival):
         rates = links.measure_rates(ours, rival if isinstance(rival, RabbitMq) else None, run.plan, run.log)
     return rates | links.measure_costs(run.plan, run.log)
+
+
+def measure_streams(run: Run) -> Results:
+    with _clusters(run) as (ours, rival):
+        return streams.measure([*ours, *filter(None, [rival])], run.plan, run.log)
 
 
 def _chosen(plan: Plan) -> list[Workload]:
@@ -169,6 +174,7 @@ PARTS = {
         lambda results: report.ratio_table(report.lines(results)),
     ),
     "links": Part(4.0, Plan(5, 1.5, 0.3), measure_links, links.table),
+    "streams": Part(4.0, Plan(5, 1.5, 0.4), measure_streams, streams.table),
     "nodes": Part(
         3.0, Plan(5, 3.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table
     ),

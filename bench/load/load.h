@@ -48,7 +48,7 @@ enum { FRAME_OVERHEAD = 8, FRAME_BYTES_MAX = 131072, NAME_BYTES_MAX = 200 };
 typedef struct {
     const char *hosts, *user, *password, *vhost;
     const char *name;     /* prefix of every queue and exchange */
-    const char *kind;     /* quorum, classic, or transient: exclusive, of the consumer's connection */
+    const char *kind;     /* quorum, classic, stream: read from its start, or transient: exclusive, of the consumer's connection */
     const char *exchange; /* "": the default exchange; fanout; topic */
     const char *pids;     /* the processes of the broker, whose CPU time and memory are reported */
     int producers, consumers, queues, bindings;

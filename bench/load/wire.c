@@ -366,7 +366,10 @@ void put_consume(Conn *conn, const char *queue, bool no_ack) {
     put_short(conn, queue);
     put_short(conn, "");
     put8(conn, no_ack ? 2 : 0);
+    size_t table = conn->out_end;
     put32(conn, 0);
+    if (strcmp(settings.kind, "stream") == 0) put_text(conn, "x-stream-offset", "first");
+    set32(conn->out + table, (uint32_t)(conn->out_end - table - 4));
     frame_close(conn, start);
 }
 

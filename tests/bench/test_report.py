@@ -124,21 +124,17 @@ def test_page_keeps_nothing_of_the_previous_run(docs: Path) -> None:
     assert second.rpartition(page.END)[2] == first.rpartition(page.END)[2] != ""
 
 
-def test_each_part_names_its_own_commit(docs: Path) -> None:
+@pytest.mark.parametrize("key", ["commit", "processor"])
+def test_each_part_names_its_own_run(docs: Path, key: str) -> None:
     old, new = (
         {**document({"one": {WARREN: series(1)}}, {}), "part": part} for part in ("workloads", "headline")
     )
-    old["machine"]["commit"], new["machine"]["commit"] = "abc123", "def456"
-    page.write_page(page.with_part({"workloads": old}, new), docs)
-    before, _, after = (docs / page.PAGE).read_text().partition(page.BEGIN.format("workloads"))
+    old["machine"][key], new["machine"][key] = "abc123", "def456"
+    page.write_page({"workloads": old, "headline": new}, docs)
+    tables = (docs / page.PAGE).read_text().partition(page.BEGIN.format("headline"))[2]
+    before, _, after = tables.partition(page.BEGIN.format("workloads"))
     assert "def456" in before and "abc123" not in before
     assert "abc123" in after and "def456" not in after
-
-
-def test_page_shows_the_parts_of_one_machine_only() -> None:
-    old, new = ({**document({}, {}), "part": part} for part in ("workloads", "mqtt"))
-    new["machine"]["cores"] += 1
-    assert list(page.with_part({"workloads": old}, new)) == ["mqtt"]
 
 
 def test_page_shows_the_published_run(docs: Path) -> None:
