@@ -275,8 +275,8 @@ class Settings:
 
     @cached_property
     def retention_ms(self) -> int:
-        """How long a message stays in the queue's history. 0: its age does not matter."""
-        return age_ms(self.max_age)
+        """How long a message stays in the queue's history. 0: for ever in a stream, else not at all."""
+        return age_ms(self.max_age or self.retain_acked)
 
     @cached_property
     def is_limited(self) -> bool:

@@ -72,6 +72,8 @@ def _checksum(queue: Queue) -> int:
         numbers += (history.start, history.end, history.count, history.size_bytes, history.last_ts)
         for extent in islice(history.extents(0), 1):
             _add_run(extent.run, numbers)
+    if queue.replay is not None:
+        numbers += (queue.replay.position, queue.replay.stop, queue.replay.remaining)
     if queue.stream is not None:
         numbers += (
             queue.stream.merged_end,

@@ -12,6 +12,7 @@ from node.broker.queues import basic_get, read_ahead
 from node.broker.queues.assignment import assign, hand_over
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.replay import feeding
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
@@ -111,7 +112,7 @@ class Engine:
     def try_hand_over(self, queue: Queue, run: Run) -> bool:
         """Deliver a new run that need not wait. False: nothing has changed; put it into the queue and follow up."""
         consumers = queue.consumers
-        if queue.ready_count or not consumers.with_credit or self._slices_left <= 0:
+        if queue.ready_count or queue.replay or not consumers.with_credit or self._slices_left <= 0:
             return False
         if consumers.reading_ahead or consumers.pending_gets or queue.gone:  # work for `follow_up`
             return False
@@ -122,7 +123,7 @@ class Engine:
             self.retimed[queue.uid] = None
         return True
 
-    def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:
+    def follow_up(self, queue: Queue, *, allow_read_ahead: bool = True) -> None:  # noqa: C901 - the hot path
         """Serve the consumers of a queue and enforce its rules. Call it after each change to the queue."""
         if queue.stream is not None:
             self._follow_up_stream(queue, queue.stream)
@@ -133,9 +134,14 @@ class Engine:
             self.retimed[uid] = None
         if consumers.pending_gets:
             self._answer_gets(queue)
+        if queue.replay:
+            self.dirty.touched[uid] = None
+            self._slices_left -= feeding.serve(
+                queue, self._slices_left, now, self.effects.deliver, allow_read_ahead=allow_read_ahead
+            )
         if queue.ready_count and (consumers.with_credit or consumers.with_read_ahead_credit):
             self.dirty.touched[uid] = None
-            if self._slices_left > 0:
+            if self._slices_left > 0 and not queue.replay:
                 allow_read_ahead = allow_read_ahead and read_ahead.is_worthwhile(queue)
                 self._slices_left -= assign(
                     queue,
@@ -145,7 +151,7 @@ class Engine:
                     allow_read_ahead=allow_read_ahead,
                     by_stretch=self.version >= Behaviour.RELEASE_0_5,
                 )
-        if queue.ready_count and consumers.with_credit:
+        if (queue.ready_count or queue.replay) and consumers.with_credit:
             self.unfinished[uid] = None
         elif uid in self.unfinished:
             del self.unfinished[uid]
@@ -194,7 +200,7 @@ class Engine:
         """Recall the read-ahead messages that other consumers could have at once."""
         for uid in self.starved:
             queue = self.queues.get(uid)
-            if queue is None or queue.ready_count:
+            if queue is None or queue.ready_count or (queue.replay and not queue.consumers.pending_gets):
                 continue
             consumers = queue.consumers
             if consumers.with_credit or consumers.pending_gets:
@@ -264,6 +270,8 @@ class Engine:
         if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
             self.expire_queue(queue)
             return
+        if queue.history is not None and queue.stream is None:
+            retention.enforce_age(queue, queue.history, now)
         self.unsaved_runs += queue.release_delayed(now, self._release_budget(queue))
         overdue = [
             consumer
@@ -338,4 +346,4 @@ def _is_unfinished(queue: Queue) -> bool:
     consumers = queue.consumers
     if queue.stream is not None:
         return bool(consumers.with_credit or consumers.with_read_ahead_credit)
-    return bool(queue.ready_count and consumers.with_credit)
+    return bool((queue.ready_count or queue.replay) and consumers.with_credit)

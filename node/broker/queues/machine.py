@@ -32,6 +32,7 @@ from node.broker.queues.handlers import admin, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
+from node.broker.queues.replay.summary import Retained, summarize_retained
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
@@ -249,6 +250,10 @@ class QueueMachine:
         consumers = queue.consumers.by_key.values() if queue is not None else ()
         return Counter([each.name for each in consumers if each.attached])
 
+    def retained(self, uid: int) -> Retained | None:
+        queue = self._queues.get(uid)
+        return summarize_retained(queue) if queue is not None and queue.history is not None else None
+
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)
         return summarize(queue, priority) if queue is not None else None
@@ -265,7 +270,8 @@ class QueueMachine:
         waiting = queue.waiting_count
         if queue.stream is not None:  # what its readers hold is among these
             return waiting, 0, queue.consumers.attached_count
-        return waiting, queue.unacked_count + queue.ready_count - waiting, queue.consumers.attached_count
+        total = queue.unacked_count + queue.ready_count + (queue.replay.remaining if queue.replay else 0)
+        return waiting, total - waiting, queue.consumers.attached_count
 
     def backlog(self, uid: int) -> tuple[int, int, int]:
         """Like `counts`, but without the messages of a stream, which wait for nobody."""
@@ -296,7 +302,11 @@ class QueueMachine:
         if queue is not None and queue.stream is not None:
             return self.stored_bytes(uid)
         if queue is None or not (
-            queue.ready_count or queue.unacked_count or queue.delayed.count or queue.outbox.run_count
+            queue.ready_count
+            or queue.unacked_count
+            or queue.delayed.count
+            or queue.outbox.run_count
+            or (queue.history and queue.history.count)
         ):
             return 0
         return queue.stored_bytes if queue.counts_bytes and not queue.backfill_pending[1] else None
@@ -344,12 +354,13 @@ class QueueMachine:
         """Return by uid the flow of the queues whose consumers have acked messages since the last call.
 
         A queue is left out if a new message need not wait for all others: it has priorities, or a limit of length.
+        So is one with a replay, which publishers have not caused.
         """
         settled, self._engine.settled = self._engine.settled, {}
         flows = {}
         for uid, count in settled.items():
             queue = self._queues.get(uid)
-            if queue is not None and queue.settings.is_plain_fifo:
+            if queue is not None and queue.settings.is_plain_fifo and not queue.replay:
                 flows[uid] = QueueFlow(count, queue.waiting_count, bool(queue.consumers.with_credit))
         return flows
 

@@ -11,6 +11,7 @@ from node.broker.queues.commands import CommandKind
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import acks, admin, consuming, gets, internal, link_consumers, publishing
 from node.broker.queues.part import Handler, ShardPart, StoredRows
+from node.broker.queues.replay import handlers as replay
 from node.broker.queues.streams import handlers as streams
 from node.broker.version import Behaviour
 
@@ -52,6 +53,8 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.STORE_OFFSET: streams.store_offset,
     CommandKind.DELETE_OFFSET: streams.delete_offset,
     CommandKind.MERGE: streams.merge,
+    CommandKind.START_REPLAY: replay.start_replay,
+    CommandKind.CANCEL_REPLAY: replay.cancel_replay,
 }
 
 

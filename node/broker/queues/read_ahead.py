@@ -55,7 +55,8 @@ def is_worthwhile(queue: Queue) -> bool:
         queue.consumers.with_read_ahead_credit[max(queue.consumers.with_read_ahead_credit)][0].read_ahead
         >= FAST_READ_AHEAD
     )
-    return is_fast or queue.ready_count > SHORT_COUNT * (queue.consumers.attached_count - 1)
+    count = queue.ready_count if queue.replay is None else queue.ready_count + queue.replay.remaining
+    return is_fast or count > SHORT_COUNT * (queue.consumers.attached_count - 1)
 
 
 def may_read_ahead(queue: Queue, now: int) -> bool:

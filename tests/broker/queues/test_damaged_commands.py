@@ -18,6 +18,7 @@ from node.broker.queues.commands import (
     MessageRange,
     links,
     pause_queue,
+    replay,
     streams,
 )
 from node.broker.queues.commands.internal import announce
@@ -115,6 +116,8 @@ VALID = [
     streams.store_offset(REQUEST_ID, 2, b"a", streams.Seek(streams.Whence.LAST)),
     streams.delete_offset(REQUEST_ID, 2, b"a"),
     streams.skip_merge(2, 0, 1),
+    replay.start_replay(REQUEST_ID, 1, replay.Period(), by="ann"),
+    replay.cancel_replay(REQUEST_ID, 1),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

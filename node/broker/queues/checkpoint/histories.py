@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterator
+from dataclasses import astuple
 
 from node.broker.queues.checkpoint.blocks import checked
 from node.broker.queues.checkpoint.layout import (
@@ -15,10 +16,12 @@ from node.broker.queues.checkpoint.layout import (
 from node.broker.queues.state import packed
 from node.broker.queues.state.history import FIELDS, History
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.replay import Replay
 from node.broker.queues.state.stream import StoredOffset
 
 END = struct.Struct(">Q")
 MERGING = struct.Struct(">Qq?")  # follows in a stream: `merged_end`, `unweighed`, `is_merge_due`
+REPLAY = struct.Struct(">6Q")  # follows in a queue that had a `Replay`, and then its user
 OFFSET_VALUE = struct.Struct(">QQ")
 
 
@@ -72,6 +75,9 @@ def read(queue: Queue, section: int, key: bytes, value: bytes) -> None:
         (history.end,) = END.unpack_from(value)
         if stream is not None:
             stream.merged_end, stream.unweighed, stream.is_merge_due = MERGING.unpack_from(value, END.size)
+        else:
+            queue.is_timed = True  # without x-retain-acked too: its timer drops what is left
+            _read_replay(queue, value[END.size :])
     elif section == HISTORY_BLOCK:
         history.restore(NUMBER_KEY.unpack(key)[3], checked(value, FIELDS))
         queue.stored_bytes += packed.size_of(value)
@@ -81,7 +87,16 @@ def read(queue: Queue, section: int, key: bytes, value: bytes) -> None:
         raise ValueError(f"queue {queue.uid} has a stored offset, and is no stream")
 
 
+def _read_replay(queue: Queue, value: bytes) -> None:
+    if value:
+        fields = (*REPLAY.unpack_from(value), value[REPLAY.size :])
+        replay = queue.last_replay = Replay(*fields)
+        queue.replay = replay if replay.is_running else None
+
+
 def _head(queue: Queue, history: History) -> bytes:
+    if (replay := queue.last_replay) is not None:
+        return END.pack(history.end) + REPLAY.pack(*astuple(replay)[:-1]) + replay.by
     stream = queue.stream
     merging = MERGING.pack(stream.merged_end, stream.unweighed, stream.is_merge_due) if stream else b""
     return END.pack(history.end) + merging

@@ -18,7 +18,7 @@ Keys, all big-endian:
     Q uid 11 0 number u64                    a block of delayed runs
     Q uid 12 0 number u64                    how many runs of that block were released; no row: none
     Q uid 13 0 number u64                    a block of dead letters, by the number of its first message
-    Q uid 14                                 its history: the next position, and how far a stream is merged
+    Q uid 14                                 its history: the next position, and how far it is merged or replayed
     Q uid 15 position u64                    a block of the history
     Q uid 16 name                            the stored offset of a stream's reader
     Z origin u16                             the next reply to this node must report rejected messages

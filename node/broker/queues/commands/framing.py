@@ -89,6 +89,8 @@ class CommandKind(IntEnum):
     STORE_OFFSET = 60
     DELETE_OFFSET = 61
     MERGE = 62
+    START_REPLAY = 63
+    CANCEL_REPLAY = 64
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

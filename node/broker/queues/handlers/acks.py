@@ -8,6 +8,7 @@ from node.broker.queues.commands.consuming import UNSENT, decode_requeue, decode
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.read_ahead import needs_more
+from node.broker.queues.replay import retaining
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.queue import Queue
@@ -24,14 +25,18 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     consumer, queue = indexed
     stream = queue.stream
     is_behind = (
-        queue.ready_count and queue.settings.is_plain_fifo
+        (queue.ready_count or queue.replay) and queue.settings.is_plain_fifo
         if stream is None
         else consumer.next_id <= stream.history.end
     )
     if is_behind and needs_more(consumer):
         engine.effects.late = consumer
     held = consumer.unacked
-    engine.refcounts.release(queue, release(engine, consumer, queue, ranges))
+    runs = release(engine, consumer, queue, ranges)
+    if queue.retains_acked and runs:
+        retaining.retain(queue, runs, meta.ts)
+    else:
+        engine.refcounts.release(queue, runs)
     if stream is not None:
         readers.store_progress(stream, consumer, meta.ts)
     else:

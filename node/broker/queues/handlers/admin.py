@@ -105,6 +105,7 @@ def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     if queue.stream is not None:
         retention.truncate(queue, queue.stream.history, queue.stream.history.end)
     else:
+        queue.end_replay()
         queue.drop_ready()
         for key, consumer in sorted(queue.consumers.reading_ahead.items()):
             consumer.purged = consumer.next_id - 1

@@ -5,6 +5,7 @@ from node.broker.effects import Rejection
 from node.broker.queues import basic_get
 from node.broker.queues.commands.consuming import decode_get, decode_get_some
 from node.broker.queues.engine import Engine
+from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 
 
@@ -30,6 +31,8 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
     queue.used_ts = meta.ts
     engine.dirty.touch(uid)
     engine.follow_up(queue)
+    if queue.replay:
+        more = feeding.feed_get(queue, more)
     is_empty = not (queue.ready_count or any(other != key for other in queue.consumers.reading_ahead))
     if is_empty or queue.consumers.pause is not None or queue.stream is not None:
         engine.effects.reply(meta, request_id)

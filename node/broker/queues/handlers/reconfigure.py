@@ -13,6 +13,7 @@ from typing import NamedTuple
 from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import EntryTraits, QueueConfig
 from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
+from node.broker.queues.replay.retaining import as_retained
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
@@ -27,6 +28,7 @@ from node.broker.queues.state.runs import (
     SIZE,
     TRAITS,
     Run,
+    joined,
     size_of,
     with_traits,
 )
@@ -63,7 +65,12 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None
     if queue.stream is not None:  # it knows the sizes, and its messages have no time to live
         return
     settings = queue.settings
-    has_messages = queue.ready_count or queue.unacked_count or queue.delayed.count
+    has_messages = (
+        queue.ready_count
+        or queue.unacked_count
+        or queue.delayed.count
+        or (queue.history and queue.history.count)
+    )
     counts_bytes_now = before.bytes_max < 0 <= settings.bytes_max
     if has_messages and (settings.ttl_ms != before.ttl_ms or counts_bytes_now):
         queue.backfill_pending = (1, meta.index)
@@ -141,6 +148,10 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
         for part in recompute(run):
             queue.delay(part, due)
     _backfill_held(queue, recompute)
+    if queue.history is not None:
+        queue.history.rewrite(
+            lambda run: joined([*map(as_retained, recompute(run))]), indexes[0], indexes[-1]
+        )
     queue.stored_bytes = size_of(queue.loose_runs()) + sum(map(packed.size_of, queue.blocks()))
 
 

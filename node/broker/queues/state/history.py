@@ -5,13 +5,13 @@ count references: its owner does, for what it adds and for what it gets back.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from operator import attrgetter
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.lane import BLOCK_RUNS
-from node.broker.queues.state.runs import COUNT, Run, first_part, last_part
+from node.broker.queues.state.runs import COUNT, Run, first_part, follows, last_part
 
 START, TS, BYTES, IS_EVEN, FIELDS = range(packed.FIELDS, packed.FIELDS + 5)
 """The columns of a block behind those of the runs."""
@@ -125,6 +125,19 @@ class History:
                 excess -= extent.size_bytes
         return self.end
 
+    def count_between(self, start: int, stop: int) -> int:
+        """The messages at the positions [start, stop). Both are results of `position_at`."""
+        if start >= stop or self.count == self.end - self.start:  # there is no gap
+            return max(stop - start, 0)
+        blocks = self._blocks[bisect_right(self._starts, start) - 1 : bisect_left(self._starts, stop)]
+        count = 0
+        for number, block in enumerate(blocks):
+            if isinstance(block, bytes) and 0 < number < len(blocks) - 1:
+                count += packed.message_count(block)
+            else:
+                count += sum([each.run[COUNT] for each in _extents_from(block, start) if each.start < stop])
+        return count
+
     def loose_runs(self) -> list[Run]:
         return [extent.run for block in self._blocks if isinstance(block, list) for extent in block]
 
@@ -146,6 +159,31 @@ class History:
         self.end += run[COUNT]
         self.count += run[COUNT]
         self.size_bytes += size_bytes
+
+    def append_joined(self, run: Run, now: int) -> None:
+        """Append a run without counting its bytes. It joins the last one if it continues that in the same second."""
+        if self._blocks:
+            block = self._open(-1)
+            last = block[-1]
+            if follows(last.run, run) and last.end == self.end and last.ts // 1000 == now // 1000:
+                whole = first_part(last.run, last.run[COUNT] + run[COUNT])
+                block[-1] = Extent(whole, last.start, max(now, last.ts), 0, is_even=False)
+                self.end += run[COUNT]
+                self.count += run[COUNT]
+                return
+        self.append(run, now, 0, is_even=False)
+
+    def rewrite(self, recompute: Callable[[Run], list[Run]], first: int, last: int) -> None:
+        """Replace runs by their recomputed parts. Only those of the entries from `first` to `last` may change."""
+        for number, block in enumerate(self._blocks):
+            if isinstance(block, list) or packed.may_refer(block, first, last):
+                parts = []
+                for extent in self._open(number):
+                    rest = extent
+                    for run in recompute(extent.run):
+                        part, rest = rest.split(rest.start + run[COUNT])
+                        parts.append(part._replace(run=run))
+                self._blocks[number] = _packed(parts)
 
     def drop_before(self, position: int) -> tuple[list[Run], list[bytes]]:
         """Remove the messages before a position. Returns their runs, and blocks with more of them."""

@@ -16,6 +16,7 @@ from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.delayed import DelayedRuns
 from node.broker.queues.state.history import History
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
+from node.broker.queues.state.replay import Replay
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
@@ -59,6 +60,7 @@ class Queue:
     skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
     counts_bytes: bool = field(init=False)  # the number of bytes has a limit, or it is a stream
+    retains_acked: bool = field(init=False)  # an exclusive queue never does: its messages are in memory
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
     lanes: dict[int, Lane] = field(default_factory=dict)
     in_order: list[Lane] = field(default_factory=list)  # all lanes, highest priority first
@@ -71,6 +73,8 @@ class Queue:
     outbox: DeadLetterOutbox = field(default_factory=DeadLetterOutbox)
     history: History | None = None
     stream: Stream | None = None  # None: it is an ordinary queue
+    last_replay: Replay | None = None
+    replay: Replay | None = None  # `last_replay`, while it runs
     sources: dict[int, SequenceWindow] = field(default_factory=dict)  # by the uid of the sending queue
     dedup_window: DedupWindow = field(default_factory=DedupWindow)
     used_ts: int = 0  # the last use of the queue; x-expires counts from here
@@ -107,17 +111,29 @@ class Queue:
             self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
         )
         self.counts_bytes = settings.bytes_max >= 0 or self.stream is not None
+        self.retains_acked = bool(settings.retain_acked) and not config.exclusive
         self.consumers.is_single_active = settings.single_active
 
     # --- ready messages ---
 
     @property
     def waiting_count(self) -> int:
-        """Number of messages that no client has: the ready ones, and the read-ahead of consumers. In a stream: all."""
+        """Number of messages that no client has: the ready ones, read-ahead, and those to replay. In a stream: all."""
         if self.stream is not None:
             return self.stream.history.count
         holders = self.consumers.reading_ahead
-        return self.ready_count + read_ahead_count(holders.values()) if holders else self.ready_count
+        count = self.ready_count if self.replay is None else self.ready_count + self.replay.remaining
+        return count + read_ahead_count(holders.values()) if holders else count
+
+    @property
+    def replay_count(self) -> int:
+        """Number of messages in the history that a replay has yet to deliver."""
+        return self.replay.remaining if self.replay is not None else 0
+
+    def end_replay(self) -> None:
+        if self.replay is not None:
+            self.replay.stop = self.replay.position
+            self.replay = None
 
     def lane(self, priority: int) -> Lane:
         """Return the lane of a priority, which is created if need be."""
@@ -230,7 +246,7 @@ class Queue:
                 times = run[FAILURES] if failed else run[RETURNS]
                 self.delay(run, now + min(settings.retry_ms * times, wait_ms_max))
             return
-        self._make_ready_again(runs)
+        self.make_ready_again(runs)
 
     def undo(self, runs: list[Run], now: int, *, as_redelivered: bool) -> None:
         """Make runs ready again that were assigned but never sent. They go back to their old places at once.
@@ -238,7 +254,7 @@ class Queue:
         With `as_redelivered` they count as redelivered, as before `Behaviour.RELEASE_0_3`.
         """
         runs = returned_runs(runs, failed=False) if as_redelivered else sorted(runs)
-        self._make_ready_again(self._within_delivery_limit(runs, now))
+        self.make_ready_again(self._within_delivery_limit(runs, now))
 
     def _within_delivery_limit(self, runs: list[Run], now: int) -> list[Run]:
         """Dead-letter the runs that exceed the delivery limit. Returns the others."""
@@ -251,7 +267,7 @@ class Queue:
             runs = [run for run in runs if run[FAILURES] <= limit]
         return runs
 
-    def _make_ready_again(self, runs: list[Run]) -> None:
+    def make_ready_again(self, runs: list[Run]) -> None:
         by_priority: dict[int, list[Run]] = {}
         for run in runs:
             self.ready_count += run[COUNT]
@@ -290,7 +306,7 @@ class Queue:
     def end_delay(self, run: Run, now: int) -> None:
         """Make a delayed run ready."""
         if run[RETURNS]:
-            self._make_ready_again(self._within_delivery_limit([run], now))
+            self.make_ready_again(self._within_delivery_limit([run], now))
         else:
             self.put(run)
 
@@ -418,6 +434,12 @@ class Queue:
         has_history = self.stream is not None or (self.history is not None and self.history.count)
         return not (has_messages or is_busy or has_history)
 
+    def ageing_end(self, history: History) -> int:
+        """The position from which on messages stay in the history whatever their age."""
+        if self.replay is not None:
+            return self.replay.position
+        return history.end if self.settings.retention_ms or self.stream is None else 0
+
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
         due = self.delayed.next_due()
@@ -425,7 +447,7 @@ class Queue:
             run = lane.next_run()
             if run is not None and run[TRAITS][EXPIRES_AT]:
                 due = min(due or run[TRAITS][EXPIRES_AT], run[TRAITS][EXPIRES_AT])
-        if self.history is not None and self.history.count and self.settings.retention_ms:
+        if self.history is not None and self.history.start < self.ageing_end(self.history):
             # On whole seconds, or an idle queue would need an entry for each message that ages.
             aged = -(-(self.history.first_ts + self.settings.retention_ms) // 1000) * 1000
             due = min(due or aged, aged)

@@ -16,8 +16,8 @@ def uneven_bytes_max(settings: Settings) -> int:
 
 def enforce_age(queue: Queue, history: History, now: int) -> None:
     age_ms = queue.settings.retention_ms
-    if age_ms and history.count and history.first_ts + age_ms <= now:
-        truncate(queue, history, history.position_at(now - age_ms + 1))
+    if history.first_ts + age_ms <= now and history.start < (end := queue.ageing_end(history)):
+        truncate(queue, history, min(history.position_at(now - age_ms + 1), end))
 
 
 def enforce_size(queue: Queue, history: History) -> None:

@@ -1,0 +1,32 @@
+"""The commands that replay acknowledged messages (`Behaviour.RELEASE_0_5`)."""
+
+import struct
+from typing import Final, NamedTuple
+
+from node.broker.queues.commands.admin import USER_BYTES_MAX
+from node.broker.queues.commands.framing import U64_PAIR, CommandKind, Parts, frame
+
+REPLAY: Final = struct.Struct(">QQQQQ?")  # request id, uid, a `Period`, token, whether it is a dry run
+
+
+class Period(NamedTuple):
+    """When messages were acknowledged, in ms since 1970, without the end. It is widened to whole seconds."""
+
+    since_ms: int = 0
+    until_ms: int = 1 << 62
+
+
+def start_replay(
+    request_id: int, uid: int, period: Period, *, token: int = 0, by: str = "", is_dry_run: bool = False
+) -> Parts:
+    """The reply is the number of messages, or a `Rejection`: IN_USE while another replay runs.
+
+    A command with the `token` of the queue's last replay gets the same reply, and changes nothing.
+    """
+    name = by.encode("utf-8", "replace")[:USER_BYTES_MAX]
+    return frame(CommandKind.START_REPLAY, REPLAY.pack(request_id, uid, *period, token, is_dry_run) + name)
+
+
+def cancel_replay(request_id: int, uid: int) -> Parts:
+    """The messages that have not been delivered stay retained. The reply is their number or a `Rejection`."""
+    return frame(CommandKind.CANCEL_REPLAY, U64_PAIR.pack(request_id, uid))

@@ -1,0 +1,45 @@
+"""Applies the commands that start and cancel a replay. A stream answers them as if it were not there."""
+
+from cluster.replication.state_machine import Meta
+from node.broker.effects import Rejection
+from node.broker.queues.commands.admin import USER_BYTES_MAX
+from node.broker.queues.commands.framing import decode_head, decode_pair
+from node.broker.queues.commands.replay import REPLAY
+from node.broker.queues.engine import Engine
+from node.broker.queues.state.history import History
+from node.broker.queues.state.replay import Replay
+
+
+def start_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid, since_ms, until_ms, token, is_dry_run, by = decode_head(REPLAY, data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is None or queue.stream is not None:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+    elif token and queue.last_replay is not None and queue.last_replay.token == token:
+        engine.effects.reply(meta, request_id, queue.last_replay.total)
+    elif queue.replay is not None and not is_dry_run:
+        engine.effects.reply(meta, request_id, Rejection.IN_USE)
+    else:
+        history = queue.history or History()
+        start = history.position_at(since_ms // 1000 * 1000)
+        stop = history.position_at(-(-until_ms // 1000) * 1000)
+        count = history.count_between(start, stop)
+        engine.effects.reply(meta, request_id, count)
+        if count and not is_dry_run:
+            replay = Replay(token, start, stop, count, count, meta.ts, by[:USER_BYTES_MAX])
+            queue.replay = queue.last_replay = replay
+            queue.used_ts = meta.ts
+            engine.dirty.touch(uid)
+            engine.follow_up(queue)
+
+
+def cancel_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid = decode_pair(data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is None or queue.stream is not None:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+        return
+    engine.effects.reply(meta, request_id, queue.replay_count)
+    queue.end_replay()
+    engine.dirty.touch(uid)
+    engine.follow_up(queue)

@@ -1,0 +1,38 @@
+"""What operators see of a queue's retained messages."""
+
+from typing import Literal, NamedTuple
+
+from node.broker.queues.state.queue import Queue
+
+
+class ReplayProgress(NamedTuple):
+    """`remaining`: the messages that no consumer was assigned."""
+
+    state: Literal["running", "done", "cancelled"]
+    total: int
+    remaining: int
+    by: str
+    started_ms: int
+
+
+class Retained(NamedTuple):
+    """`oldest_ms`: the time of the oldest acknowledgement. `replay`: the last one."""
+
+    messages: int = 0
+    oldest_ms: int | None = None
+    replay: ReplayProgress | None = None
+
+
+def summarize_retained(queue: Queue) -> Retained | None:
+    """None: the queue has never retained a message, or has ceased to."""
+    history, replay = queue.history, queue.last_replay
+    if history is None or queue.stream is not None or not (history.count or queue.retains_acked):
+        return None
+    progress = replay and ReplayProgress(
+        "running" if replay.is_running else "cancelled" if replay.remaining else "done",
+        replay.total,
+        replay.remaining,
+        replay.by.decode(errors="replace"),
+        replay.started_ts,
+    )
+    return Retained(history.count, history.first_ts or None, progress)
