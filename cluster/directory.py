@@ -44,11 +44,11 @@ class GroupDirectory(dict[int, AnyGroup]):
         return self.groups[METADATA_GROUP if group in self.gateways else group].raft.time.now()
 
     def entry_data(self, group: int, index: int) -> bytes:
-        """Data of a live entry. Raises KeyError if it is gone, RepairPending while it is repaired."""
+        """Data of a live entry. Raises KeyError if it is gone, RepairPending while it is repaired or prefetched."""
         if group == self._transient.id:
             return self._transient.entries[index]
         try:
-            return self._store.data(group, index)
+            return self._store.entry_nowait(group, index).data
         except (KeyError, DamagedRow):
             return self._repair.entry(group, index).data
 

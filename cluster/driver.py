@@ -38,6 +38,9 @@ class Core(Protocol):
     def persisted(self, number: int) -> None:
         """All turns up to this one are durable."""
 
+    def prefetched(self) -> None:
+        """Reads that have raised `ReadPending` may succeed now."""
+
     def peer_up(self, node: int, boot: int, version: int) -> None:
         """A link to a process of the peer is up. `version` is the newest one that its program knows."""
 
@@ -171,6 +174,10 @@ class Driver:
     def persisted(self, number: int) -> None:
         self._guarded(self._core.persisted, number)
         self.notice()
+
+    def prefetched(self) -> None:
+        self._guarded(self._core.prefetched)
+        self.wake()
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
         self._guarded(self._core.peer_up, node, boot, version)

@@ -34,6 +34,10 @@ class RepairPending(Exception):
     """The row of the entry is damaged, and this node fetches the entry from another member. Read it again later."""
 
 
+class ReadPending(RepairPending):
+    """The row is on its way from the disk. Read it again after `Core.prefetched`, or later."""
+
+
 class LostEntry(KeyError):
     """No member has an intact copy of the entry. Its messages are lost."""
 
@@ -127,14 +131,20 @@ class LogStore(Protocol):
     def data(self, group: int, index: int) -> bytes:
         """Data of an entry whose row exists, above or below the snapshot. Raises KeyError or DamagedRow."""
 
+    def entry_nowait(self, group: int, index: int) -> Entry:
+        """Like `entry`, but raises ReadPending where that would wait for the disk."""
+
     def entry(self, group: int, index: int) -> Entry:
         """The whole entry of a row that `data` would find."""
 
     def time(self, group: int, index: int) -> int:
         """`Entry.ts` of an applied entry that `data` would find. Its data is not read, so damage may go unnoticed."""
 
-    def stored_below(self, group: int, index: int) -> Iterator[int]:
-        """Indexes of all rows at or below `index`, ascending. A restart compares them with the live entries."""
+    def stored_below(self, group: int, index: int, after: int = 0) -> Iterator[int]:
+        """Indexes of the rows in (after, index], ascending. They are read as they are taken, also across writes."""
+
+    def last_stored(self, group: int, index: int) -> int:
+        """The last one of `stored_below`, or 0."""
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
         """The rows of a group's checkpoint, in key order. Take all of them before the next write."""

@@ -210,6 +210,8 @@ class Node:
         )
         self._build_clients()
         self._writer = Writer(store, loop, driver.persisted, self._fail)
+        self._prefetcher = store.prefetcher
+        self._prefetcher.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
         self._alarms = ResourceAlarms(config, core, store, self._writer)
         self._queries = Queries(core.node_id, core.names, self._query_peer)
         self._build_network()
@@ -450,6 +452,7 @@ class Node:
         if self._resources.chain is not None:
             await self._resources.chain.close()
         if self._failure is None:
+            self._prefetcher.close()
             self._writer.close()
             self._resync_task.close()
             self._environment.begin_above(self._later_boot)

@@ -11,7 +11,7 @@ from itertools import islice
 
 from cluster.backup.stream import BackupFailed, End, Entries, Header, Live, Lost, Position, Record, Rows
 from cluster.cluster_time import Clock
-from cluster.interfaces import DamagedRow, LogStore, RepairPending
+from cluster.interfaces import DamagedRow, LogStore, ReadPending, RepairPending
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication.group import Group
 from cluster.types import Entry
@@ -176,10 +176,12 @@ class Export:
             yield Entries(gid, entries)
 
     def _read(self, gid: int, index: int, missed_ms: int) -> Entry | Lost | None:
-        """None: the row is damaged, and the entry is on its way from another node."""
+        """None: the entry is on its way from the disk, or from another node."""
         damage = f"entry {index} of group {gid} is damaged on {self._where}"
         try:
             return self._repair.entry(gid, index)
+        except ReadPending:
+            return None
         except RepairPending:
             if self._clock.now_ms - missed_ms > REPAIR_MS_MAX:
                 raise BackupFailed(f"{damage}, and no other node has sent it: start all nodes") from None

@@ -98,12 +98,13 @@ class EntryRepair:
 
         Raises:
             RepairPending: its row is damaged or missing, and the entry is requested from other members.
+            ReadPending: a kind of that; its row is on its way from the disk.
             LostEntry: no member has the entry, or its last message has gone while somebody waited for it.
             KeyError: there is no undamaged row, and no message in it is live. So the others may have deleted the entry
                 already.
         """
         try:
-            return self._store.entry(gid, index)
+            return self._store.entry_nowait(gid, index)
         except (KeyError, DamagedRow) as failure:
             if index not in self._groups[gid].machine.live():
                 if (gid, index) in self.pending:

@@ -12,12 +12,11 @@ messages, and the member applies those before it serves a client or leads.
 snapshot_senders.py and snapshot_receivers.py run the transfers of a node.
 """
 
-from array import array
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from cluster.cluster_time import TICK_MS
-from cluster.interfaces import LogStore, RepairPending
+from cluster.interfaces import LogStore, ReadPending, RepairPending
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.token_bucket import UNLIMITED, TokenBucket
 from cluster.types import Entry, SnapshotMeta
@@ -27,6 +26,8 @@ BURST_MS = 2 * TICK_MS
 PART_BYTES_MAX = 128 * 1024
 """The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""
 PARTS_IN_FLIGHT_MAX = 2
+PART_INDEXES_MAX = 1024
+"""Rows that are looked at for one part. Millions of dead ones may wait for their trims."""
 
 
 def rate_limit(bytes_per_s_max: int) -> TokenBucket:
@@ -57,7 +58,7 @@ class SnapshotSender:
     def begin(self, store: LogStore, entry: Callable[[int, int], Entry], applied: int) -> None:
         """The member wants the state, and has the entries up to `applied`. `entry` raises as `EntryRepair.entry`."""
         if self._parts is None:
-            indexes = array("Q", (i for i in store.stored_below(self.group, self.meta.index) if i > applied))
+            indexes = store.stored_below(self.group, self.meta.index, applied)
             self._parts = self._make_parts(indexes, entry, list(store.rows(self.group)))
 
     @property
@@ -69,8 +70,8 @@ class SnapshotSender:
         while (
             self._parts is not None and not self.finished and self.sent - self.received < PARTS_IN_FLIGHT_MAX
         ):
+            self.lacks_entry = False
             part = next(self._parts)
-            self.lacks_entry = part is None
             if part is None:
                 break
             self.sent += 1
@@ -84,15 +85,11 @@ class SnapshotSender:
         """Yields None as long as the next part is not complete."""
         number = size = 0
         entries: list[Entry] = []
-        for index in indexes:
-            try:
-                while (entry := _read(read, self.group, index)) is None:
-                    yield None
-            except KeyError:
-                continue  # it has no live message
-            entries.append(entry)
-            size += len(entry.data)
-            if size >= PART_BYTES_MAX:
+        for count, index in enumerate(indexes, 1):
+            if (entry := (yield from self._read(read, index))) is not None:
+                entries.append(entry)
+                size += len(entry.data)
+            if size >= PART_BYTES_MAX or count % PART_INDEXES_MAX == 0:
                 yield self._part(number, tuple(entries), (), last=False)
                 number, size, entries = number + 1, 0, []
         rows: list[tuple[bytes, bytes]] = []
@@ -104,20 +101,23 @@ class SnapshotSender:
                 number, size, entries, rows = number + 1, 0, [], []
         yield self._part(number, tuple(entries), tuple(rows), last=True)
 
+    def _read(self, read: Callable[[int, int], Entry], index: int) -> Generator[None, None, Entry | None]:
+        """Yields until the entry has come. Returns None if it has no live message."""
+        while True:
+            try:
+                return read(self.group, index)
+            except KeyError:
+                return None
+            except RepairPending as pending:
+                self.lacks_entry = not isinstance(pending, ReadPending)
+            yield None
+
     def _part(
         self, number: int, entries: tuple[Entry, ...], rows: tuple[tuple[bytes, bytes], ...], *, last: bool
     ) -> SnapshotPart:
         return SnapshotPart(
             self.group, self.term, self.meta.index, number, entries, rows, last, self.transfer
         )
-
-
-def _read(read: Callable[[int, int], Entry], group: int, index: int) -> Entry | None:
-    """Read an entry. None: it must come from another member first."""
-    try:
-        return read(group, index)
-    except RepairPending:
-        return None
 
 
 @dataclass(slots=True)

@@ -105,7 +105,7 @@ class SnapshotReceivers:
         """
         if not self._can_resume or group.raft.last_index > group.applied:
             return group.applied
-        return max(group.applied, max(self._store.stored_below(group.id, index_max), default=0))
+        return max(group.applied, self._store.last_stored(group.id, index_max))
 
     def _receive_part(self, node: int, part: SnapshotPart) -> None:
         group, receiver = self._groups[part.group], self._receivers.get(part.group)

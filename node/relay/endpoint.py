@@ -6,11 +6,12 @@ more memory than it costs a replica.
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from itertools import islice
 
 from cluster.backoff import Backoff
 from cluster.cluster_time import Clock
-from cluster.interfaces import RepairPending
+from cluster.interfaces import ReadPending, RepairPending
 from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import PeerProtocolError, RecordsReply, RecordsRequest
 from cluster.replication.messenger import Messenger
@@ -22,6 +23,8 @@ from node.relay.frames import MALFORMED, FrameCodec, read_excerpts
 from node.relay.payload import Span
 
 FETCH_SPANS_MAX = 1_024
+WAITING_MAX = 256
+"""Requests that wait for this node's disk. Their senders repeat any further ones."""
 FETCH_RETRY_MS = 500
 """Doubles with each attempt that gets no answer: on a slow link, a repeated answer only delays the first."""
 
@@ -50,6 +53,7 @@ class RelayEndpoint:
         messenger.on(RecordsReply, self._receive_reply)
         # By group and first span: the leader that was asked, and when to ask again.
         self._fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
+        self._waiting: dict[tuple[int, int, Span], RecordsRequest] = {}  # by node, group and first span
 
     def tick(self) -> None:
         now_ms = self._clock.now_ms
@@ -59,11 +63,29 @@ class RelayEndpoint:
                 key: each for key, each in self._fetches.items() if now_ms < each[1].due_ms + each[1].delay_ms
             }
 
+    def serve_waiting(self) -> None:
+        """Answer the requests whose first entry has come from the disk."""
+        waiting, self._waiting = self._waiting, {}
+        for (node, _, _), request in waiting.items():
+            with suppress(PeerProtocolError):  # its link ends when it repeats the request
+                self._receive_request(node, request)
+
+    def _is_cold(self, group: int, index: int) -> bool:
+        try:
+            self._read(group, index)
+        except (RepairPending, KeyError) as error:
+            return isinstance(error, ReadPending)
+        return False
+
     def _receive_request(self, node: int, request: RecordsRequest) -> None:
         group, spans = request.group, [Span._make(each) for each in request.spans]
         replica = self._replicas.groups.get(group)
         # Only a replica that has applied an entry can tell that it is gone.
         if replica is None or max([span.index for span in spans]) > replica.applied:
+            return
+        if self._is_cold(group, spans[0].index):
+            if len(self._waiting) < WAITING_MAX:
+                self._waiting[node, group, spans[0]] = request
             return
         try:
             excerpts = list(read_excerpts(self._read, group, spans))

@@ -7,12 +7,11 @@ effect until it is flushed. Once it is settled, only the locations of its entrie
 
 import heapq
 import sys
-from array import array
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property, partial
-from itertools import groupby
+from itertools import groupby, islice, takewhile
 from typing import Any, TypeVar
 
 from cluster.interfaces import Compacted, GroupWrite, Unavailable
@@ -23,9 +22,12 @@ from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, damaged
 from node.storage.journal.record import Journaled, RowLocation
 from node.storage.lmdb import schema
+from node.storage.prefetcher import Prefetcher
 
 PAGE_BYTES = 1 << 20
 """A node that starts has no room for all rows of a group beside the state that it makes of them."""
+PAGE_KEYS = 64
+"""Keys that are listed at once. With small rows, every few of them are on another page of the disk."""
 
 RowKey = TypeVar("RowKey")
 Value = TypeVar("Value")
@@ -126,13 +128,21 @@ class GroupLog:
 
     # -- rows above and below the snapshot, and the snapshot ------------------------------------------
 
-    def entry(self, index: int) -> Entry:
-        """The entry whose row is stored under this index. Raises KeyError, CorruptRow."""
+    def entry(self, index: int, prefetcher: Prefetcher | None = None) -> Entry:
+        """The entry whose row is stored under this index. Raises KeyError, CorruptRow; a prefetcher ReadPending."""
         group = self._group
         entry = self._cache.get(group, index) or self._warm.get(group, index)
         if entry is not None:
             return entry
-        entry = self._read_overlay(self._live, index) or self._read_log(index) or self._read_live(index)
+        if index in self._unflushed or index in self._live:
+            prefetcher = None
+        elif prefetcher is not None and prefetcher.is_cold:
+            prefetcher.admit(group, index)
+        entry = (
+            self._read_overlay(self._live, index)
+            or self._read_log(index, prefetcher)
+            or self._read_live(index, prefetcher)
+        )
         if entry is None:
             raise KeyError(f"group {group} index {index}: no row")
         self._warm.put(group, entry, 0)
@@ -174,31 +184,45 @@ class GroupLog:
             pieces = [*_pieces(txn, self._log, partial(schema.log_key, index))]
             return b"".join(pieces or _pieces(txn, live, partial(schema.live_key, self._group, index)))
 
-    def stored_below(self, index: int) -> Iterator[int]:
-        """Indexes of all rows at or below `index`, ascending. Rows whose trim is pending are among them."""
-        unflushed = sorted(stored for stored in {*self._live, *self._unflushed} if stored <= index)
-        if self._is_deleted:
-            return iter(unflushed)
-        in_log, beside = array("Q"), array("Q")  # there may be millions
-        hidden = min((start for _, start in self._hidden), default=index + 1)
-        with self._environment.reading() as txn:
-            with txn.cursor(self._log) as cursor:
-                for key in cursor.iternext(values=False):
-                    stored, piece = schema.split_log_key(key)
-                    if stored > index or stored >= hidden:
-                        break
-                    if piece == 0:
-                        in_log.append(stored)
-            with txn.cursor(self._environment.tables[b"live"]) as cursor:
-                more = cursor.set_range(schema.live_key(self._group, 0))
-                while more:
-                    group, stored, piece = schema.split_live_key(cursor.key())
-                    if group != self._group or stored > index:
-                        break
-                    if piece == 0:
-                        beside.append(stored)
-                    more = cursor.next()
-        return (stored for stored, _ in groupby(heapq.merge(in_log, beside, unflushed)))
+    def stored_below(self, index: int, after: int = 0) -> Iterator[int]:
+        """Indexes of the rows in (after, index], ascending. Rows whose trim is pending are among them."""
+        # Listed first: a row may move from the overlay into a part of LMDB that is passed already.
+        unflushed = sorted([stored for stored in (*self._live, *self._unflushed) if after < stored <= index])
+        return (stored for stored, _ in groupby(heapq.merge(self._flushed_indexes(after, index), unflushed)))
+
+    def last_stored(self, index: int) -> int:
+        found = [stored for stored in (*self._live, *self._unflushed) if stored <= index]
+        for is_log in () if self._is_deleted else (True, False):
+            table, prefix, end = self._keys_until(index, is_log=is_log)
+            with self._environment.reading() as txn, txn.cursor(table) as cursor:
+                has_row = cursor.prev() if cursor.set_range(end) else cursor.last()
+                if has_row and cursor.key()[: len(prefix)] == prefix:
+                    found.append(schema.split_log_key(cursor.key()[len(prefix) :])[0])
+        return max(found, default=0)
+
+    def _flushed_indexes(self, after: int, index: int) -> Iterator[int]:
+        """There may be millions, so each page has its own transaction. It spans both tables: rows move between them."""
+        while not self._is_deleted:
+            found: list[tuple[int, int]] = []
+            with self._environment.reading() as txn:
+                for is_log in (True, False):
+                    table, prefix, end = self._keys_until(index, is_log=is_log)
+                    start = prefix + schema.log_key(after + 1)
+                    with txn.cursor(table) as cursor:
+                        keys = map(bytes, cursor.iternext(values=False) if cursor.set_range(start) else ())
+                        page = islice(takewhile(end.__gt__, keys), PAGE_KEYS)
+                        found += [schema.split_log_key(key[len(prefix) :]) for key in page if key >= start]
+            if not (found := sorted(found)[:PAGE_KEYS]):
+                return
+            after = found[-1][0]
+            yield from [stored for stored, piece in found if piece == 0]
+
+    def _keys_until(self, index: int, *, is_log: bool) -> tuple[Any, bytes, bytes]:
+        """A table, the prefix of this group's keys in it, and the end of those that count, up to an index."""
+        if is_log:
+            return self._log, b"", schema.log_key(min([index + 1, *[start for _, start in self._hidden]]))
+        live = self._environment.tables[b"live"]
+        return live, schema.group_prefix(self._group), schema.live_key(self._group, index + 1)
 
     def rows(self) -> Iterator[tuple[bytes, bytes]]:
         """The snapshot rows in key order, read a page at a time. Take all before the next write. Raises CorruptRow."""
@@ -374,36 +398,41 @@ class GroupLog:
         row = memoryview(self._environment.journal.read(item))
         return schema.decode_entry(self._group, index, [row])
 
-    def _read_log(self, index: int) -> Entry | None:
+    def _read_log(self, index: int, prefetcher: Prefetcher | None = None) -> Entry | None:
         """The entry in the log. A copy beside the log replaces a damaged row. Raises CorruptRow if there is none."""
         try:
             entry = self._read_overlay(self._unflushed, index)
-            if entry is None and all(index < start for _, start in self._hidden):
-                entry = self._read(index)
+            if entry is None and not (self._hidden and any(index >= start for _, start in self._hidden)):
+                entry = self._read(index, prefetcher)
         except CorruptRow:
             entry = self._read_overlay(self._live, index) or self._read_live(index)
             if entry is None:
                 raise
         return entry
 
-    def _read(self, index: int) -> Entry | None:
-        return self._read_pieces(self._log, index, lambda piece: schema.log_key(index, piece))
+    def _read(self, index: int, prefetcher: Prefetcher | None = None) -> Entry | None:
+        return self._read_pieces(self._log, index, partial(schema.log_key, index), prefetcher)
 
-    def _read_live(self, index: int) -> Entry | None:
+    def _read_live(self, index: int, prefetcher: Prefetcher | None = None) -> Entry | None:
         table = self._environment.tables[b"live"]
-        return self._read_pieces(table, index, lambda piece: schema.live_key(self._group, index, piece))
+        return self._read_pieces(table, index, partial(schema.live_key, self._group, index), prefetcher)
 
-    def _read_pieces(self, table: Any, index: int, key: Callable[[int], bytes]) -> Entry | None:
+    def _read_pieces(
+        self, table: Any, index: int, key: Callable[[int], bytes], prefetcher: Prefetcher | None
+    ) -> Entry | None:
         if self._is_deleted:
             return None
         with self._environment.reading() as txn:
-            first = txn.get(key(0), db=table)
-            if first is None:
-                return None
-            count = schema.entry_pieces(schema.entry_head(self._group, index, first).length)
-            return schema.decode_entry(
-                self._group, index, [first, *_continuation_pieces(txn, table, key, count)]
-            )
+            pieces: list[Buffer] = []
+            while (
+                piece := txn.get(key(len(pieces)), db=table)
+            ) is not None:  # it touches all pages of the piece
+                pieces.append(piece)
+                if prefetcher is not None:
+                    prefetcher.check(self._group, index)
+                if len(piece) < schema.PIECE_BYTES_MAX:
+                    break
+            return schema.decode_entry(self._group, index, pieces) if pieces else None
 
     def _read_rows(self, after: bytes | None, bytes_max: int) -> tuple[dict[bytes, bytes], bytes | None]:
         """The rows in LMDB after a key, and the last key of this page; None if the page reaches the end."""

@@ -15,6 +15,7 @@ from node.storage.errors import described
 from node.storage.flusher import replay_wal
 from node.storage.group_log import GroupLog
 from node.storage.journal.record import Journaled
+from node.storage.prefetcher import Prefetcher
 
 CACHE_BYTES_MAX = 16 << 20
 """Recent entries in memory. At 100 MB/s these are the entries of the last 0.16 s: twenty times what a consumer needs
@@ -39,6 +40,7 @@ class LmdbStore:
 
     def __init__(self, environment: Environment, cache_bytes_max: int = CACHE_BYTES_MAX) -> None:
         self.environment = environment
+        self.prefetcher = Prefetcher(environment)
         self._cache = EntryCache(cache_bytes_max)
         self._warm = EntryCache(min(WARM_BYTES_MAX, cache_bytes_max))
         self._number = 0  # of the newest noted write
@@ -131,6 +133,10 @@ class LmdbStore:
         """The entry of a row that `data` would find."""
         return self._logs[group].entry(index)
 
+    def entry_nowait(self, group: int, index: int) -> Entry:
+        """Like `entry`, but raises ReadPending if LMDB's pages are not in memory."""
+        return self._logs[group].entry(index, self.prefetcher)
+
     def time(self, group: int, index: int) -> int:
         """The time of an applied entry, which never changes. Raises KeyError if there is none, CorruptRow."""
         ts = self._times.get((group, index))
@@ -140,9 +146,11 @@ class LmdbStore:
             ts = self._times[group, index] = self._logs[group].time(index)
         return ts
 
-    def stored_below(self, group: int, index: int) -> Iterator[int]:
-        """Indexes of all rows at or below `index`, ascending. A restart compares them with the live entries."""
-        return self._logs[group].stored_below(index)
+    def stored_below(self, group: int, index: int, after: int = 0) -> Iterator[int]:
+        return self._logs[group].stored_below(index, after)
+
+    def last_stored(self, group: int, index: int) -> int:
+        return self._logs[group].last_stored(index)
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
         """The snapshot rows of a group, in key order."""

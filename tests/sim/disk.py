@@ -4,11 +4,11 @@
 some prefix of what was in flight, as an atomic commit may have happened just before the power went.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.interfaces import Compacted, DamagedRow, GroupWrite, Unavailable
+from cluster.interfaces import Compacted, DamagedRow, GroupWrite, ReadPending, Unavailable
 from cluster.replication.version import FIRST
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
@@ -197,6 +197,7 @@ class Disk:
     def __init__(self, mark: int = 0) -> None:
         self.mark = mark
         self.is_full = False
+        self.is_cold: Callable[[int, int], bool] = lambda *_: False  # see page_cache.py
         self.first_versions: dict[
             int, int
         ] = {}  # of groups that skip the versions before, also after a deletion
@@ -304,12 +305,20 @@ class Disk:
         found = image.log.get(index)
         return image.live[index] if found is None else found
 
+    def entry_nowait(self, group: int, index: int) -> Entry:
+        if self.is_cold(group, index):
+            raise ReadPending
+        return self.entry(group, index)
+
     def time(self, group: int, index: int) -> int:
         return self.entry(group, index).ts
 
-    def stored_below(self, group: int, index: int) -> Iterator[int]:
+    def stored_below(self, group: int, index: int, after: int = 0) -> Iterator[int]:
         image = self.images[group]
-        return iter(sorted({i for i in (*image.log, *image.live) if i <= index}))
+        return iter(sorted({i for i in (*image.log, *image.live) if after < i <= index}))
+
+    def last_stored(self, group: int, index: int) -> int:
+        return max(self.stored_below(group, index), default=0)
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
         return iter(sorted(self.images[group].rows.items()))

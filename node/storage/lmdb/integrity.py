@@ -115,6 +115,12 @@ def check_keys(path: Path, environment: Any, tables: Mapping[bytes, Any]) -> Non
                 raise damaged(path, f"table {name.decode()} has {count} keys and had {expected}")
 
 
+def page_layout(path: Path, fd: int) -> tuple[int, int]:
+    """The bytes of a page's header, and of a page."""
+    meta = _meta_pages(path, fd)[0]
+    return meta.layout[1], meta.page_bytes
+
+
 def _extend_to_page_count(path: Path) -> int:
     """Lengthen the file until it has all pages that it counts. Returns how long it was.
 

@@ -4,16 +4,18 @@ Inspecting a message reads its log entry, so a search is bounded and returns a c
 resumes. It yields to the event loop as it goes.
 """
 
+import asyncio
 import json
 import math
 import time
 from collections.abc import AsyncGenerator, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 from typing import Annotated, Literal, NamedTuple
 
 from pydantic import BeforeValidator, Field
 
-from cluster.interfaces import LostEntry, RepairPending
+from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
@@ -275,13 +277,30 @@ class Search:
                         return
                     continue
                 for run in step:
-                    for message in self._read(run):
+                    while (messages := self._try_read(run)) is None:
+                        await self._prefetched()
+                        if self._core.queues.get(self._group) is not machine:
+                            return
+                    for message in messages:
                         if message is not None:
                             yield message
                         await yield_if_due()
                     if not self.has_budget or self._group not in self._core.queues:
                         return
         self.cursor = None
+
+    def _try_read(self, run: BrowsedRun) -> Iterator[FoundMessage | None] | None:
+        """Begin to read a run. None: its entry is on its way from the disk."""
+        messages = self._read(run)
+        try:
+            return chain([next(messages, None)], messages)
+        except ReadPending:
+            return None
+
+    async def _prefetched(self) -> None:
+        event = asyncio.Event()
+        self._core.read_waiters.append(event.set)
+        await event.wait()
 
     def _skip(self, step: Sequence[BrowsedRun]) -> bool:
         """Skip a step of ready messages that all precede the requested position. Returns whether it did."""
@@ -339,6 +358,8 @@ class Search:
             return None
         try:
             entry = self._core.host.repair.entry(self._group, run.position[3])
+        except ReadPending:
+            raise
         except (RepairPending, LostEntry):
             self.unreadable += run.messages
             return None
