@@ -165,8 +165,8 @@ class Instance:
             message_bytes_max=node.message_bytes_max,
             budget=node.budget,
         )
-        progress = core.metadata.links.progress(link[:3], link.within_parameter)
-        self._link = spec.build(LinkStart(context, core, progress, is_cleanup))
+        progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)
+        self._link = spec.build(LinkStart(context, core, progress(), is_cleanup, lambda: progress().memo))
 
     def _local_login(self) -> tuple[str, str]:
         answer = rights.identity(self._core.metadata, self._record)

@@ -90,7 +90,7 @@ class Status:
         last_error: the newest such reason, which stays.
         forwarded: messages that the destination has confirmed.
         doubtful: those of them that it may have got twice.
-        dropped: messages that an MQTT bridge has given up.
+        dropped: messages that an MQTT bridge has given up, or that a stream has dropped before they were read.
         pending: messages that the link holds. Their source still has them.
         backlog: messages that are ready at the source. None: unknown.
         stalled_ms: for how long messages have waited, or the source has been out of reach, and none has arrived.

@@ -41,6 +41,7 @@ class LinkOptions:
         count_max: after so many messages it stops as `DELETED`, with `remaining` 0.
         ends_with_backlog: without a `count_max`, the backlog at the start is that.
         has_demand: it takes new messages only while this is true.
+        complete_status: adds what only an end knows.
     """
 
     rewrite: Rewrite | None = None
@@ -48,6 +49,7 @@ class LinkOptions:
     count_max: int | None = None
     ends_with_backlog: bool = False
     has_demand: Callable[[], bool] = lambda: True
+    complete_status: Callable[[Status], Status] = lambda status: status
 
 
 @dataclass(slots=True)
@@ -132,13 +134,14 @@ class Link:
 
     def status(self) -> Status:
         source, destination = self._source, self._destination
-        return replace(
+        status = replace(
             self._status,
             pending=len(self._held),
             backlog=None if source is None else source.backlog,
             stalled_ms=max(self._waited_ms - self._content_ms, 0),
             is_exactly_once=all(end is not None and end.is_numbered for end in (source, destination)),
         )
+        return self._options.complete_status(status)
 
     # -- events of the ends
 

@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import LinkProgress
+from node.links.bookmark import place_in
 from node.links.catalog import Wanted
 from node.links.instance import Instance
 from node.links.interfaces import State, Status
@@ -28,6 +29,7 @@ def link_row(metadata: MetadataMachine, wanted: Wanted, node: str | None, seen: 
         status, unsaved, rate = seen, LinkProgress(), 0.0
         state, reason = (PAUSED, _why_paused(wanted)) if wanted.is_paused else (seen.state.value, seen.reason)
     saved = metadata.links.progress(link[:3], link.within_parameter)
+    place = place_in(unsaved.memo or saved.memo)
     return {
         **link._asdict(),
         "node": node,
@@ -45,6 +47,7 @@ def link_row(metadata: MetadataMachine, wanted: Wanted, node: str | None, seen: 
         "pending": status.pending,
         "backlog": status.backlog,
         "lag": status.pending + (status.backlog or 0),
+        "offset": None if place is None else place.offset,
         "rate": rate,
         "stalled_s": status.stalled_ms // 1000,
         "remaining": saved.remaining if unsaved.remaining is None else unsaved.remaining,

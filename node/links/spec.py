@@ -44,12 +44,16 @@ class LinkParameter(Generic[S]):
 
 @dataclass(slots=True, frozen=True)
 class LinkStart:
-    """What a link is built from. It only reads `node`. `is_cleanup`: it is stopped as deleted before its first tick."""
+    """What a link is built from. It only reads `node`. `is_cleanup`: it is stopped as deleted before its first tick.
+
+    `saved_memo` reads what `progress.memo` has become since.
+    """
 
     context: LinkContext
     node: NodeCore
     progress: LinkProgress = field(default_factory=LinkProgress)
     is_cleanup: bool = False
+    saved_memo: Callable[[], str] = str
 
 
 @dataclass(slots=True, frozen=True)

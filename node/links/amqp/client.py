@@ -26,7 +26,8 @@ Script = Generator[Method, Any, None]
 
 REPLY_SUCCESS: Final = 200
 DATA: Final = 1
-_REQUESTS: Final = 2
+REQUESTS: Final = 2
+PREFETCH_MAX: Final = 0xFFFF
 FRAME_BYTES_MAX: Final = 131_072
 FRAME_BYTES_MIN: Final = 4_096
 RECEIVED_FRAME_BYTES_MAX: Final = 16 << 20
@@ -96,6 +97,13 @@ class AmqpClient:
 
     def on_messages(self, messages: list[Message]) -> None:
         """Deliveries, or returned messages."""
+
+    def on_peeked(self, message: Message) -> None:
+        """A delivery on the channel `REQUESTS`."""
+
+    def survives(self, _close: methods.ChannelClose) -> bool:
+        """The broker has closed the channel `DATA`. True: it is opened again, and the connection stays."""
+        return False
 
     def on_ack(self, first: int, last: int, *, is_multiple: bool) -> None:
         """One basic.ack for each of these tags."""
@@ -185,7 +193,7 @@ class AmqpClient:
             if self.is_closed:
                 return
             if kind in (BODY, HEADER):
-                self._on_content(item[2], is_header=kind == HEADER)
+                self._on_content(item[1], item[2], is_header=kind == HEADER)
             elif kind == METHOD and item[2] == _DELIVER:
                 self._begin(_delivery(item[3]))
             elif kind == METHOD:
@@ -202,7 +210,7 @@ class AmqpClient:
             self.fail("the broker breaks the protocol: a malformed delivery")
         self._incoming = message
 
-    def _on_content(self, payload: bytes, *, is_header: bool) -> None:
+    def _on_content(self, channel: int, payload: bytes, *, is_header: bool) -> None:
         message = self._incoming
         if message is None or is_header == bool(message.header):
             self.fail("the broker breaks the protocol: content out of order")
@@ -220,7 +228,10 @@ class AmqpClient:
             self._missing_bytes -= len(payload)
         if self._missing_bytes <= 0:
             message.body, self._body, self._incoming = b"".join(self._body), [], None
-            self._messages.append(message)
+            if channel == DATA:
+                self._messages.append(message)
+            else:
+                self.on_peeked(message)
 
     def _report_messages(self) -> None:
         if self._messages and not self.is_closed:
@@ -234,10 +245,11 @@ class AmqpClient:
             self._on_connection_method(method)
         elif not self._is_logged_in:
             self.fail(f"the broker breaks the protocol: {method.name} before the login")
-        elif isinstance(method, methods.ChannelClose) and channel == _REQUESTS and self._scripts:
-            self.send_method(methods.ChannelCloseOk(), channel)
-            self.send_method(methods.ChannelOpen(), channel)
+        elif isinstance(method, methods.ChannelClose) and channel == REQUESTS and self._scripts:
+            self._reopen(channel)
             self._resume(ChannelError(method.reply_code, method.reply_text))
+        elif isinstance(method, methods.ChannelClose) and channel == DATA and self.survives(method):
+            self._reopen(channel)
         elif isinstance(method, methods.ChannelClose):
             self.on_read()  # confirms that came before it count
             self.close_code = method.reply_code
@@ -250,15 +262,19 @@ class AmqpClient:
             self._begin(Message(names[0], names[1], b"", b"", 0))
         elif channel == DATA:
             self.on_method(method)
-        else:
+        elif not isinstance(method, methods.BasicCancel):  # which answers no request
             self._resume(method)
+
+    def _reopen(self, channel: int) -> None:
+        self.send_method(methods.ChannelCloseOk(), channel)
+        self.send_method(methods.ChannelOpen(), channel)
 
     def _resume(self, value: Method | ChannelError | None) -> None:
         while self._scripts and not self.is_closed:
             script = self._scripts[0]
             try:
                 request = script.throw(value) if isinstance(value, ChannelError) else script.send(value)
-                self.send_method(request, _REQUESTS)
+                self.send_method(request, REQUESTS)
             except StopIteration:
                 self._scripts.popleft()
                 value = None
@@ -285,12 +301,12 @@ class AmqpClient:
                 self._heartbeat_ms = heartbeat_s * 1000
                 self.frame_max = max(method.frame_max or FRAME_BYTES_MAX, FRAME_BYTES_MIN)
                 self.frame_max = min(self.frame_max, RECEIVED_FRAME_BYTES_MAX)
-                self.send_method(methods.ConnectionTuneOk(_REQUESTS, self.frame_max, heartbeat_s), 0)
+                self.send_method(methods.ConnectionTuneOk(REQUESTS, self.frame_max, heartbeat_s), 0)
                 self.send_method(methods.ConnectionOpen(self.uri.vhost or "/"), 0)
             case methods.ConnectionOpenOk() if not self._is_logged_in:
                 self._is_logged_in = True
                 self.send_method(methods.ChannelOpen(), DATA)
-                self.send_method(methods.ChannelOpen(), _REQUESTS)
+                self.send_method(methods.ChannelOpen(), REQUESTS)
                 self._resume(None)
             case methods.ConnectionClose():
                 self.on_read()

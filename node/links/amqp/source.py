@@ -2,6 +2,9 @@
 
 Warren numbers its deliveries, and keeps the numbers when the link fails. For other brokers this end numbers them, which
 lasts as long as its connection.
+
+The queue may be a stream, which stream_cursor.py reads. AMQP cannot ask for that, and any message may have the header
+x-stream-offset. So each connection first consumes with an argument that only streams refuse.
 """
 
 from collections.abc import Sequence
@@ -9,8 +12,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from node.links.amqp.client import DATA, REPLY_SUCCESS, AmqpClient, ChannelError, Script
+from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, nothing
+from node.links.amqp.stream_cursor import StreamCursor, StreamError, keep_offset
+from node.links.amqp.stream_tail import TailSearch
+from node.links.bookmark import Bookmark
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
@@ -18,7 +24,10 @@ from node.message.field_types import Long, Table
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT, LinkDeliveries, LinkRelease
 
-PREFETCH_MAX: Final = 0xFFFF
+STREAM_REFUSALS: Final = tuple(
+    f"PRECONDITION_FAILED - invalid arg '{name}' for queue " for name in ("x-priority", LINK_ARGUMENT)
+)
+"""Both values are valid, so only a stream refuses them. A long name cuts off the end of the text, which says that."""
 BUSY_POLL_MS: Final = 2_000
 IDLE_POLL_MS: Final = 30_000
 """How often the backlog is asked for: while there are messages, and while there are none."""
@@ -26,7 +35,10 @@ IDLE_POLL_MS: Final = 30_000
 
 @dataclass(slots=True, frozen=True)
 class SourceOptions:
-    """`arguments` are the consumer's. `cleanup` runs when the link is deleted. A `prefetch` of 0 is the highest."""
+    """`arguments` are the consumer's. `cleanup` runs when the link is deleted. A `prefetch` of 0 is the highest.
+
+    A stream needs a `bookmark`. With `keeps_offsets` its messages pass `keep_offset`.
+    """
 
     uris: Sequence[Uri]
     queue: str
@@ -35,6 +47,8 @@ class SourceOptions:
     prefetch: int = 1_000
     consumer_tag: str = "link"
     arguments: Table = field(default_factory=dict)
+    bookmark: Bookmark | None = None
+    keeps_offsets: bool = False
 
 
 class AmqpSource(AmqpClient):
@@ -47,11 +61,18 @@ class AmqpSource(AmqpClient):
         self._options = options
         self._link = link
         self.is_open = self.is_consuming = self._is_cancelled = False
-        self.backlog: int | None = None
+        self._count: int | None = None  # of the queue's messages
+        self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
+        self._search: TailSearch | None = None
+        self._is_finishing = False
         self._polled_ms = self._delivered_ms = 0
         self._next = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
         self._delivered: list[Message] = []  # in this read
         self.run(self._open())
+
+    @property
+    def backlog(self) -> int | None:
+        return self._count if self._cursor is None else self._cursor.backlog
 
     def _open(self) -> Script:
         yield from self._options.setup(self)
@@ -66,13 +87,31 @@ class AmqpSource(AmqpClient):
         except ChannelError as error:
             if error.code != ACCESS_REFUSED:
                 raise
-            self.backlog = None
+            self._count = None
         else:
-            self.backlog = getattr(reply, "message_count", None)
+            self._count = getattr(reply, "message_count", None)
+        if self._cursor is not None and self._search is None:
+            self._search = TailSearch(self, self._options.queue, self._count, self._found_tail)
+            yield from self._search.start()
+
+    def _found_tail(self) -> None:
+        assert self._cursor is not None
+        assert self._search is not None
+        search, self._search = self._search, None
+        try:
+            self._cursor.found_tail(search)
+        except StreamError as error:
+            self.fail(str(error))
 
     def tick(self) -> None:
         super().tick()
-        if self.is_open and self.backlog is not None and not self.is_busy:
+        if self.is_closed or self._is_finishing:
+            return
+        if self._search is not None:
+            self._search.tick()
+        elif not self.is_open:
+            self.is_open = self._cursor is not None and self._cursor.is_ready()
+        elif (self._count is not None or self._cursor is not None) and not self.is_busy:
             is_idle = not self.backlog and self._delivered_ms < self._polled_ms
             if self.context.now_ms() >= self._polled_ms + (IDLE_POLL_MS if is_idle else BUSY_POLL_MS):
                 self.run(self._poll())
@@ -81,8 +120,12 @@ class AmqpSource(AmqpClient):
         options = self._options
         self.is_consuming, self._is_cancelled = True, False
         arguments = dict(options.arguments)
-        if self.is_numbered:
+        if self._cursor is not None:
+            arguments = self._cursor.resume()
+        elif self.is_numbered:
             arguments[LINK_ARGUMENT] = Long(self.context.key)
+        elif self.server.get("product") == "RabbitMQ":
+            arguments.setdefault("x-priority", Long(0))
         prefetch = min(options.prefetch or PREFETCH_MAX, count_max or PREFETCH_MAX, PREFETCH_MAX)
         self.send_method(methods.BasicQos(prefetch_count=prefetch))
         self.send_method(methods.BasicConsume(0, options.queue, options.consumer_tag, arguments=arguments))
@@ -93,6 +136,8 @@ class AmqpSource(AmqpClient):
             self.send_method(methods.BasicCancel(self._options.consumer_tag))
 
     def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
+        if self._cursor is not None:
+            self._cursor.acked(messages)
         tags = [message.tag for message in messages]
         acks = [methods.BasicAck(max(tags), True)] if is_oldest else [methods.BasicAck(tag) for tag in tags]
         self.write(b"".join([methods.method_frame(DATA, each) for each in acks]))
@@ -102,7 +147,7 @@ class AmqpSource(AmqpClient):
 
         While the consumer is attached, a returned message would come again behind later ones. So none is returned.
         """
-        self.is_open = False
+        self.is_open, self._is_finishing = False, True
         self.set_reading(is_reading=True)
         if self.is_numbered and not self.is_consuming:
             self.write(
@@ -120,12 +165,43 @@ class AmqpSource(AmqpClient):
 
     # -- events
 
+    def survives(self, close: methods.ChannelClose) -> bool:
+        options = self._options
+        is_first_refusal = (
+            self.is_open and self._cursor is None and close.reply_text.startswith(STREAM_REFUSALS)
+        )
+        if options.bookmark is None or not is_first_refusal:
+            return False
+        self.is_open = self.is_consuming = False
+        self._cursor = StreamCursor(self, options.bookmark, options.queue, options.arguments)
+        self.run(self._poll())
+        return True
+
+    def on_peeked(self, message: Message) -> None:
+        if self._search is not None:
+            self._search.peeked(message)
+
     def on_messages(self, messages: list[Message]) -> None:
+        if self._cursor is not None:
+            self._on_stream_messages(self._cursor, messages)
+            return
         sequence, first, is_inherited = self._next.sequence, self._next.first, self._next.inherited
         for number, message in enumerate(messages, first):
             message.sequence, message.number, message.is_in_doubt = sequence, number, is_inherited
         self._next = LinkDeliveries(sequence, first + len(messages), is_inherited)
         self._delivered += messages
+
+    def _on_stream_messages(self, cursor: StreamCursor, messages: list[Message]) -> None:
+        try:
+            for message in messages:
+                if not cursor.number(message):
+                    self.ack([message], is_oldest=False)
+                    continue
+                if self._options.keeps_offsets and not message.fault:
+                    keep_offset(message)
+                self._delivered.append(message)
+        except (StreamError, ValueError) as error:  # the latter: AMQP cannot encode a header again
+            self.fail(str(error))
 
     def on_read(self) -> None:
         delivered, self._delivered = self._delivered, []

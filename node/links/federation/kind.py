@@ -48,6 +48,8 @@ def _may_federate(metadata: MetadataMachine, record: ExchangeRecord | QueueRecor
         return False
     if isinstance(record, ExchangeRecord):
         return not record.internal
+    if record.settings.is_stream:  # two that pull from each other would copy each message for ever
+        return False
     return not record.exclusive and metadata.mqtt.queue(record.uid) is None
 
 

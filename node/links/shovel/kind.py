@@ -12,6 +12,7 @@ from node.links.amqp.client import AmqpClient, Script
 from node.links.amqp.declarations import Setup, ensure_queue, nothing
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import AmqpSource, SourceOptions
+from node.links.bookmark import Bookmark
 from node.links.ends import Message, Rewrite
 from node.links.interfaces import LinkContext
 from node.links.link import Link, LinkOptions
@@ -52,6 +53,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
     settings, context, queue = shovel.settings, start.context, _source_queue(shovel)
     is_tap = settings.source.queue is None
     setup = partial(_declare_tap, settings.source, queue) if is_tap else _declaration(settings.source)
+    bookmark = Bookmark(start.saved_memo)
     source = SourceOptions(
         settings.source.uris,
         queue,
@@ -60,6 +62,8 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         prefetch=settings.prefetch,
         consumer_tag="shovel",
         arguments=settings.consumer_arguments,
+        bookmark=bookmark,
+        keeps_offsets=settings.is_verbatim,
     )
     destination = DestinationOptions(
         settings.destination.uris,
@@ -76,6 +80,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         reconnect_ms=settings.reconnect_ms,
         count_max=count_max,
         ends_with_backlog=settings.delete_after == QUEUE_LENGTH,
+        complete_status=bookmark.complete,
     )
     return Link(
         context, partial(AmqpSource, context, source), partial(AmqpDestination, context, destination), options

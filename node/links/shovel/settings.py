@@ -101,6 +101,10 @@ def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
     )
     if not (settings.source.queue or settings.source.exchange):
         raise ValueError("src-queue or src-exchange is required")
+    if "x-stream-consumer" in settings.consumer_arguments:
+        raise ValueError("a shovel stores its own offset: remove x-stream-consumer from src-consumer-args")
+    if type(settings.consumer_arguments.get("x-priority", 0)) is not int:
+        raise ValueError("x-priority in src-consumer-args must be a whole number")
     if settings.is_verbatim and settings.destination.queue is None:
         raise ValueError("dest-verbatim needs dest-queue")
     if settings.delete_after is None and _feeds_itself(settings):

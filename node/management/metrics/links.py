@@ -16,7 +16,12 @@ _COLUMNS: Final = (
     ("state", "gauge", "1, with the state of the link as a label.", "state"),
     ("forwarded_total", "counter", "Messages that the destination has confirmed.", "forwarded"),
     ("doubtful_total", "counter", "Forwarded messages that may have arrived twice.", "doubtful"),
-    ("dropped_total", "counter", "Messages that an MQTT bridge has given up.", "dropped"),
+    (
+        "dropped_total",
+        "counter",
+        "Messages that an MQTT bridge has given up, or a stream has dropped unread.",
+        "dropped",
+    ),
     ("lag_messages", "gauge", "Messages that wait at the source, or are under way.", "lag"),
     (
         "stalled_seconds",

@@ -85,6 +85,8 @@ def _start_consumer(
         group, uid = record.group, record.uid
         arguments = ConsumerArguments(options.arguments, resource_name("queue", name, session.vhost))
         priority, timeout_ms = arguments.integer("x-priority"), arguments.integer("x-consumer-timeout")
+        if options.link and record.settings.is_stream:  # by this text, the link learns that it is one
+            raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
         reading = arguments.reading() if record.settings.is_stream else None
     limit = channel.limit.prefetch if channel.limit is not None else 0
     consumer = (LinkConsumer if options.link else StreamReader if reading else ClientConsumer)(

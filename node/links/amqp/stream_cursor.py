@@ -1,0 +1,149 @@
+"""How one connection of a link reads a stream: where it begins, the numbers of the messages, and its progress.
+
+It resumes one message early, and compares that with its bookmark. In a stream that was replaced or restored, the same
+offsets name other messages, which the link would skip, or its destination drop as duplicates.
+"""
+
+import zlib
+from collections import deque
+from collections.abc import Sequence
+from typing import Final
+
+from node.broker.queue_arguments import age_ms
+from node.links.amqp.client import AmqpClient
+from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, TailSearch, offset_of
+from node.links.bookmark import Bookmark, Place
+from node.links.ends import Message
+from node.message.field_types import Long, Table, Timestamp
+from node.message.properties import decode_header, encode_header
+
+ORIGINAL_OFFSET: Final = "x-original-stream-offset"
+REPLACED: Final = (
+    "the stream no longer has the last message that was read, so it was replaced or restored: "
+    f"set another {OFFSET}, or delete the link and add it again"
+)
+
+
+class StreamError(Exception):
+    """The source fails with this text."""
+
+
+class StreamCursor:
+    """`arguments` are those of the consumer. Its first call is `found_tail`."""
+
+    def __init__(self, client: AmqpClient, bookmark: Bookmark, queue: str, arguments: Table) -> None:
+        self._client, self._bookmark = client, bookmark
+        self._arguments = {key: value for key, value in arguments.items() if key != "x-priority"}
+        self._start = arguments.get(OFFSET, "next")
+        self._origin = ascii((client.uri.vhost or "/", queue, self._start))
+        self._is_filtered = "x-stream-filter" in arguments
+        self._tail: TailSearch | None = None
+        self._end_min = 0  # the stream was as long before the present search of its tail
+        self._next = 0  # the offset behind the last delivery
+        self._resumed: Place | None = None  # until the first delivery
+        self._held: deque[tuple[int, int, int]] = deque()  # offset, checksum, and offsets missed before it
+        self._acked: set[int] = set()  # offsets in `_held`
+        if bookmark.find(self._origin) is not None:
+            self._next = self._place.offset
+            self._note_length()
+
+    @property
+    def backlog(self) -> int | None:
+        """At RabbitMQ it includes offsets without a message, but none behind the newest one."""
+        tail = self._tail
+        if tail is None or self._is_filtered or (self._place.since_s and not self._next):
+            return None
+        if tail.end is None:
+            return 0 if tail.count == 0 else None
+        return min(max(tail.end - self._next, 0), tail.count or tail.end)
+
+    def is_ready(self) -> bool:
+        """Nothing is read before the start is saved: `next` would mean a later place to the next owner."""
+        return self._tail is not None and self._bookmark.agree()
+
+    def found_tail(self, tail: TailSearch) -> None:
+        if tail.end is not None and tail.end < self._end_min:
+            raise StreamError(REPLACED)
+        if self._bookmark.place is None:
+            self._bookmark.place = self._first_place(tail)
+            self._next = self._place.offset
+        self._tail = tail
+        self._note_length()
+
+    def resume(self) -> Table:
+        """The arguments of a new consumer. The link holds no message."""
+        place = self._resumed = self._place
+        self._next = place.offset
+        start = Long(place.offset - (place.checksum is not None))
+        return {**self._arguments, OFFSET: Timestamp(place.since_s) if place.since_s else start}
+
+    def number(self, message: Message) -> bool:
+        """Give a delivery its identity. False: it is the one that is read again."""
+        offset, resumed, self._resumed = offset_of(message), self._resumed, None
+        expected = None if resumed is None else resumed.checksum
+        if expected is not None and offset == self._next - 1:
+            if not message.fault and _checksum(message) != expected:
+                raise StreamError(REPLACED)
+            return False
+        if offset is None or offset < self._next:
+            offset, message.fault = self._next, f"the message at offset {self._next} has no valid {OFFSET}"
+        # RabbitMQ's offsets have gaps. There, only a missing repeat shows that retention was faster.
+        is_gap_a_loss = self._client.is_numbered if resumed is None else expected is not None
+        missed = offset - self._next if is_gap_a_loss and not self._is_filtered else 0
+        self._held.append((offset, _checksum(message), missed))
+        self._next, bookmark = offset + 1, self._bookmark
+        message.sequence, message.number = self._place.sequence, offset + 1
+        message.is_in_doubt = offset < bookmark.read_end
+        bookmark.read_end = max(bookmark.read_end, self._next)
+        return True
+
+    def acked(self, messages: Sequence[Message]) -> None:
+        """Move the bookmark to the first message that has not arrived."""
+        held, acked, last = self._held, self._acked, None
+        acked.update([message.number - 1 for message in messages if message.number])
+        while held and held[0][0] in acked:
+            offset, _, missed = last = held.popleft()
+            acked.remove(offset)
+            if missed:
+                self._bookmark.note_missed(range(offset - missed, offset), self._client.context.now_ms())
+        if last is not None:
+            self._bookmark.place = Place(self._origin, self._place.sequence, last[0] + 1, last[1])
+
+    @property
+    def _place(self) -> Place:
+        assert self._bookmark.place is not None
+        return self._bookmark.place
+
+    def _note_length(self) -> None:
+        self._end_min = 0 if self._place.checksum is None else self._place.offset
+
+    def _first_place(self, tail: TailSearch) -> Place:
+        """Turn the start into a place that means the same at any later time."""
+        context, start = self._client.context, self._start
+        place = Place(self._origin, int.from_bytes(context.random_bytes(8), "big"))
+        if start == "first":
+            return place
+        if isinstance(start, int) and not isinstance(start, bool):
+            return place._replace(offset=min(max(start, 0), OFFSET_MAX))
+        if isinstance(start, str) and age_ms(start):
+            return place._replace(since_s=max(context.now_ms() - age_ms(start), 0) // 1000)
+        if start not in ("next", "last"):
+            raise StreamError(f"{OFFSET} must be first, last, next, an offset, or an age such as 1h")
+        if tail.end is None or tail.newest is None:
+            return place._replace(since_s=0 if tail.count == 0 else tail.began_ms // 1000)
+        if start == "last":
+            return place._replace(offset=tail.end - 1)
+        return place._replace(offset=tail.end, checksum=None if tail.newest.fault else _checksum(tail.newest))
+
+
+def keep_offset(message: Message) -> None:
+    """Rename the header, which a stream at the destination would overwrite."""
+    size_bytes, properties = decode_header(message.header)
+    assert properties.headers is not None
+    properties.headers[ORIGINAL_OFFSET] = properties.headers.pop(OFFSET)
+    message.header = encode_header(size_bytes, properties)
+
+
+def _checksum(message: Message) -> int:
+    """Without the properties: RabbitMQ converts them at each delivery, and its releases do that differently."""
+    return zlib.crc32(message.body)

@@ -1,0 +1,154 @@
+"""A link that reads a stream resumes where it was."""
+
+import pytest
+
+from node.broker.metadata.records import LinkAction
+from node.links.amqp.source import IDLE_POLL_MS
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods
+from tests.links.federation.sites import Sites
+from tests.links.federation.test_queue import Worker, fill, work
+from tests.links.managed import Site, numbered
+
+STREAM = {"x-queue-type": "stream"}
+
+
+def write(site, *bodies, **arguments):
+    return site.there.queue("in", *bodies, queue_type="stream", **arguments)
+
+
+def shovel(site, start="first", seconds=3, **keys):
+    arguments = {} if start is None else {"x-stream-offset": start}
+    site.shovel(src_uri="amqp://there", src_consumer_args=arguments, seconds=seconds, **keys)
+
+
+def crash(site):
+    for wire in site.network.wires:
+        wire.cut()
+    site.manager.abort()
+    site.start_manager()
+
+
+@pytest.mark.parametrize(
+    ("start", "first"), [("first", 0), (2, 2), ("5s", 3), ("last", 4), ("next", 5), (None, 5), (7, 7)]
+)
+def test_start_counts_once(start, first):
+    site, bodies = Site(), numbered(9)
+    write(site, *bodies[:3])
+    site.wait(7)
+    write(site, *bodies[3:5])
+    shovel(site, start)
+    crash(site)
+    write(site, *bodies[5:])
+    site.wait(5)
+    assert site.here.bodies("out") == bodies[first:]
+    assert (site.row["offset"], site.row["lag"], site.row["last_error"]) == (9, 0, "")
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_each_message_arrives_once_and_in_order_through_faults(seed):
+    site, bodies = Site(), numbered(400)
+    network, rng = site.network, site.network.rng
+    rng.seed(seed)
+    client = write(site)
+    site.here.queue("out", max_length=20, overflow="reject-publish")
+    shovel(site, seconds=0, src_prefetch_count=15)
+    got = []
+    for at in range(0, len(bodies), 2):
+        client.publish("in", *bodies[at : at + 2])
+        network.tick()
+        for _ in range(rng.randrange(12)):
+            network.step()
+        if rng.random() < 0.04:
+            crash(site)
+        elif rng.random() < 0.04 and network.wires:
+            rng.choice(network.wires).cut()
+        elif rng.random() < 0.2:
+            got += site.here.bodies("out")
+    assert got
+    for _ in range(40):
+        site.wait(1)
+        got += site.here.bodies("out")
+    assert got == bodies
+    assert (site.row["forwarded"], site.row["doubtful"]) == (len(bodies), 0)
+
+
+def test_link_that_has_caught_up_is_not_stalled():
+    site = Site()
+    write(site, *numbered(50))
+    site.here.queue("out", max_length=20, overflow="reject-publish")
+    shovel(site, src_prefetch_count=5)
+    assert site.row["lag"] == 30
+    for _ in range(2):
+        site.here.bodies("out")
+        site.wait(8)
+    assert (site.row["lag"], site.row["stalled_s"]) == (0, 0)
+    assert site.there.counts("in")[:2] == (50, 0)
+
+
+def test_another_start_copies_again():
+    site = Site()
+    write(site, *numbered(3))
+    for start in ("first", 2, "first"):
+        shovel(site, start)
+    shovel(site, "first", src_prefetch_count=7)
+    assert b"".join(site.here.bodies("out")) == b"0122012"
+
+
+@pytest.mark.parametrize("count", [0, 2, 9])
+def test_replaced_stream_fails_the_link(count):
+    site = Site()
+    client = write(site, *numbered(5))
+    shovel(site)
+    client.call(methods.QueueDelete(queue="in"), methods.QueueDeleteOk)
+    write(site, *[b"new"] * count)
+    site.wait(5)
+    write(site, b"new")
+    site.wait(0 if count else IDLE_POLL_MS / 1000)
+    assert "replaced or restored" in site.row["last_error"]
+    shovel(site, 0)
+    assert site.here.bodies("out") == numbered(5) + [b"new"] * (count + 1)
+
+
+def test_what_retention_took_is_counted():
+    site = Site()
+    write(site, b"a", max_length_bytes=3)
+    shovel(site)
+    site.control(LinkAction.PAUSE)
+    write(site, *numbered(7), max_length_bytes=3)
+    site.control(LinkAction.RESUME)
+    assert b"".join(site.here.bodies("out")) == b"a456"
+    assert site.row["dropped"] == 4 and "offsets 1 to 4" in site.row["last_error"]
+
+
+def test_offsets_in_a_queue_mean_nothing():
+    site = Site()
+    properties = BasicProperties(headers={"x-stream-offset": 1})
+    site.there.queue("in").publish("in", *numbered(3), properties=properties)
+    shovel(site, None)
+    assert (site.here.bodies("out"), site.row["offset"]) == (numbered(3), None)
+
+
+def test_verbatim_copy_keeps_the_old_offsets_and_ends_with_the_backlog():
+    site = Site()
+    write(site, *numbered(3))
+    shovel(site, dest_verbatim=True, src_delete_after="queue-length")
+    headers = [each.properties.headers for each in site.here.take("out")]
+    assert headers == [{"x-original-stream-offset": offset} for offset in range(3)]
+    assert not list(site.manager.rows())
+
+
+def test_federated_queue_resumes_in_a_stream_which_itself_pulls_nothing():
+    net = Sites()
+    a, b = net.site("a").queue(arguments=STREAM), net.site("b").queue()
+    a.pull_from(b)
+    b.pull_from(a)
+    worker = Worker(b, 3)
+    net.wait(3)
+    fill(a, 60)
+    work(net, 1, worker)
+    assert 0 < len(worker.done) < 60
+    net.kill_links(b.broker)
+    net.start_links(b.broker)
+    work(net, 20, worker)
+    assert (worker.numbers(), a.links()) == (list(range(60)), [])
