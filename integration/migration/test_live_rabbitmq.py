@@ -79,7 +79,7 @@ def fill(old: Node) -> None:
         channel.queue_declare("stream", durable=True, auto_delete=False, arguments={"x-queue-type": "stream"})
         channel.queue_declare("auto-delete")
         for queue in ("stream", "auto-delete"):
-            channel.basic_publish(Message(b"stays"), "", queue)
+            channel.basic_publish(Message(b"one"), "", queue)
         for queue, kind in QUEUES.items():
             channel.queue_declare(
                 queue, durable=kind != "transient", auto_delete=False, arguments=KINDS[kind]
@@ -117,7 +117,7 @@ def take(node: Node, queue: str) -> list[int]:
 
 
 def arrived(node: Node) -> int:
-    return sum(each["ready"] or 0 for each in node.status()["queues"] if each["vhost"] == "shop")
+    return sum(each["ready"] or 0 for each in node.status()["queues"] if each["name"] in QUEUES)
 
 
 @pytest.mark.long
@@ -136,7 +136,7 @@ def test_nothing_is_lost(tmp_path: Path) -> None:
         old_worker, old_tasks = stack.enter_context(ExitStack()), stack.enter_context(ExitStack())
         old_worker.enter_context(worker(old.url, "old", tmp_path / "old.log", queues="quorum"))
         old_tasks.enter_context(Tasks(old, notes, sent))
-        assert "stays: a stream" in Command(INSPECT, old, victim).end()
+        assert "stays: auto-delete" in Command(INSPECT, old, victim).end()
         log("filled and inspected")
         begun = time.monotonic()
         with Command(START, old, victim, *fallback) as command:
@@ -168,4 +168,4 @@ def test_nothing_is_lost(tmp_path: Path) -> None:
             disordered += firsts != sorted(firsts)
         log(f"{BACKLOG} messages: lost {lost}, twice {twice}, queues out of order {disordered}")
         assert (set(sent) - set(done), lost, disordered) == (set(), 0, 0)
-        assert twice <= int(last.split()[4].replace(",", "")) and last.endswith("left 2")
+        assert twice <= int(last.split()[4].replace(",", "")) and last.endswith("left 1")

@@ -2,12 +2,13 @@
 
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 from amqp import Message
 
-from integration.harness import HOST, Cluster, Node
+from integration.harness import HOST, Cluster, Node, wait_for
 from integration.migration.manual import (
     BACK,
     EVERYTHING,
@@ -22,6 +23,7 @@ from integration.migration.manual import (
 
 pytestmark = pytest.mark.timeout(300)
 SOON = ("--settle", "1")
+STREAM = {"x-queue-type": "stream"}
 PROPERTIES = {
     "user_id": "anna",
     "priority": 3,
@@ -110,6 +112,50 @@ def test_steps_of_the_manual(old: Node, new: Node, shop: None) -> None:
     assert ready(old, "orders", "copy", "late", "newer") == [1, copies, 2, 3]
 
 
+def read_stream(node: Node, name: str) -> list[Message]:
+    (count,), messages = ready(node, name), []
+    with channel_to(node, "shop") as channel:
+        channel.basic_consume(name, no_ack=True, callback=messages.append, arguments={"x-stream-offset": 0})
+        while len(messages) < count:
+            channel.connection.drain_events(timeout=60)
+    return messages
+
+
+def test_stream_is_copied_once_by_several_runs(old: Node, new: Node, shop: None) -> None:
+    fill(old, "empty", 0, STREAM)
+    for count in (5, 3):
+        fill(old, "audit", count, STREAM)
+        output = Command(START, old, new, "--settle", "0").end()
+        assert f"done: moved {count}, doubtful 0, left 0" in output and "new offsets" in output
+    copies = read_stream(new, "audit")
+    assert "".join(each.body for each in copies) == "01234012"
+    assert [each.headers["x-original-stream-offset"] for each in copies] == list(range(8))
+    assert "stays: a stream" in Command(BACK, old, new, "--dry-run").end()
+
+
+@pytest.mark.long
+def test_stream_is_copied_once_through_kills(old: Node, shop: None, tmp_path: Path) -> None:
+    count = 100_000
+    fill(old, "audit", 0, STREAM)
+    with channel_to(old, "shop", confirms=False) as channel:
+        for number in range(count):
+            channel.basic_publish(Message(str(number)), "", "audit")
+            if number % 1000 == 0:  # this client gives up on a socket that is not read for a second
+                channel.queue_declare("audit", passive=True)
+        assert wait_for(lambda: ready(old, "audit") == [count], 60, 1)
+    with Cluster(tmp_path) as cluster:
+        first = cluster.nodes[0]
+        with Command(START, old, first) as killed:
+            killed.wait_until(lambda: links(first, "forwarded").get("audit", 0) > 5_000)
+        (row,) = first.api("GET", "links")
+        (owner,) = [node for node in cluster.nodes if node.name == row["node"].rpartition("@")[2]]
+        owner.kill()
+        assert row["forwarded"] < count
+        cluster.restart(owner)
+        assert f"done: moved {count:,}, doubtful 0, left 0" in Command(START, old, first, *SOON).end()
+        assert [int(each.body) for each in read_stream(first, "audit")] == list(range(count))
+
+
 @pytest.mark.long
 def test_queues_that_could_lose_messages_wait_or_stay(old: Node, new: Node, shop: None) -> None:
     odd = "a/b %2F?#ü" + "x" * 240
@@ -172,7 +218,7 @@ def test_mistakes_change_nothing(old: Node, new: Node, shop: None) -> None:
 def test_end_needs_no_statistics(new: Node, setting: str) -> None:
     with real_rabbitmq(settings=[setting]) as old:
         add_vhost(old, "shop")
-        fill(old, "audit", 3, {"x-queue-type": "stream"})
+        fill(old, "audit", 3, STREAM)
         fill(old, "orders", 5, {"x-queue-type": "quorum"})
         fill(
             old,
@@ -181,5 +227,5 @@ def test_end_needs_no_statistics(new: Node, setting: str) -> None:
             {"x-message-ttl": 15_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "orders"},
         )
         output = Command(START, old, new, *SOON, "--from-amqp", f"amqp://{HOST}:{old.amqp}").end()
-        assert "done: moved 10, doubtful 0, left 3" in output and "a stream" in output
-        assert ready(new, "orders", "delay") == [10, 0]
+        assert "done: moved 13, doubtful 0, left 0" in output
+        assert ready(new, "orders", "delay", "audit") == [10, 0, 3]

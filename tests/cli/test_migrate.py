@@ -28,6 +28,7 @@ from node.cli.migrate.definitions import differences, index_of, missing, portabl
 from node.cli.migrate.inspection import inspect_brokers
 from node.cli.migrate.ledger import PAGE_MARKS_MAX, Ledger
 from node.cli.migrate.shovels import shovel_name, shovel_value
+from node.cli.migrate.streams import shortfalls, with_progress
 from node.links.uri import Uri, parse_uri
 
 Q = Name("/", "orders")
@@ -69,6 +70,8 @@ def decision(old: Queue, new: Queue | None, shovel: Shovel | None = None, **patt
         (Queue(ready=11), Queue(TEN | {"overflow": "reject-publish"}, consumers=1), None, "moves"),
         (Queue(ready=11), Queue(TEN | {"overflow": "reject-publish-dlx"}, consumers=1), None, "waits"),
         (Queue(ready=1, size_bytes=6), Queue({"max-length-bytes": 9}, size_bytes=4), None, "waits"),
+        (Queue(is_stream=True), Queue(), None, "waits: on the new broker it is no stream"),
+        (Queue(ready=11, is_stream=True), Queue(TEN | DELAY, is_stream=True), None, "moves"),
     ],
 )
 def test_queue_moves_only_when_that_is_safe(
@@ -82,13 +85,37 @@ def test_queue_moves_only_when_that_is_safe(
     [
         {"exclusive": True},
         {"auto_delete": True},
-        {"type": "stream"},
         {"name": "mqtt-subscription-lampqos1"},
         {"arguments": {"x-internal-purpose": "federation"}},
     ],
 )
 def test_some_queues_stay_even_if_forced(row: dict[str, Any]) -> None:
     assert decision(read_queue({"name": "orders", **row}), Queue(), force="").startswith("stays")
+
+
+@pytest.mark.parametrize(
+    ("count", "end", "offset", "is_done"),
+    [
+        pytest.param(303, 302, 302, True, id="stored offsets at its end"),
+        pytest.param(0, 5, 0, False, id="an old count of 0"),
+        pytest.param(5, 9, 5, False, id="an old count"),
+        pytest.param(0, None, 0, True, id="empty"),
+        pytest.param(11, None, 1, False, id="a compressed end"),
+        pytest.param(2, 2, 9, False, id="replaced"),
+    ],
+)
+def test_stream_is_copied_when_its_shovel_is_at_its_end(
+    count: int, end: int | None, offset: int, is_done: bool
+) -> None:
+    stream = Queue(ready=count, consumers=3, is_stream=True)
+    survey = Survey({Q: with_progress(stream, end=end, offset=offset, is_forced=False)}, {Q: stream})
+    decisions = decide(survey, Choices())
+    assert (decisions[Q].verdict, is_drained(survey, decisions)) == ("moves", is_done)
+
+
+def test_offsets_without_a_message_are_reported() -> None:
+    (line,) = shortfalls(Survey({Q: Queue(length=12)}, {}, {Q: Shovel(forwarded=2)}))
+    assert "at least 10 of its offsets" in line
 
 
 def test_patterns_skip_and_force() -> None:
@@ -118,7 +145,7 @@ def test_empty_queues_get_a_bounded_number_of_shovels() -> None:
     ("survey", "expected"),
     [
         (Survey({Q: Queue(consumers=1)}, {}, {Q: Shovel()}), True),
-        (Survey({Q: Queue(obstacle="a stream", ready=1)}, {}), True),
+        (Survey({Q: Queue(obstacle="exclusive", ready=1)}, {}), True),
         (Survey({Q: Queue(consumers=1)}, {}, {Q: Shovel("paused")}), False),
         (Survey({Q: Queue()}, {}, {Q: Shovel(pending=1)}), False),
         (Survey({Q: Queue(DELAY, ready=1)}, {}), False),

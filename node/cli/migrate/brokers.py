@@ -133,6 +133,7 @@ def read_queue(row: Item) -> Queue:
         size_bytes=_number(row, "message_bytes"),
         is_down=row.get("state") in _DOWN,
         has_live_limit="limit" in row.get("features", ()),
+        is_stream="stream" in (row.get("type"), arguments.get("queue-type")),
     )
 
 

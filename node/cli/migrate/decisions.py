@@ -35,6 +35,8 @@ class Queue:
         held: messages that are unacknowledged, delayed, or on their way as dead letters.
         consumers: including the migration's shovel.
         has_live_limit: it has a length limit, which may have been changed while it ran.
+        length: of a stream, as its broker counts it. Its `ready` messages are those that are still to be copied.
+        doubt: why it is not known whether a stream's copy is complete.
     """
 
     settings: Mapping[str, Any] = field(default_factory=dict)
@@ -45,6 +47,9 @@ class Queue:
     size_bytes: int = 0
     is_down: bool = False
     has_live_limit: bool = False
+    is_stream: bool = False
+    length: int = 0
+    doubt: str = ""
 
     @property
     def messages(self) -> int:
@@ -53,7 +58,7 @@ class Queue:
 
 @dataclass(slots=True, frozen=True)
 class Shovel:
-    """`is_held`: the operator has paused it, and not the migration."""
+    """`is_held`: the operator has paused it, and not the migration. In a stream it went from `start` to `offset`."""
 
     state: str = "running"
     reason: str = ""
@@ -61,6 +66,9 @@ class Shovel:
     doubtful: int = 0
     pending: int = 0
     is_held: bool = False
+    dropped: int = 0
+    start: int = 0
+    offset: int = 0
 
     @property
     def is_paused(self) -> bool:
@@ -124,8 +132,6 @@ def obstacle_of(row: Mapping[str, Any]) -> str:
     arguments = row.get("arguments") or {}
     if row.get("exclusive"):
         return "exclusive: its client declares it again"
-    if "stream" in (row.get("type"), arguments.get("x-queue-type")):
-        return "a stream: Warren has none"
     if _OF_MQTT.fullmatch(row["name"]) or "mqtt" in row.get("features", ()):
         return "of an MQTT session: its client subscribes again"
     if arguments.get("x-internal-purpose") == "federation":
@@ -149,14 +155,14 @@ def decide(survey: Survey, choices: Choices) -> dict[Name, Decision]:
         shovel = survey.shovels.get(name)
         reason = _reason_to_wait(old, survey.new.get(name), shovel, is_forced=choices.forces(name))
         if not reason and shovel is None:
-            if not old.ready and shovels >= IDLE_SHOVELS_MAX:
+            if not (old.ready or old.length) and shovels >= IDLE_SHOVELS_MAX:
                 reason = "it is empty"
             elif old.ready >= BACKLOG_MIN:
                 if backlogs >= BACKLOGS_MAX and not survey.new[name].consumers:
                     reason = "other backlogs go first"
                 backlogs += 1
             shovels += not reason
-        decisions[name] = Decision(Verdict.WAITS if reason else Verdict.MOVES, reason)
+        decisions[name] = Decision(Verdict.WAITS if reason else Verdict.MOVES, reason or old.doubt)
     return decisions
 
 
@@ -174,7 +180,9 @@ def _reason_to_wait(old: Queue, new: Queue | None, shovel: Shovel | None, *, is_
         return f"on the new broker it is {new.obstacle.partition(':')[0]}: replace it, or --skip it"
     if new.is_down:  # a shovel rides out a failover by itself
         return "" if is_moving else "it is down on the new broker"
-    if is_forced:
+    if old.is_stream and not new.is_stream:
+        return "on the new broker it is no stream: replace it, or --skip it"
+    if is_forced or old.is_stream:  # a stream's limits are its retention, and the original stays
         return ""
     if not new.consumers:
         # Only its consumers tell a work queue with a TTL from a delay queue.
@@ -212,7 +220,7 @@ def is_drained(survey: Survey, decisions: Mapping[Name, Decision]) -> bool:
         return False
     for name, old in survey.old.items():
         has_shovel = name in survey.shovels and not survey.shovels[name].is_paused
-        is_busy = old.messages or old.is_down or old.consumers > has_shovel
+        is_busy = old.messages or old.is_down or old.doubt or old.consumers > has_shovel
         if is_busy and decisions[name].verdict is not Verdict.STAYS:
             return False
     return True

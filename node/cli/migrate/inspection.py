@@ -5,13 +5,14 @@ from typing import Any, Final
 
 from node.cli.migrate.decisions import Survey
 from node.cli.migrate.definitions import Index
+from node.cli.migrate.streams import CHANGES
 
 _SETTINGS: Final = "its settings are not imported: set up {} in Warren"
 _PLUGINS: Final = {
     "rabbitmq_mqtt": "MQTT's sessions and retained messages do not move",
     "rabbitmq_stomp": "Warren has no STOMP",
     "rabbitmq_web_stomp": "Warren has no STOMP",
-    "rabbitmq_stream": "Warren has no streams",
+    "rabbitmq_stream": "Warren has no stream protocol (port 5552): its clients must use AMQP 0-9-1",
     "rabbitmq_auth_backend_ldap": _SETTINGS.format("LDAP"),
     "rabbitmq_auth_backend_http": _SETTINGS.format("the HTTP backend"),
     "rabbitmq_auth_backend_oauth2": _SETTINGS.format("OAuth 2"),
@@ -37,7 +38,9 @@ def inspect_brokers(
         elif not client.protocol.startswith("Direct") and ("users", client.user) not in definitions:
             yield f"the user {client.user!r} is not in the definitions: set up its external login on the new broker"
     movable = [queue for queue in survey.old.values() if not queue.obstacle]
-    if any(queue.messages for queue in movable):
+    if any(queue.is_stream for queue in movable):
+        yield from CHANGES
+    if any(queue.messages and not queue.is_stream for queue in movable):
         yield "the TTL of a message starts again when it moves"
     size_bytes = sum(queue.size_bytes for queue in movable)
     for node in new_nodes:

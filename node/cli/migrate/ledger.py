@@ -2,6 +2,8 @@
 
 A parameter is named by its content, and written before those that it replaces are deleted. So no mark is lost, neither
 by an interruption nor by a second command.
+
+The offset of each copied stream has a parameter of its own. It outlasts the shovel, so nothing is copied twice.
 """
 
 import hashlib
@@ -26,10 +28,24 @@ class Ledger:
         self._api = api
         self._prefix = f"{LEDGER_PREFIX}{digest(broker_id)}_"
         self._pages: dict[str, set[str]] = {}
+        self._offset_prefix = f"{LEDGER_PREFIX}offset_{digest(broker_id)}_"
+        self._offsets: dict[str, int] = {}
 
     def load(self) -> None:
-        rows = [row for row in self._api.get("global-parameters") if row["name"].startswith(self._prefix)]
-        self._pages = {row["name"]: set(str(row["value"]).split()) for row in rows}
+        values = {row["name"]: row["value"] for row in self._api.get("global-parameters")}
+        self._pages = {
+            name: set(str(value).split()) for name, value in values.items() if name.startswith(self._prefix)
+        }
+        self._offsets = {name: value for name, value in values.items() if isinstance(value, int)}
+
+    def offset(self, stream: Mark) -> int:
+        return self._offsets.get(self._offset_prefix + digest(tuple(stream)), 0)
+
+    def advance(self, stream: Mark, offset: int) -> None:
+        if offset > self.offset(stream):
+            name = self._offset_prefix + digest(tuple(stream))
+            self._api.put("global-parameters", name, body={"value": offset})
+            self._offsets[name] = offset
 
     def __contains__(self, mark: Mark) -> bool:
         hashed = digest(mark)

@@ -30,6 +30,7 @@ from node.cli.migrate.inspection import inspect_brokers
 from node.cli.migrate.ledger import Ledger
 from node.cli.migrate.report import Report, totals
 from node.cli.migrate.shovels import Shovels, shovel_value
+from node.cli.migrate.streams import NOT_BACK, shortfalls, with_progress
 from node.cli.output import print_note
 from node.links.link import STOP_MS
 
@@ -77,7 +78,9 @@ class Migration:
         imported = self._importer.rehearse()
         survey = self._survey()
         added = {
-            name: Queue(old.settings) for name, old in survey.old.items() if ("queues", *name) in imported
+            name: Queue(old.settings, is_stream=old.is_stream)
+            for name, old in survey.old.items()
+            if ("queues", *name) in imported
         }
         survey = replace(survey, new={**added, **survey.new})
         self._inspect(survey)
@@ -144,7 +147,12 @@ class Migration:
             return self._conclude()
         self._claim()  # a survey takes time
         moving = {
-            name: shovel_value(name, self._probes.uri, is_back=self._options.is_back)
+            name: shovel_value(
+                name,
+                self._probes.uri,
+                is_back=self._options.is_back,
+                offset=self._ledger.offset(name) if survey.old[name].is_stream else None,
+            )
             for name, decision in decisions.items()
             if decision.verdict is Verdict.MOVES
         }
@@ -162,6 +170,7 @@ class Migration:
         decisions = decide(survey, self._options.choices)
         if not is_drained(survey, decisions):
             return False
+        self._report.notes(shortfalls(survey))
         self._report.summary(survey, decisions)
         return True
 
@@ -215,6 +224,8 @@ class Migration:
             clients = without_own(clients, self._probes.uri.user, own)
         choices, new = self._options.choices, self._new.queues()
         old = self._old.queues()
+        if self._options.is_back:
+            old |= {name: replace(each, obstacle=NOT_BACK) for name, each in old.items() if each.is_stream}
         names = [name for name, queue in old.items() if not (queue.obstacle or choices.skips(name))]
         if self._options.is_back:
             new = self._probes.recount(new, [name for name in names if name in new and old[name].ready])
@@ -225,10 +236,16 @@ class Migration:
                 for name in names
                 if "expires" not in old[name].settings
                 or is_final
+                or old[name].is_stream
                 or choices.forces(name)
                 or new.get(name, Queue()).consumers
             ]
             old = self._probes.recount(old, asked)
+            old |= {
+                name: self._stream_progress(name, old[name], shovels.get(name, Shovel()), is_final=is_final)
+                for name in asked
+                if old[name].is_stream and not old[name].is_down
+            }
             if is_final:  # for the count of what is left; the user may lack the right to ask
                 with suppress(Unavailable):
                     old = self._probes.recount(old, old.keys() - asked)
@@ -238,6 +255,14 @@ class Migration:
             if name in new and old[name].ready
         }
         return Survey(old, new, shovels, clients, delayed)
+
+    def _stream_progress(self, name: Name, stream: Queue, shovel: Shovel, *, is_final: bool) -> Queue:
+        """A count of 0 may be old, but checking it takes a second. So only the last survey does."""
+        end = (
+            self._probes.of(name.vhost).end_of(name.queue, stream.ready) if stream.ready or is_final else None
+        )
+        offset = max(shovel.offset, self._ledger.offset(name))
+        return with_progress(stream, end=end, offset=offset, is_forced=self._options.choices.forces(name))
 
     def _pause_all(self) -> dict[Name, Shovel]:
         """Returns when their counts are final. A command that is being stopped may still add some."""

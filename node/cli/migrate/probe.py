@@ -10,6 +10,8 @@ from typing import Final
 from node.cli.http_client import Unavailable
 from node.links.amqp.client import AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, nothing
+from node.links.amqp.stream_tail import TailSearch
+from node.links.ends import Message
 from node.links.interfaces import LinkContext, Receiver
 from node.links.uri import Uri
 from node.net.outbound.reasons import DialError, reason_of
@@ -18,6 +20,7 @@ from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDeclareOk
 
 TITLE: Final = "warren migrate"
 TIMEOUT_S: Final = 60
+TICK_S: Final = 0.1
 
 
 class Probe(AmqpClient):
@@ -27,6 +30,7 @@ class Probe(AmqpClient):
         self.title = f"{TITLE} {os.urandom(4).hex()}"
         self._wire = _BlockingSocket()
         self._failure = ""
+        self._search: TailSearch | None = None
         context = LinkContext(
             1, self.title, "", self._wire, lambda: int(time.time() * 1000), os.urandom, lambda: ("", "")
         )
@@ -55,6 +59,20 @@ class Probe(AmqpClient):
         self._complete(ask())
         return reply
 
+    def end_of(self, stream: str, count: int) -> int | None:
+        """See `TailSearch`."""
+        search = self._search = TailSearch(self, stream, count)
+        self._complete(search.start())
+        while not search.is_done:
+            self._wire.read(may_idle=True)
+            search.tick()
+            self._complete(nothing(self))
+        return search.end
+
+    def on_peeked(self, message: Message) -> None:
+        if self._search is not None:
+            self._search.peeked(message)
+
     def on_failure(self, reason: str) -> None:
         self._failure = reason
 
@@ -77,11 +95,13 @@ class _BlockingSocket:
             self._socket = tls.context.wrap_socket(self._socket, server_hostname=tls.server_name or None)
         return self
 
-    def read(self) -> None:
+    def read(self, *, may_idle: bool = False) -> None:
         try:
+            self._socket.settimeout(TICK_S if may_idle else TIMEOUT_S)
             data = self._socket.recv(1 << 16)
         except OSError as error:
-            self._receiver.lost(reason_of(error))
+            if not (may_idle and isinstance(error, TimeoutError)):
+                self._receiver.lost(reason_of(error))
             return
         if data:
             self._receiver.received(data)

@@ -76,7 +76,7 @@ def totals(shovels: Mapping[Name, Shovel]) -> str:
 def _is_open(survey: Survey, name: Name, decision: Decision) -> bool:
     old = survey.old[name]
     if decision.verdict is Verdict.MOVES:
-        return bool(old.messages or _trouble(survey, name))
+        return bool(old.messages or old.doubt or _trouble(survey, name))
     return decision.verdict is Verdict.WAITS and bool(old.messages or old.consumers or old.is_down)
 
 
@@ -86,7 +86,8 @@ def _trouble(survey: Survey, name: Name) -> str:
 
 
 def _state(survey: Survey, name: Name, decision: Decision) -> str:
-    return ": ".join(decision) if decision.reason else _trouble(survey, name) or decision.verdict
+    trouble = _trouble(survey, name) if decision.verdict is Verdict.MOVES else ""
+    return trouble or ": ".join(filter(None, decision))
 
 
 def _numbers(survey: Survey, name: Name) -> list[str]:

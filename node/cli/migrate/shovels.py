@@ -11,6 +11,7 @@ from node.cli.http_client import NotFound, RequestError
 from node.cli.migrate.brokers import SHOVEL_PREFIX, Broker
 from node.cli.migrate.decisions import Name, Shovel
 from node.cli.migrate.ledger import Ledger, digest
+from node.links.amqp.stream_tail import OFFSET
 from node.links.uri import Uri
 
 PREFETCH: Final = 250
@@ -26,7 +27,8 @@ def shovel_name(queue: str) -> str:
     return SHOVEL_PREFIX + queue
 
 
-def shovel_value(name: Name, remote: Uri, *, is_back: bool) -> dict[str, Any]:
+def shovel_value(name: Name, remote: Uri, *, is_back: bool, offset: int | None = None) -> dict[str, Any]:
+    """`offset`: where it begins in a stream. None: the queue is no stream."""
     login = ":".join(quote(each or "", safe="") for each in (remote.user, remote.password))
     query = f"?{urlencode(remote.options, quote_via=quote)}" if remote.options else ""
     there = str(replace(remote, vhost=name.vhost)).replace("://", f"://{login}@", 1) + query
@@ -36,7 +38,8 @@ def shovel_value(name: Name, remote: Uri, *, is_back: bool) -> dict[str, Any]:
         "src-queue": name.queue,
         "src-predeclared": True,
         "src-prefetch-count": PREFETCH,
-        "src-consumer-args": {"x-priority": -1},  # a consumer that comes back goes first
+        # In a queue, a consumer that comes back goes first.
+        "src-consumer-args": {"x-priority": -1} if offset is None else {OFFSET: offset},
         "dest-uri": there if is_back else here,
         "dest-queue": name.queue,
         "dest-predeclared": True,
@@ -79,6 +82,9 @@ class Shovels:
                 doubtful=row.get("doubtful") or 0,
                 pending=row.get("pending") or 0,
                 is_held=row.get("state") == "paused" and ("paused", *name) not in self._ledger,
+                dropped=row.get("dropped") or 0,
+                start=self._ledger.offset(name),
+                offset=row.get("offset") or 0,
             )
             for name, row in rows.items()
         }
@@ -117,11 +123,12 @@ class Shovels:
             with suppress(NotFound):
                 self._warren.api.put(*_pause(name), body={})
 
-    def delete(self, names: Collection[Name]) -> None:
-        for name in names:
+    def delete(self, shovels: Mapping[Name, Shovel]) -> None:
+        for name, shovel in shovels.items():
+            self._ledger.advance(name, shovel.offset)
             with suppress(NotFound):
                 self._warren.api.delete(*_parameter(name))
-        self._ledger.remove((kind, *name) for name in names for kind in ("shovel", "paused"))
+        self._ledger.remove((kind, *name) for name in shovels for kind in ("shovel", "paused"))
 
 
 def _parameter(name: Name) -> tuple[str, ...]:
