@@ -7,6 +7,7 @@ import "./styles/log.css";
 import "./styles/mqtt.css";
 import "./styles/links.css";
 import "./styles/live.css";
+import "./styles/streams.css";
 import { App } from "./app";
 
 render(<App />, document.body);

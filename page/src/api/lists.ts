@@ -24,23 +24,24 @@ export interface List<Row> {
 
 const PAGE_SIZE = 50;
 
-/** `name` is the list's path in the API. Without `columns`, all are loaded. */
-export function listOf<Row>(name: string, columns: readonly string[] = []): List<Row> {
+/** `name` is the list's path in the API, below `parent`. Without `columns`, all are loaded. */
+export function listOf<Row>(name: string, columns: readonly string[] = [], parent: readonly string[] = []): List<Row> {
+  const path = [...parent, name];
   const toQuery = ({ name, only, sort, reverse }: Filters) => ({ name, only, sort, sort_reverse: reverse, columns: columns.join() });
   async function page(filters: Filters, signal: AbortSignal): Promise<ListPage<Row>> {
     const query = { ...toQuery(filters), page_size: PAGE_SIZE };
     const { page = "1" } = filters;
     try {
-      return await request([name], { query: { ...query, page }, signal });
+      return await request(path, { query: { ...query, page }, signal });
     } catch (error) {
       // The list has shrunk, or the URL was edited.
       if (error instanceof ApiError && error.status === 400 && page !== "1") {
-        return request([name], { query: { ...query, page: 1 }, signal });
+        return request(path, { query: { ...query, page: 1 }, signal });
       }
       throw error;
     }
   }
-  return { name, page, file: (filters, format) => loadFile([name], toQuery(filters), format) };
+  return { name, page, file: (filters, format) => loadFile(path, toQuery(filters), format) };
 }
 
 /** All rows of a list that match, as a file. */

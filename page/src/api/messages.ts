@@ -1,12 +1,14 @@
 /** Messages in a queue. Browsing has no side effects: nothing is consumed, reordered or marked as redelivered. */
 import { fetchResponse, request } from "./client";
 
-export type State = "ready" | "held" | "ahead" | "delayed";
+export type State = "ready" | "held" | "ahead" | "delayed" | "retained";
 
 export interface Message {
   id: string;
   state: State;
   position?: number;
+  /** Of a retained message, as all in a stream are. */
+  offset?: number;
   age_ms: number;
   /** Of a message that is delayed. */
   deliver_at_ms?: number;
@@ -33,14 +35,14 @@ export type Filters = Readonly<Record<string, string>>;
 /** Messages by their ids, or all that a search finds. */
 export type MessageSelection = { ids: readonly string[] } | { filters: Filters };
 
-const COUNT = 50;
+export const PAGE_COUNT = 50;
 /** Bodies are truncated to this size. */
 export const SHOWN_BYTES_MAX = 65_536;
 const COUNTED_MAX = 500;
-export const FILTERS = ["state", "text", "header", "routing_key"] as const;
+export const FILTERS = ["state", "text", "header", "routing_key", "offset", "since_ms"] as const;
 
 export function browse(queue: QueueName, filters: Filters, from: string, signal: AbortSignal): Promise<MessagePage> {
-  const query = { ...toQuery(filters), from, count: COUNT, truncate: SHOWN_BYTES_MAX };
+  const query = { ...toQuery(filters), from, count: PAGE_COUNT, truncate: SHOWN_BYTES_MAX };
   return request(["queues", ...queue, "messages"], { query, signal });
 }
 

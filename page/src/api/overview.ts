@@ -10,7 +10,7 @@ export interface Overview {
   cluster_name: string;
   product_version: string;
   object_totals: { connections: number; channels: number; exchanges: number; queues: number; consumers: number };
-  queue_totals: { messages: number; messages_ready: number; messages_unacknowledged: number };
+  queue_totals: { messages: number; messages_ready: number; messages_unacknowledged: number; messages_in_streams: number };
   message_stats: MessageStats;
   /** The node has a listener for MQTT, or the cluster has had an MQTT client. */
   mqtt_enabled?: boolean;

@@ -13,7 +13,7 @@ export interface Policy {
   priority: number;
 }
 
-export const APPLY_TO = ["all", "queues", "classic_queues", "quorum_queues", "exchanges"] as const;
+export const APPLY_TO = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"] as const;
 
 export const POLICIES = {
   policies: listOf<Policy>("policies"),

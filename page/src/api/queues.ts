@@ -1,7 +1,9 @@
 /** Queues and their consumers. */
 import { request } from "./client";
 import { listOf } from "./lists";
+import type { Retained } from "./replay";
 import type { MessageStats } from "./stats";
+import type { Stream } from "./streams";
 
 export interface Queue {
   name: string;
@@ -18,6 +20,7 @@ export interface Queue {
   /** The effective settings and their sources. Absent in lists. */
   settings: Record<string, QueueSetting>;
   messages?: number;
+  message_bytes?: number;
   messages_ready?: number;
   messages_unacknowledged?: number;
   /** When the oldest ready message was enqueued, in seconds since 1970. */
@@ -33,6 +36,8 @@ export interface Queue {
   leader: string | null;
   online: string[];
   members: string[];
+  stream?: Stream;
+  retained?: Retained;
 }
 
 export interface QueueSetting {
@@ -69,8 +74,8 @@ export function loadConsumers(vhost: string, name: string, signal: AbortSignal):
   return request(["queues", vhost, name, "consumers"], { signal });
 }
 
-export function declareQueue(vhost: string, name: string): Promise<void> {
-  return request(["queues", vhost, name], { method: "PUT", body: { durable: true } });
+export function declareQueue(vhost: string, name: string, args: Record<string, unknown>): Promise<void> {
+  return request(["queues", vhost, name], { method: "PUT", body: { durable: true, arguments: args } });
 }
 
 export function pauseQueue(vhost: string, name: string, isPaused: boolean): Promise<void> {

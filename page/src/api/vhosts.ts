@@ -7,11 +7,12 @@ export interface Vhost {
   description: string;
   queues: number;
   messages: number;
+  messages_in_streams: number;
   /** Those whose messages are missing in `messages`. */
   unreachable_shards?: number[];
 }
 
-export const VHOSTS = listOf<Vhost>("vhosts", ["name", "description", "queues", "messages", "unreachable_shards"]);
+export const VHOSTS = listOf<Vhost>("vhosts", ["name", "description", "queues", "messages", "unreachable_shards", "messages_in_streams"]);
 
 export async function loadVhostNames(signal: AbortSignal): Promise<string[]> {
   return (await request<Vhost[]>(["vhosts"], { query: { columns: "name" }, signal })).map(({ name }) => name);
@@ -32,5 +33,5 @@ export function deleteVhost(name: string): Promise<void> {
 
 /** Undefined if a part of them is out of reach. */
 export function messagesOf(vhost: Vhost): number | undefined {
-  return vhost.unreachable_shards ? undefined : vhost.messages;
+  return vhost.unreachable_shards ? undefined : vhost.messages + vhost.messages_in_streams;
 }

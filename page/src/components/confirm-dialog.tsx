@@ -1,6 +1,5 @@
 /** A modal confirmation. Cancel has the focus, and the other button names the action. */
-import { useEffect, useRef } from "preact/hooks";
-import { isExpired } from "../state/session";
+import { useModal } from "../state/modal";
 import { t } from "../i18n";
 
 interface Props {
@@ -12,10 +11,7 @@ interface Props {
 }
 
 export function ConfirmDialog({ text, action, onConfirm, onCancel }: Props) {
-  const dialog = useRef<HTMLDialogElement>(null);
-  useEffect(() => dialog.current?.showModal(), []);
-  // A modal dialog would block the login form.
-  useEffect(() => { if (isExpired.value) dialog.current?.close(); }, [isExpired.value]);
+  const dialog = useModal();
   return (
     <dialog ref={dialog} aria-labelledby="question" onClose={onCancel}>
       <p id="question">{text}</p>

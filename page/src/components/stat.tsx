@@ -1,11 +1,12 @@
 /** A labelled figure inside `<dl class="numbers">`, optionally a link. */
 import { count } from "../i18n/format";
 
-export function Stat({ name, value, href }: { name: string; value: number | undefined; href?: string }) {
+export function Stat({ name, value, href, note }: { name: string; value: number | string | undefined; href?: string; note?: string }) {
+  const text = typeof value === "string" ? value : count(value);
   return (
     <div>
-      <dt>{name}</dt>
-      <dd>{href === undefined ? count(value) : <a href={href}>{count(value)}</a>}</dd>
+      <dt>{name}{note && `, ${note}`}</dt>
+      <dd>{href === undefined ? text : <a href={href}>{text}</a>}</dd>
     </div>
   );
 }

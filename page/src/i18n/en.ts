@@ -7,6 +7,7 @@ import { live } from "./live/en";
 import { log } from "./log/en";
 import { members } from "./members/en";
 import { mqtt } from "./mqtt/en";
+import { replay, streams } from "./streams/en";
 
 export const en = {
   name: "English",
@@ -28,6 +29,8 @@ export const en = {
   live,
   log,
   mqtt,
+  streams,
+  replay,
   connection,
   select,
   copy: "Copy",
@@ -137,7 +140,7 @@ export const en = {
     replicas: (up: string, all: string) => `${up} of ${all} replicas`,
     growing: "growing",
     growth: (n: string) => `${n} more than a minute ago`,
-    filters: { name: "Quick filters", growing: "Growing", no_consumer: "No consumer", mqtt: "MQTT", not_mqtt: "Not MQTT" },
+    filters: { name: "Quick filters", growing: "Growing", no_consumer: "No consumer", stream: "Streams", mqtt: "MQTT", not_mqtt: "Not MQTT" },
     /** The badge and its explanation, by the node's name of the feature. */
     features: {
       exclusive: ["exclusive", "Deleted when its connection closes"],
@@ -148,6 +151,9 @@ export const en = {
       limit: ["limit", "Its length is limited"],
       dead_letters: ["DLX", "It has a dead letter exchange"],
       priority: ["priority", "It orders messages by their priority"],
+      stream: ["stream", "Reading does not remove its messages"],
+      ordered: ["ordered", "The messages of one key are processed one at a time"],
+      retains: ["replay", "It retains acknowledged messages"],
       single_active: ["single consumer", "One consumer is active at a time"],
     } as Record<string, readonly [string, string]>,
     columns: {
@@ -161,7 +167,15 @@ export const en = {
       shard: "Shard",
       leader: "Leader",
     },
-    new: { title: "New queue", name: "Name", vhost: "Virtual host", make: "Add queue" },
+    new: {
+      title: "New queue",
+      name: "Name",
+      vhost: "Virtual host",
+      make: "Add queue",
+      type: "Type",
+      types: { queue: "Queue", stream: "Stream" },
+      optional: "Optional arguments. A policy can set them too.",
+    },
   },
   queue: {
     settings: "Settings",
@@ -202,7 +216,7 @@ export const en = {
     header: "Header: customer=anna",
     key: "Routing key",
     state: "State",
-    states: { all: "All states", ready: "ready", held: "unacked", ahead: "read ahead for a consumer", delayed: "delayed" },
+    states: { all: "All states", ready: "ready", held: "unacked", ahead: "read ahead for a consumer", delayed: "delayed", retained: "retained" },
     reload: "Refresh",
     none: "No messages found.",
     first: "First page",

@@ -65,6 +65,12 @@ export function parseDateTime(time: string): number {
   return new Date(timeFormat.value === "utc" ? `${time}Z` : time).getTime();
 }
 
+/** The reverse of `parseDateTime`, to the second. Empty for what is no time. */
+export function toDateTime(atMs = NaN): string {
+  const shifted = new Date(atMs - (timeFormat.value === "utc" ? 0 : new Date(atMs).getTimezoneOffset() * 60_000));
+  return Number.isNaN(shifted.getTime()) ? "" : shifted.toISOString().slice(0, 19);
+}
+
 /** The suffix for times that are not local. */
 export function zone(): string {
   return timeFormat.value === "utc" ? " UTC" : "";

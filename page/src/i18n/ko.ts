@@ -8,6 +8,7 @@ import { live } from "./live/ko";
 import { log } from "./log/ko";
 import { members } from "./members/ko";
 import { mqtt } from "./mqtt/ko";
+import { replay, streams } from "./streams/ko";
 
 export const ko: Texts = {
   name: "한국어",
@@ -27,6 +28,8 @@ export const ko: Texts = {
   live,
   log,
   mqtt,
+  streams,
+  replay,
   connection,
   select,
   copy: "복사",
@@ -135,7 +138,7 @@ export const ko: Texts = {
     replicas: (up, all) => `복제본 ${up}/${all}`,
     growing: "증가 중",
     growth: (n) => `1분 전보다 ${n}개 많음`,
-    filters: { name: "빠른 필터", growing: "증가 중", no_consumer: "소비자 없음", mqtt: "MQTT 전용", not_mqtt: "MQTT 제외" },
+    filters: { name: "빠른 필터", growing: "증가 중", no_consumer: "소비자 없음", stream: "스트림", mqtt: "MQTT 전용", not_mqtt: "MQTT 제외" },
     features: {
       exclusive: ["전용", "연결이 닫히면 삭제됩니다"],
       auto_delete: ["자동 삭제", "마지막 소비자가 떠나면 삭제됩니다"],
@@ -145,6 +148,9 @@ export const ko: Texts = {
       limit: ["길이 제한", "길이가 제한되어 있습니다"],
       dead_letters: ["DLX", "데드 레터 익스체인지가 있습니다"],
       priority: ["우선순위", "메시지를 우선순위에 따라 전달합니다"],
+      stream: ["스트림", "읽어도 메시지가 삭제되지 않습니다"],
+      ordered: ["키별 순서", "같은 키의 메시지는 한 번에 하나씩 처리됩니다"],
+      retains: ["리플레이", "확인된 메시지를 보관합니다"],
       single_active: ["단일 소비자", "한 번에 하나의 소비자만 활성화됩니다"],
     },
     columns: {
@@ -158,7 +164,15 @@ export const ko: Texts = {
       shard: "샤드",
       leader: "리더",
     },
-    new: { title: "새 큐", name: "이름", vhost: "가상 호스트", make: "큐 추가" },
+    new: {
+      title: "새 큐",
+      name: "이름",
+      vhost: "가상 호스트",
+      make: "큐 추가",
+      type: "유형",
+      types: { queue: "큐", stream: "스트림" },
+      optional: "선택 인수입니다. 정책으로도 설정할 수 있습니다.",
+    },
   },
   queue: {
     settings: "설정",
@@ -199,7 +213,7 @@ export const ko: Texts = {
     header: "헤더: customer=anna",
     key: "라우팅 키",
     state: "상태",
-    states: { all: "모든 상태", ready: "대기 중", held: "미확인(Unacked)", ahead: "소비자용으로 미리 읽음", delayed: "지연됨" },
+    states: { all: "모든 상태", ready: "대기 중", held: "미확인(Unacked)", ahead: "소비자용으로 미리 읽음", delayed: "지연됨", retained: "보관됨" },
     reload: "새로 고침",
     none: "메시지가 없습니다.",
     first: "첫 메시지로",

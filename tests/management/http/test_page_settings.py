@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 
 from node.broker.metadata.policies.definition import ALTERNATE, validation_error
-from node.broker.queue_arguments import QUEUE_ARGUMENTS
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS
 
 FILE = Path(__file__).parents[3] / "page/src/pages/admin/policies/settings.json"
 SETTINGS: list[dict[str, Any]] = json.loads(FILE.read_text())
 TEXTS = ("text", "exchange")
+EXAMPLES = {"max-age": "7D", "retain-acked": "24h", "order-by": "routing-key"}
 
 
 def test_form_has_each_setting_that_has_an_effect() -> None:
@@ -22,7 +23,8 @@ def test_form_has_each_setting_that_has_an_effect() -> None:
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda each: each["key"])
 def test_node_takes_what_the_form_offers(setting: dict[str, Any]) -> None:
     key, is_text = setting["key"], setting["kind"] in TEXTS
-    good = setting.get("choices") or ["cups" if is_text else 5]
+    good = setting.get("choices") or [EXAMPLES.get(key, "cups") if is_text else 5]
+    assert ("streams" in setting["for"]) is (f"x-{key}" in STREAM_SETTINGS)
     wrong = 5 if is_text else "cups"
     assert [validation_error(key, value, is_operator=False) for value in good] == [""] * len(good)
     assert validation_error(key, wrong, is_operator=False) != ""

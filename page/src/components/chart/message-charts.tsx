@@ -9,9 +9,11 @@ interface Props {
   history: History;
   /** The history begins with that of the nodes, not when the page was opened. */
   isSeeded?: boolean;
+  /** The last two columns are its stored messages and the highest lag. */
+  isStream?: boolean;
 }
 
-export function MessageCharts({ history, isSeeded = false }: Props) {
+export function MessageCharts({ history, isSeeded = false, isStream = false }: Props) {
   const texts = t.value.overview;
   const begins = isSeeded ? texts.begins : texts.beginsHere;
   return (
@@ -29,12 +31,12 @@ export function MessageCharts({ history, isSeeded = false }: Props) {
           ]}
         />
         <Chart
-          title={texts.backlog}
+          title={isStream ? t.value.messages.title : texts.backlog}
           history={history}
           begins={begins}
           lines={[
-            { name: texts.ready, column: 4, colour: "a" },
-            { name: texts.unacked, column: 5, colour: "b" },
+            { name: isStream ? t.value.streams.stored : texts.ready, column: 4, colour: "a" },
+            { name: isStream ? t.value.streams.maxLag : texts.unacked, column: 5, colour: "b" },
           ]}
         />
       </div>

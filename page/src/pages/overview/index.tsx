@@ -27,6 +27,9 @@ export function OverviewPage({ overview, alarms }: { overview: ClusterOverview |
       <dl class="numbers card">
         <Stat name={texts.ready} value={messages.messages_ready} />
         <Stat name={texts.unacked} value={messages.messages_unacknowledged} />
+        {messages.messages_in_streams > 0 && (
+          <Stat name={t.value.streams.total} value={messages.messages_in_streams} href={linkTo(["queues"], { only: "stream" })} />
+        )}
         <Stat name={texts.queues} value={totals.queues} href={linkTo(["queues"])} />
         <Stat name={texts.consumers} value={totals.consumers} />
         <Stat name={texts.connections} value={totals.connections} href={linkTo(["connections"])} />

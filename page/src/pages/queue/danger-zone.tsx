@@ -5,6 +5,7 @@ import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { useAccess, type Access } from "../../state/access";
 import { linkTo } from "../../state/router";
+import { Truncate } from "./stream/truncate";
 
 export const DESTRUCTIVE = ["purge", "delete"] as const;
 export const PERFORM = { purge: purgeQueue, delete: deleteQueue };
@@ -24,6 +25,7 @@ export function DangerZone({ queue, onChange }: { queue: Queue; onChange: () => 
   return (
     <section class="card danger-zone" aria-labelledby="danger">
       <h2 id="danger">{texts.title}</h2>
+      {queue.stream && actions.includes("purge") && <Truncate queue={queue} onChange={onChange} />}
       {actions.map((action) => (
         <div class="row" key={action}>
           <ConfirmButton
@@ -31,7 +33,7 @@ export function DangerZone({ queue, onChange }: { queue: Queue; onChange: () => 
             question={texts[action].question(queue.name, count(lost[action]))}
             onConfirm={() => PERFORM[action](queue.vhost, queue.name).then(after[action])}
           />
-          <span class="hint">{texts[action].about}</span>
+          <span class="hint">{queue.stream && action === "purge" ? t.value.streams.purge : texts[action].about}</span>
         </div>
       ))}
     </section>

@@ -5,7 +5,6 @@ import { rate } from "../../api/stats";
 import { Bindings } from "../../components/bindings";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
-import { Stat } from "../../components/stat";
 import { Tabs } from "../../components/tabs";
 import { t } from "../../i18n";
 import { duration } from "../../i18n/format";
@@ -13,13 +12,13 @@ import { historyFor } from "../../state/history";
 import { useLive } from "../../state/live";
 import { linkTo, route } from "../../state/router";
 import { QueueBadges } from "../queues/badges";
+import { Figures } from "./figures";
 import { Messages } from "./messages";
 import { QueueOverview } from "./overview";
 import { Pause } from "./pause";
 import { tabOf, TABS, type Tab } from "./tab";
 
 export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
-  const texts = t.value.overview;
   const history = historyFor(`queue ${JSON.stringify([vhost, name])}`);
   const live = useLive(async (signal) => {
     const details = await loadQueue(vhost, name, signal);
@@ -48,11 +47,7 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
             </div>
           )}
           {queue.state === "down" && <p class="alarms" role="status">{t.value.queue.down(queue.members.join(", "))}</p>}
-          <dl class="numbers card">
-            <Stat name={texts.ready} value={queue.messages_ready} />
-            <Stat name={texts.unacked} value={queue.messages_unacknowledged} />
-            <Stat name={texts.consumers} value={queue.consumers} />
-          </dl>
+          <Figures queue={queue} />
           <Tabs
             label={t.value.queue.tabs.name}
             current={tab}
@@ -69,5 +64,5 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
 
 function valuesOf({ message_stats: stats, ...queue }: Queue): (number | null)[] {
   const rates = [rate(stats, "publish"), rate(stats, "deliver_get"), rate(stats, "ack")];
-  return [...rates, queue.messages_ready ?? null, queue.messages_unacknowledged ?? null];
+  return [...rates, queue.messages_ready ?? null, queue.stream?.max_lag ?? queue.messages_unacknowledged ?? null];
 }

@@ -10,6 +10,7 @@ import { MessageRow } from "./message-row";
 
 interface Props {
   queue: QueueName;
+  isStream: boolean;
   filters: Filters;
   /** The list reloads when this changes. */
   generation: number;
@@ -21,7 +22,7 @@ interface Props {
 /** Every match is selected, also on later pages; `number` is their formatted count. */
 interface All { number: string }
 
-export function MessageList({ queue, filters, generation, mayMove, mayReschedule, onChange }: Props) {
+export function MessageList({ queue, isStream, filters, generation, mayMove, mayReschedule, onChange }: Props) {
   const texts = t.value.messages;
   const [from, setFrom] = useState("");
   const [selected, setSelected] = useState<ReadonlySet<string> | All>(new Set());
@@ -53,7 +54,7 @@ export function MessageList({ queue, filters, generation, mayMove, mayReschedule
   return (
     <>
       <LoadStatus of={live} />
-      {messages.some(canChange) && (
+      {!isStream && messages.some(canChange) && (
         <label class="check">
           <input type="checkbox" checked={isAll} onChange={(event) => selectAll(event.currentTarget.checked)} />
           {texts.selectAll}
@@ -73,6 +74,7 @@ export function MessageList({ queue, filters, generation, mayMove, mayReschedule
           <MessageRow
             key={message.id}
             queue={queue}
+            isStream={isStream}
             message={message}
             isSelected={canChange(message) && (isAll || selected.has(message.id))}
             onSelect={isAll ? null : select}

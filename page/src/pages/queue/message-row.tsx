@@ -9,6 +9,7 @@ import { formatPayload } from "./payload";
 
 interface Props {
   queue: QueueName;
+  isStream: boolean;
   message: Message;
   isSelected: boolean;
   /** null: all are selected. */
@@ -17,7 +18,7 @@ interface Props {
 
 const EXTENSIONS = { JSON: "json", text: "txt", hex: "bin" };
 
-export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
+export function MessageRow({ queue, isStream, message, isSelected, onSelect }: Props) {
   const texts = t.value.messages;
   const { kind, text, ...formatted } = formatPayload(message);
   const { headers = {}, ...properties } = message.properties;
@@ -25,18 +26,21 @@ export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
   const isTruncated = message.payload_bytes > SHOWN_BYTES_MAX;
   return (
     <li>
-      <input
-        type="checkbox"
-        aria-label={texts.select(preview)}
-        checked={isSelected}
-        disabled={onSelect === null || !canChange(message)}
-        onChange={(event) => onSelect?.(message.id, event.currentTarget.checked)}
-      />
+      {isStream && <span class="offset" title={t.value.streams.offset}>{message.offset}</span>}
+      {!isStream && message.state !== "retained" && (
+        <input
+          type="checkbox"
+          aria-label={texts.select(preview)}
+          checked={isSelected}
+          disabled={onSelect === null || !canChange(message)}
+          onChange={(event) => onSelect?.(message.id, event.currentTarget.checked)}
+        />
+      )}
       <details>
         <summary>
           <code>{preview}</code>
           <span class="hint">
-            {describe(message)}
+            {describe(message, isStream)}
           </span>
         </summary>
         <div class="row">
@@ -52,7 +56,9 @@ export function MessageRow({ queue, message, isSelected, onSelect }: Props) {
 }
 
 /** State, age and size in one line. */
-function describe(message: Message): string {
+function describe(message: Message, isStream: boolean): string {
+  const came = timestamp(Date.now() - message.age_ms);
+  if (message.state === "retained") return `${t.value[isStream ? "streams" : "replay"].came(came)}, ${size(message.payload_bytes)}`;
   const texts = t.value.messages;
   const { deliver_at_ms: due, held_since_ms: since, holder } = message;
   const state = texts.states[message.state];
@@ -60,7 +66,7 @@ function describe(message: Message): string {
     holder?.consumer_tag === undefined ? state : `${state}: ${holder.consumer_tag}`,
     due !== undefined && texts.due(timestamp(due)),
     since != null && texts.delivered(timestamp(since)),
-    texts.came(timestamp(Date.now() - message.age_ms)),
+    texts.came(came),
     size(message.payload_bytes),
     message.redelivered && texts.redelivered,
   ];

@@ -9,6 +9,7 @@ import { t } from "../../i18n";
 import { useAccess } from "../../state/access";
 import { route } from "../../state/router";
 import { MessageList } from "./message-list";
+import { StartFields } from "./start-fields";
 
 const STATES = ["ready", "held", "delayed"] as const;
 
@@ -20,6 +21,10 @@ export function Messages({ queue, onChange }: { queue: Queue; onChange: () => vo
   const defaultExchange = { vhost, name: DEFAULT };
   const access = useAccess([queue, defaultExchange]);
   const mayBrowse = access.may("read", queue) && !queue.exclusive;
+  const isStream = queue.type === "stream";
+  const hint = isStream ? t.value.streams.browseHint : texts.readOnlyHint;
+  const states = isStream ? ["delayed" as const] : [...STATES, ...(queue.retained ? ["retained" as const] : [])];
+  const hasStart = isStream ? query.state !== "delayed" : query.state === "retained";
 
   function changed() {
     setGeneration((old) => old + 1);
@@ -37,7 +42,7 @@ export function Messages({ queue, onChange }: { queue: Queue; onChange: () => vo
       )}
       <section class="card" aria-labelledby="messages">
         <h2 id="messages">{texts.title}</h2>
-        <p class="hint">{mayBrowse ? texts.readOnlyHint : queue.exclusive ? texts.exclusive : texts.needsRead}</p>
+        <p class="hint">{mayBrowse ? hint : queue.exclusive ? texts.exclusive : texts.needsRead}</p>
         {mayBrowse && (
           <>
             <div class="row">
@@ -47,14 +52,16 @@ export function Messages({ queue, onChange }: { queue: Queue; onChange: () => vo
               <FilterSelect
                 name="state"
                 label={texts.state}
-                values={[["", texts.states.all], ...STATES.map((state) => [state, texts.states[state]] as const)]}
+                values={[["", isStream ? t.value.streams.state : texts.states.all], ...states.map((state) => [state, texts.states[state]] as const)]}
               />
               <button type="button" onClick={changed}>{texts.reload}</button>
             </div>
+            {hasStart && <StartFields stream={queue.stream} />}
             <MessageList
               key={JSON.stringify(query)}
               queue={[vhost, name]}
-              filters={query}
+              isStream={isStream}
+              filters={hasStart ? query : { ...query, offset: "", since_ms: "" }}
               generation={generation}
               mayMove={access.maySome("write", vhost)}
               mayReschedule={access.may("write", queue)}

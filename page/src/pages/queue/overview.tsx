@@ -5,12 +5,16 @@ import type { History } from "../../state/history";
 import { Consumers } from "./consumers";
 import { DangerZone } from "./danger-zone";
 import { Pause } from "./pause";
+import { RetainedMessages } from "./retained";
 import { Settings } from "./settings-table";
+import { Readers } from "./stream/readers";
 
 export function QueueOverview({ queue, history, onChange }: { queue: Queue; history: History; onChange: () => void }) {
   return (
     <>
-      <MessageCharts history={history} />
+      {queue.stream && <Readers queue={queue} />}
+      <MessageCharts history={history} isStream={queue.type === "stream"} />
+      {queue.retained && <RetainedMessages queue={queue} retained={queue.retained} onChange={onChange} />}
       <div class="beside">
         <Consumers queue={queue}>{!queue.pause && <Pause queue={queue} onChange={onChange} />}</Consumers>
         <Settings queue={queue} />

@@ -39,8 +39,9 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
                 {queue.vhost !== "/" && <small> {queue.vhost}</small>}
                 <QueueBadges queue={queue} />
               </th>
-              <td class="n">{count(queue.messages_ready)}</td>
-              <td class="n">{count(queue.messages_unacknowledged)}</td>
+              {queue.features.includes("stream")
+                ? <><td class="n hint">{t.value.streams.storedShort(count(queue.messages_ready))}</td><td class="n">–</td></>
+                : <><td class="n">{count(queue.messages_ready)}</td><td class="n">{count(queue.messages_unacknowledged)}</td></>}
               <td class="n">{queue.head_message_timestamp ? timestamp(queue.head_message_timestamp * 1000) : "–"}</td>
               <td class="n">{formatRate(rate(queue.message_stats, "publish"))}</td>
               <td class="n">{formatRate(rate(queue.message_stats, "deliver_get"))}</td>

@@ -6,11 +6,13 @@ import { humanized, type PolicySetting } from "./settings";
 
 interface Props {
   setting: PolicySetting;
+  /** Before the key, in the label. */
+  prefix?: string;
   value: string;
   error: string | undefined;
 }
 
-export function SettingField({ setting, value: first, error = "" }: Props) {
+export function SettingField({ setting, prefix = "", value: first, error = "" }: Props) {
   const { key, kind, choices } = setting;
   const id = useId();
   const [value, setValue] = useState(first);
@@ -18,7 +20,7 @@ export function SettingField({ setting, value: first, error = "" }: Props) {
   if (choices !== undefined) {
     return (
       <div class="field">
-        <label for={id}>{key}</label>
+        <label for={id}>{prefix + key}</label>
         <select id={id} name={key} value={value} onChange={(event) => setValue(event.currentTarget.value)}>
           <option value="" />
           {choices.map((each) => <option key={each} value={each}>{each}</option>)}
@@ -32,7 +34,7 @@ export function SettingField({ setting, value: first, error = "" }: Props) {
   return (
     <Field
       name={key}
-      label={key}
+      label={prefix + key}
       value={value}
       inputMode={["count", "bytes", "ms"].includes(kind) ? "numeric" : "text"}
       onInput={(event) => setValue(event.currentTarget.value)}

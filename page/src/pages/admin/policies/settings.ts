@@ -8,12 +8,16 @@ import settingsJson from "./settings.json";
 export interface PolicySetting {
   key: keyof Texts["admin"]["policies"]["settings"];
   kind: "count" | "bytes" | "ms" | "text" | "exchange" | "choice";
-  for: "queues" | "exchanges";
+  for: "queues" | "streams" | "queues and streams" | "exchanges";
   isForOperators: boolean;
   choices?: string[];
 }
 
 const SETTINGS = settingsJson as PolicySetting[];
+/** By `apply-to`. Any other is a type of queue. */
+const TARGETS: Record<string, string[]> = {
+  all: ["queues", "streams", "exchanges"], queues: ["queues", "streams"], streams: ["streams"], exchanges: ["exchanges"],
+};
 /** The default exchange has no name. In a form, an empty field is one that is not set. */
 const DEFAULT_EXCHANGE = "amq.default";
 
@@ -27,9 +31,8 @@ export function humanized(key: string, value: unknown): string {
 
 /** The settings that make sense for a policy. */
 export function settingsFor(kind: PolicyKind, applyTo: string): PolicySetting[] {
-  return SETTINGS.filter((each) =>
-    (applyTo === "all" || (each.for === "exchanges") === (applyTo === "exchanges"))
-    && (kind === "policies" || each.isForOperators));
+  const targets = TARGETS[applyTo] ?? ["queues"];
+  return SETTINGS.filter((each) => targets.some((target) => each.for.includes(target)) && (kind === "policies" || each.isForOperators));
 }
 
 /** A definition's value as input text. */

@@ -1,0 +1,27 @@
+/** The numbers above the tabs of a queue or a stream. */
+import type { Queue } from "../../api/queues";
+import { Stat } from "../../components/stat";
+import { t } from "../../i18n";
+import { size, timestamp } from "../../i18n/format";
+
+export function Figures({ queue }: { queue: Queue }) {
+  const { overview, streams, replay } = t.value;
+  const { stream, retained } = queue;
+  const when = (atMs: number | null) => (atMs === null ? "" : timestamp(atMs));
+  return stream ? (
+    <dl class="numbers card long">
+      <Stat name={streams.stored} value={queue.messages} />
+      <Stat name={streams.size} value={size(queue.message_bytes ?? 0)} />
+      <Stat name={streams.first} value={stream.first_offset ?? "–"} note={when(stream.first_at_ms)} />
+      <Stat name={streams.last} value={stream.last_offset ?? "–"} note={when(stream.last_at_ms)} />
+      <Stat name={overview.consumers} value={queue.consumers} />
+    </dl>
+  ) : (
+    <dl class="numbers card">
+      <Stat name={overview.ready} value={queue.messages_ready} />
+      <Stat name={overview.unacked} value={queue.messages_unacknowledged} />
+      {retained && <Stat name={replay.retained} value={retained.messages} />}
+      <Stat name={overview.consumers} value={queue.consumers} />
+    </dl>
+  );
+}

@@ -1,0 +1,41 @@
+/** The acknowledged messages that a queue retains, and the progress of their replay. */
+import { useState } from "preact/hooks";
+import type { Queue } from "../../api/queues";
+import { cancelReplay, type Retained } from "../../api/replay";
+import { ConfirmButton } from "../../components/confirm-button";
+import { t } from "../../i18n";
+import { count, timestamp } from "../../i18n/format";
+import { useAccess } from "../../state/access";
+import { linkTo } from "../../state/router";
+import { ReplayDialog } from "./replay-dialog";
+
+export function RetainedMessages({ queue, retained, onChange }: { queue: Queue; retained: Retained; onChange: () => void }) {
+  const texts = t.value.replay;
+  const { messages, oldest_ms: oldest, replay } = retained;
+  const [isOpen, setOpen] = useState(false);
+  const access = useAccess([queue]);
+  const mayRead = access.may("read", queue) && !queue.exclusive;
+  const mayReplay = mayRead && access.may("write", queue);
+  const isRunning = replay?.state === "running";
+  return (
+    <section class="card retained" aria-labelledby="retained">
+      <h2 id="retained">{texts.title}</h2>
+      <p class="hint">{oldest === null ? texts.none : texts.about(timestamp(oldest))}</p>
+      {replay && (
+        <p>
+          <span class={`badge ${isRunning ? "fine" : ""}`}>{texts.states[replay.state]}</span>{" "}
+          {texts.started(replay.by, timestamp(replay.started_ms), count(replay.total))}
+          {isRunning && ` ${texts.remaining(count(replay.remaining))}`}
+          {isRunning && <progress class="bar" aria-hidden="true" max={replay.total} value={replay.total - replay.remaining} />}
+        </p>
+      )}
+      <div class="row">
+        {mayReplay && (isRunning
+          ? <ConfirmButton isPlain action={texts.stop} question={texts.stopQuestion(queue.name)} onConfirm={() => cancelReplay(queue).then(onChange)} />
+          : <button type="button" disabled={messages === 0} onClick={() => setOpen(true)}>{texts.start}</button>)}
+        {mayRead && messages > 0 && <a href={linkTo(["queues", queue.vhost, queue.name, "messages"], { state: "retained" })}>{texts.browse}</a>}
+      </div>
+      {isOpen && <ReplayDialog queue={queue} onDone={onChange} onClose={() => setOpen(false)} />}
+    </section>
+  );
+}
