@@ -22,7 +22,7 @@ from tests.amqp_client import Received
 from tests.sim.checks.history import Message, Violation, require
 from tests.sim.checks.queues import state_of
 from tests.sim.clients.actors import Actor
-from tests.sim.cluster import SimCluster
+from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.disk import GroupImage
 from tests.sim.features.base import FeaturePublisher, Plain
 from tests.sim.run import Report, Run
@@ -164,14 +164,30 @@ class BackupClient:
 
 
 class BackupRun(Run):
-    def __init__(self, seed: int, events: int = EVENTS, *, keep_trace: bool = False) -> None:
-        super().__init__(seed, events, keep_trace=keep_trace)
+    def __init__(
+        self, seed: int, events: int = EVENTS, *, keep_trace: bool = False, has_fixed_members: bool = False
+    ) -> None:
+        super().__init__(seed, events, keep_trace=keep_trace, has_fixed_members=has_fixed_members)
+        self.backup_clients: tuple[str, ...] = ("first", "second")
+        self._restorable: list[Taken] = []
         rng = random.Random(f"relays of {seed}")
         self.shards = 3
         self.relays = [Relay(self, rng, f"relay{number}") for number in range(RELAYS)]
         self.features = [*self.features[:1], *self.relays]
         self.taken: list[Taken] = []
         self._committed: dict[tuple[int, int], tuple[int, Entry]] = {}  # with the step at which it was known
+
+    def execute_and_restore(self) -> Report:
+        """The run, and then the restores of its backups."""
+        report = self.execute()
+        self.changes["backups"] = len(self.taken)
+        if not report.failure:
+            try:
+                self.check_restores()
+            except Violation as violation:
+                report.failure = str(violation)
+        report.changes = +self.changes
+        return report
 
     def _watch(self) -> None:
         super()._watch()
@@ -181,16 +197,24 @@ class BackupRun(Run):
 
     def _create_clients(self) -> None:
         super()._create_clients()
-        self._clients = [BackupClient(self, name) for name in ("first", "second")]
+        self._begin_backups()
+
+    def _begin_backups(self) -> None:
+        self._clients = [BackupClient(self, name) for name in self.backup_clients]
 
     def _drain(self) -> dict[str, int]:
+        self._end_backups()
+        return super()._drain()
+
+    def _end_backups(self) -> None:
         """The faults have stopped, so a backup succeeds. Those during the drain would lack dead letters."""
+        if all(client.is_stopped for client in self._clients):
+            return
         count = len(self.taken)
         self._until(lambda: len(self.taken) > count, "a backup succeeds")
         self._restorable = [taken for taken in self.taken if not taken.lost]
         for client in self._clients:
             client.is_stopped = True
-        return super()._drain()
 
     def _execute(self) -> None:
         super()._execute()
@@ -256,7 +280,9 @@ class BackupRun(Run):
             record.name for record in core.metadata.topology.queues() if record.group not in core.shards
         ]
         require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
-        client = client_of(cluster, FOUNDER)
+        self._check_restored(cluster, client_of(cluster, FOUNDER), taken)
+
+    def _check_restored(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
         for relay in self.relays:
             require(publish(cluster, client, relay.name) == [True], "restore does not serve", relay.name)
             client.amqp.consume(1, relay.dead_letter_queue, relay.name, no_ack=True)
@@ -296,16 +322,7 @@ class BackupRun(Run):
 
 
 def run(seed: int, *, keep_trace: bool = False) -> Report:
-    """The run, and then the restores of its backups."""
-    staged = BackupRun(seed, keep_trace=keep_trace)
-    report = staged.execute()
-    report.changes["backups"] = len(staged.taken)
-    if not report.failure:
-        try:
-            staged.check_restores()
-        except Violation as violation:
-            report.failure = str(violation)
-    return report
+    return BackupRun(seed, keep_trace=keep_trace).execute_and_restore()
 
 
 def failure(seed: int) -> str:

@@ -290,7 +290,7 @@ class Run:
 
     def _declare(self) -> None:
         """Before anything goes wrong: the queues whose routes never change, declared on various nodes."""
-        queues: dict[str, Table] = {name: {} for name in self._queue_names()}
+        queues = self._queues()
         for feature in self.features:
             queues |= feature.queues()
         if self.is_calm:
@@ -316,6 +316,9 @@ class Run:
             self.groups[name] = record.group
             if not arguments.get("x-single-active-consumer"):
                 self._shared_uids[name] = record.uid
+
+    def _queues(self) -> dict[str, Table]:
+        return {name: {} for name in self._queue_names()}
 
     def _queue_names(self) -> tuple[str, ...]:
         return ("q0", "q1", "q2", "f0", "f1", "n0", "p0")

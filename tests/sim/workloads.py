@@ -45,7 +45,7 @@ WORKLOADS = {
         lambda seed, mode, keep: MovingRun(seed, mode, keep_trace=keep).execute(),
     ),
     "streams": Workload(
-        "streams, order by key and replay, with backups; odd seeds have fixed members",
+        "streams, order by key and replay, with backups; every fifth seed changes its members",
         lambda seed, _, keep: streams.run(seed, keep_trace=keep),
         ("safety",),
     ),

@@ -71,6 +71,7 @@ class GroupModel:
     ts: int = 0  # of the newest entry
     messages: dict[Message, list[Place]] = field(default_factory=dict)  # the newest place is the last one
     arrivals: dict[Message, Arrival] = field(default_factory=dict)
+    enqueued: dict[int, list[Message]] = field(default_factory=dict)  # by uid, in the order of the log
     last: dict[tuple[int, int, int], int] = field(
         default_factory=dict
     )  # (channel, uid, priority): number of the newest message
@@ -132,6 +133,7 @@ class GroupModel:
                 if options.has_dedup_ids:
                     continue
                 for uid in uids:
+                    self.enqueued.setdefault(uid, []).append(message)
                     # What priorities keep apart need not stay in order.
                     before = self.last.get((channel, uid, options.priority), 0)
                     where = f"({channel}, {number}) of queue {uid} in group {group}"

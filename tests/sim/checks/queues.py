@@ -10,6 +10,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, Run, size_of
+from node.broker.queues.streams import readers
 from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
@@ -218,7 +219,8 @@ def _service(who: str, queue: Queue) -> None:
         for taker in queue.consumers.by_key.values():
             if queue.stream is not None:
                 history = queue.stream.history
-                if taker.is_standby or taker.next_id > history.end or not history.count:
+                is_at_end = taker.next_id > history.end or not history.count
+                if taker.is_standby or is_at_end or taker.unacked >= readers.WINDOW_MAX:
                     continue
             if taker.attached and taker.unacked < taker.window and not taker.has_credit:
                 raise Violation("service", f"{who}: {taker.key} gets nothing")

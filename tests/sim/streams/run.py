@@ -1,30 +1,261 @@
-"""The random runs with streams. Odd seeds have fixed members."""
+"""The random runs with streams.
+
+Invariants: each offset has the message that the log gives it, for every reader and in every restore. A reader skips
+only what retention, truncation or its filter explains, and never stalls. A stored offset passes no unacked message.
+Merges come to an end, and an emptied stream keeps no entry.
+"""
 
 import random
+from bisect import bisect_right
+from collections.abc import Iterator
+from typing import Any
 
-from tests.sim.run import Report, Run
+from cluster.types import METADATA_GROUP, Entry, EntryKind
+from node.broker import merger
+from node.broker.queues.commands import Parts, pause_queue, purge
+from node.broker.queues.commands.streams import Seek, Whence, truncate
+from node.broker.queues.state import history
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import LOG_INDEX, OFFSET
+from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams import merging, readers
+from node.broker.version import NEWEST
+from node.control.queue_moves import coordinator
+from node.core import NodeCore
+from node.message.field_types import Table
+from node.session.interfaces import QueueMoved
+from tests.amqp_client import Received
+from tests.sim.backups import BackupRun, Taken
+from tests.sim.checks.history import require
+from tests.sim.clients.actors import Consumer, Publisher
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.disk import is_deletion
+from tests.sim.run import Report
+from tests.sim.scenarios.test_partitions import publish, wait
+from tests.sim.streams.actors import Reader, Writer, offset_of
 from tests.sim.streams.features import FEATURES
+from tests.sim.streams.model import KINDS, StreamModel
+from tests.sim.world import SimNode
 
-EVENTS = 1_500
+EVENTS = 1_200
+QUIET_MS = 300
+"""Clients work for so long before the faults begin, so that these meet a stream with a past."""
+CHANGE_EVERY = 5
+"""Every so many seeds change their members, which costs most."""
+BACKUP_EVERY = 3
+OPERATOR_MS_MAX = 300
+CATCH_UP_MS = 30_000
+STREAM, QUEUE = "feed", "f0"
+"""By their first letter, both are bound to the exchange `fan`."""
+CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (merging, "WINDOW_WEIGHT", (4_000, 8_000, 20_000)),
+    (merging, "COMMANDS_MIN", (2, 2, 3)),
+    (merger, "COPY_BYTES_MAX", (300, 1 << 20)),
+    (merger, "READ_BYTES_MAX", (1, 4 << 20)),
+    (history, "BLOCK_RUNS", (4, 16, history.BLOCK_RUNS)),
+    (readers, "WINDOW_MAX", (25, 65_535)),
+    (readers, "TURN_SLICES", (1, 256)),
+    (coordinator, "DRAIN_MS_MAX", (60,)),
+)
 
 
-class StreamsRun(Run):
+class StreamsRun(BackupRun):
     def __init__(self, seed: int, *, keep_trace: bool = False) -> None:
-        super().__init__(seed, EVENTS, keep_trace=keep_trace, has_fixed_members=seed % 2 == 1)
-        self.is_upgraded = False
-        rng = random.Random(f"streams of {seed}")
+        super().__init__(seed, EVENTS, keep_trace=keep_trace, has_fixed_members=seed % CHANGE_EVERY > 0)
+        self._chance = rng = random.Random(f"streams of {seed}")
+        self.is_upgraded, self.shards, self.relays = False, rng.choice((1, 2)), []
+        self.backup_clients = () if seed % BACKUP_EVERY else ("first",)
+        self.limits.constants += [(module, name, rng.choice(values)) for module, name, values in CONSTANTS]
+        self.stream = StreamModel(self, rng, STREAM, rng.choice(KINDS))
         self.features = [FEATURES[seed // 2 % len(FEATURES)](self, rng)] if FEATURES else []
+        self._is_operated = True
+        self._merged_end = 0
+        self._copies: set[tuple[int, ...]] = set()
 
-    def _queue_names(self) -> tuple[str, ...]:
-        return ()
+    def _queues(self) -> dict[str, Table]:
+        return {STREAM: self.stream.arguments(), QUEUE: {}}
 
     def _create_clients(self) -> None:
+        stream, record = self.stream, self.cluster.cores[1].metadata.topology.queue("/", STREAM)
+        assert record is not None
+        stream.uid = record.uid
+        self.history.may_lose[STREAM] = None  # its model checks that
+        self.model.on_commit.append(self._learn)
+        self.world.on_turn.append(self._count)
+        fanned = () if stream.kind == "delayed" else (STREAM, QUEUE)
+        self._readers = [
+            Reader(stream, name) for name in ("", "", "ann", self._chance.choice(("ann", "bob")))
+        ]
+        self.actors += [
+            *self._readers,
+            Writer(stream),
+            Writer(stream, fanned),
+            Consumer(self, "consumer", QUEUE, mode="drain"),
+        ]
         for feature in self.features:
             self.actors += feature.cast()
+        self._begin_backups()
+        self._operate()
+        self.world.run(until_ms=self.world.now_ms + QUIET_MS)
+
+    # -- an operator -----------------------------------------------------------------------------------
+
+    def _operate(self) -> None:
+        if not self._is_operated:
+            return
+        stream, rng = self.stream, self._chance
+        self.world.after(rng.randint(1, OPERATOR_MS_MAX), self._operate)
+        if not (running := self.cluster.running()):
+            return
+        core, roll = self.cluster.cores[rng.choice(running)], rng.random()
+        target = stream.group % core.host.roster.shard_count + 1
+        if not all(
+            core.has_group(gid) and core.has_version(gid, NEWEST)
+            for gid in (METADATA_GROUP, stream.group, target)
+        ):
+            return
+        if roll < 0.1:  # the policy would never try
+            core.mover.begin(stream.uid, source=stream.group, target=target)
+            self.world.wake(self.world.nodes[core.node_id])
+        elif roll < 0.4:  # a pause rewinds the readers
+            pause, resume = (pause_queue(0, stream.uid, is_paused=each, by="") for each in (True, False))
+            self._submit(core, pause + resume)
+        elif stream.kind == "truncated":
+            offset = rng.randint(0, stream.end)
+            stream.truncated = max(stream.truncated, offset)
+            self._submit(core, truncate(0, stream.uid, Seek(Whence.OFFSET, offset)))
+
+    def _submit(self, core: NodeCore, command: Parts) -> None:
+        core.submit(self.stream.group, command)
+        self.world.wake(self.world.nodes[core.node_id])
+
+    # -- checks, and counts of what the stream has gone through ----------------------------------------
+
+    def _learn(self, group: int, entry: Entry) -> None:
+        if group == self.stream.group:
+            self.stream.learn()
+            self.changes["member changes of a merged stream"] += entry.kind == EntryKind.MEMBERSHIP and bool(
+                self._copies
+            )
+
+    def _count(self, _: SimNode, turn: Any) -> None:
+        for write in turn.writes:
+            if write.group == self.stream.group and write.install is not None and not is_deletion(write):
+                self.changes["snapshots of a merged stream"] += bool(self._copies)
+        for output in turn.outputs:
+            if isinstance(output, QueueMoved):
+                require(not output.is_done, "stream moved", STREAM)
+                self.changes["aborted moves of a stream"] += 1
+
+    def _check_node(self, sim: SimNode) -> None:
+        super()._check_node(sim)
+        if sim.process is None or not self.stream.uid:
+            return
+        machine = self.cluster.cores[sim.id].shards.get(self.stream.group)
+        if machine is not None and (stream := machine.stream(self.stream.uid)) is not None:
+            self.stream.check_replica(stream)
+            consumers = machine._queues[self.stream.uid].consumers.by_key.values()
+            active = [each.name for each in consumers if each.name and not each.is_standby]
+            require(len(active) == len(set(active)), "two active readers", "of one name")
+            if stream.merged_end > self._merged_end:
+                self._count_merges(stream)
+
+    def _count_merges(self, stream: Stream) -> None:
+        log = self.model.groups[self.stream.group]
+        published = {places[0][:2] for places in log.messages.values()}
+        extents = stream.history.extents(self._merged_end)
+        self._copies |= {(each.run[LOG_INDEX], each.run[OFFSET]) for each in extents} - published
+        self._merged_end, self.changes["merges"] = stream.merged_end, len(self._copies)
+
+    # -- the end ---------------------------------------------------------------------------------------
+
+    def _check_exclusive_queues(self) -> None:
+        """The faults have stopped, and the clients are still there. Each reader, or one of each name, must go on."""
+        self._is_operated = False
+        with self._step_of_its_own():
+            for actor in self.actors:
+                if isinstance(actor, Publisher):
+                    actor.stop()
+        for reader in self._readers:
+            reader.is_steady, reader.received = True, 0
+
+        def go_on() -> bool:
+            served = {
+                each.stored_as or each for each in self._readers if each.received > 3 or each.is_at_end()
+            }
+            return served == {each.stored_as or each for each in self._readers}
+
+        self._until(go_on, "the readers go on", CATCH_UP_MS)
+
+    def _drain(self) -> dict[str, int]:
+        self._end_backups()
+        self._read_all()
+        self.stream.check_confirmed()
+        self._until(
+            lambda: not any(each.stream and each.stream.is_merge_due for each in self._replicas()),
+            "the merges end",
+            CATCH_UP_MS,
+        )
+        self.stream.is_purged = True
+        self._purge()
+        return super()._drain()
+
+    def _replicas(self) -> Iterator[Queue]:
+        for core in self.cluster.cores.values():
+            machine = core.shards.get(self.stream.group)
+            if machine is not None and machine.has_queue(self.stream.uid):
+                yield machine._queues[self.stream.uid]
+
+    def _read_all(self) -> None:
+        last = [Reader(self.stream), Reader(self.stream, "ann")]
+        for reader in last:
+            reader.is_steady = True
+
+        def is_stored() -> bool:
+            stream = self.stream
+            stored = [each.stream.offsets.get(b"ann") for each in self._replicas() if each.stream]
+            return all(each and not stream.wanted(each.offset, stream.end, ()) for each in stored)
+
+        self._until(
+            lambda: last[0].is_at_end() and is_stored(), "all is read, and stored as read", CATCH_UP_MS
+        )
+        with self._step_of_its_own():
+            for reader in last:
+                reader.stop()
+
+    def _purge(self) -> None:
+        """The audit at the end then finds any entry that the stream still keeps. Its age must empty a stream alone."""
+        self.world.after(200, self._purge)
+        if self.stream.kind != "aged" and any(each.waiting_count for each in self._replicas()):
+            for node, group in self.cluster.replicas(self.stream.group).items():
+                if group.leads:
+                    self._submit(self.cluster.cores[node], purge(0, self.stream.uid))
+
+    def _check_restored(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
+        """It has the stream as of the cut, and gives the next offset to a new message."""
+        stream = self.stream
+        stream.is_purged = False
+        end = bisect_right(stream.indexes, taken.header.groups[stream.group].index)
+        client.amqp.consume(1, STREAM, "c", no_ack=True, arguments={"x-stream-offset": "first"})
+        publish(cluster, client, STREAM)
+        for _ in range(CATCH_UP_MS // 100):
+            read = [(offset_of(each), each.body) for each in client.events if isinstance(each, Received)]
+            if read and read[-1][0] >= end:
+                break
+            wait(cluster, 100)
+        require(read[-1:] == [(end, b"x")], "restore is not the cut", f"{read[-1:]} is last, not {end}")
+        start = read[0][0]
+        is_whole = [offset for offset, _ in read] == list(range(start, end + 1))
+        is_early = start > stream.start_max()
+        require(is_whole and not is_early, "restore is not the cut", f"it has {len(read)} from {start}")
+        for offset, body in read[:-1]:
+            stream.check_message(offset, body)
+        live = taken.live.get(stream.group, ())
+        self.changes["restores of a merged stream"] += any(index in live for index, _ in self._copies)
 
 
 def run(seed: int, *, keep_trace: bool = False) -> Report:
-    return StreamsRun(seed, keep_trace=keep_trace).execute()
+    return StreamsRun(seed, keep_trace=keep_trace).execute_and_restore()
 
 
 def failure(seed: int) -> str:
