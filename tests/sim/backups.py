@@ -243,7 +243,7 @@ class BackupRun(Run):
             state, live = state_of(machine), taken.live.get(group, [])
             known = self.queue_checks._states.get((group, position.index), state)
             require(state == known, "backup is not the cut", f"state of g{group} at {position.index}")
-            counts = (sorted(machine.live()), len(live), sum(machine.live().values()))
+            counts = (sorted(machine.live()), len(live), sum(machine.live().values()) - _being_read(machine))
             require(
                 counts == (live, position.live, position.messages),
                 "backup is not the cut",
@@ -319,6 +319,11 @@ class BackupRun(Run):
             for message, places in relay.model.messages.items()
             if self.history.targets[message] == (relay.name,) and places[0][0] <= end
         }
+
+
+def _being_read(machine: QueueMachine | MetadataMachine) -> int:
+    queues = machine._queues.values() if isinstance(machine, QueueMachine) else ()
+    return sum(each.unacked for queue in queues if queue.stream for each in queue.consumers.by_key.values())
 
 
 def run(seed: int, *, keep_trace: bool = False) -> Report:

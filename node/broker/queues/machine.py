@@ -38,6 +38,7 @@ from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
+from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.state.stream import Stream
 from node.broker.version import NEWEST, Behaviour
 
@@ -214,7 +215,8 @@ class QueueMachine:
         return self._engine.refcounts
 
     def live_snapshot(self) -> LiveSnapshot:
-        return LiveSnapshot(self._engine.refcounts)
+        being_read = sum([queue.unacked_count for queue in self._queues.values() if queue.stream is not None])
+        return LiveSnapshot(self._engine.refcounts, being_read)
 
     def take_dead(self) -> list[int]:
         refcounts = self._engine.refcounts
@@ -317,6 +319,9 @@ class QueueMachine:
         counts = {}
         for uid, queue in self._queues.items():
             live = live_counts([queue])
+            for reader in queue.consumers.by_key.values() if queue.stream is not None else ():
+                for chunk in reader.chunks.values():  # its references stand for no further messages
+                    live.add([(run[LOG_INDEX], -run[COUNT]) for _, run in chunk])
             if count := sum([live.get(index, 0) for index in log_indexes]):
                 counts[uid] = count
         return counts

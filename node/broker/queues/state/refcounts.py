@@ -153,9 +153,10 @@ class EntryRefCounts(Mapping[int, int]):
 class LiveSnapshot(LiveEntries):
     """The counts at one moment. Making it copies whole pages, and looks at no packed entry."""
 
-    def __init__(self, counts: EntryRefCounts) -> None:
+    def __init__(self, counts: EntryRefCounts, surplus: int = 0) -> None:
+        """`surplus`: so many references stand for no message of their own."""
         self._loose = array("Q", sorted(counts.recent))
-        self._loose_uses = sum(counts.recent.values())
+        self._loose_uses = sum(counts.recent.values()) - surplus
         self._pages = {number: page[:] for number, page in counts.recent.pages.items()}
 
     def indexes(self) -> Iterator[int]:

@@ -1,0 +1,93 @@
+"""Streams in whole clusters: under random faults, beside the move policy, in counts and in a recovery."""
+
+from collections import Counter
+
+from tests.amqp_client import Received
+from tests.sim.cluster import SimCluster
+from tests.sim.recovery import depths, recover
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
+from tests.sim.scenarios.test_queue_moves import record_of
+from tests.sim.scenarios.test_recovery import lose, restart
+from tests.sim.streams.actors import offset_of
+from tests.sim.streams.run import run
+
+STREAM = {"x-queue-type": "stream"}
+FIRST = {"x-stream-offset": "first"}
+COVERED = {
+    "merges",
+    "stream reads at a gateway",
+    "skips by a filter",
+    "skips by retention",
+    "named readers that went on",
+    "snapshots of a merged stream",
+    "member changes of a merged stream",
+    "restores of a merged stream",
+    "aborted moves of a stream",
+}
+
+
+def test_nothing_is_violated_until_streams_have_gone_through_everything():
+    seen: Counter[str] = Counter()
+    for seed in range(1, 41):
+        report = run(seed)
+        assert not report.failure, f"seed {seed}: {report.failure}\n{report.where}"
+        seen += report.changes
+        if seen.keys() >= COVERED:
+            break
+    assert not COVERED - seen.keys()
+
+
+def test_move_policy_does_not_take_a_stream_with_fast_readers_for_a_short_queue():
+    cluster = started(1, 1)
+    client, core = client_of(cluster, 1), cluster.cores[1]
+    for name, arguments in (("q", {}), ("s", STREAM)):
+        declare(cluster, client, name, arguments, durable=True)
+        publish(cluster, client, name)
+    core.move_policy._revisions.append(core.metadata.revision)
+    uids = [record_of(cluster, name).uid for name in "qs"]
+    assert [core.move_policy._is_movable(core.shards[1], uid, 100) for uid in uids] == [True, False]
+
+
+def test_message_counts_once_in_backups_and_alarms_however_many_readers_hold_it():
+    cluster = started(1, 1)
+    client, machine = client_of(cluster, 1), cluster.cores[1].shards[1]
+    declare(cluster, client, "q", STREAM, durable=True)
+    for tag in "ab":
+        client.amqp.consume(1, "q", tag, arguments=FIRST)
+    publish(cluster, client, "q", 3)
+    assert sum(machine.live().values()) == 9
+    assert sum(machine.live_snapshot().uses()) == 3
+    assert machine.holding(machine.live()) == {record_of(cluster).uid: 3}
+
+
+def test_recovery_keeps_the_offsets_and_a_stream_whose_declaration_is_lost():
+    cluster = SimCluster(1, 3, 1)
+    wait(cluster, 1_500)
+    survivor = cluster.cores[1].host.handles[0].leader % 3 + 1
+    others = [node for node in (1, 2, 3) if node != survivor]
+    client = client_of(cluster, others[0])
+    declare(cluster, client, "known", STREAM, durable=True)
+    publish(cluster, client, "known", 2)
+
+    def starve(_sim, envelope):
+        envelope.messages = [each for each in envelope.messages if each[0] or each[1].target != survivor]
+
+    cluster.world.on_send.append(starve)
+    declare(cluster, client, "q", STREAM | {"x-max-age": "20s"}, durable=True)
+    assert publish(cluster, client, "q", 3) == [True] * 3
+    uid = cluster.cores[others[0]].metadata.topology.queue("/", "q").uid
+    lose(cluster, *others)
+    cluster.world.on_send.remove(starve)
+    outcome = recover(cluster, survivor, *[f"n{node}" for node in others])
+    assert [each["name"] for each in outcome["recovered_queues"]] == [f"queue-{uid}"]
+    wait(cluster, 1_500)
+    restart(cluster, survivor)
+    wait(cluster, 22_000)
+    assert depths(cluster, survivor)[uid] == 3
+    assert cluster.cores[survivor].metadata.topology.queue_by_uid(uid).arguments == STREAM
+    client = client_of(cluster, survivor)
+    publish(cluster, client, "known")
+    client.amqp.consume(1, "known", "c", arguments=FIRST)
+    step(cluster, client, 200)
+    assert [offset_of(each) for each in client.events if isinstance(each, Received)] == [0, 1, 2]
