@@ -1,3 +1,120 @@
 """Planted bugs in streams."""
 
-MUTANTS = []
+from typing import Any
+
+import pytest
+
+from node.broker import merger
+from node.broker.queues.checkpoint import histories
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.history import Extent, History
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams import merging, readers, retention
+
+Patch = pytest.MonkeyPatch
+
+
+def a_merge_reverses_its_copies(patch: Patch) -> None:
+    original = merger.merge
+    patch.setattr(merger, "merge", lambda *values: original(*values[:-1], values[-1][::-1]))
+
+
+def a_merge_keeps_the_old_entries(patch: Patch) -> None:
+    original = merging.replace
+
+    def replace(queue: Queue, *rest: Any) -> int:
+        count = original(queue, *rest)
+        queue.gone.clear()
+        return count
+
+    patch.setattr(merging, "replace", replace)
+
+
+def a_merge_forgets_the_seconds(patch: Patch) -> None:
+    original = History.replace
+
+    def replace(history: History, start: int, stop: int, extents: list[Extent]) -> list[Extent]:
+        return original(history, start, stop, [each._replace(ts=extents[0].ts) for each in extents])
+
+    patch.setattr(History, "replace", replace)
+
+
+def nobody_merges(patch: Patch) -> None:
+    patch.setattr(merger.Merger, "step", lambda *_: None)
+
+
+def a_rewind_leaves_the_cursor(patch: Patch) -> None:
+    patch.setattr(Consumer, "set_back", lambda _reader, _next_id: None)
+
+
+def readers_are_not_woken(patch: Patch) -> None:
+    patch.setattr(readers, "wake", lambda _queue, _stream: None)
+
+
+def the_cursor_is_stored_as_the_offset(patch: Patch) -> None:
+    def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
+        if reader.name:
+            stream.store(reader.name, reader.next_id - 1, now)
+
+    patch.setattr(readers, "store_progress", store_progress)
+
+
+def the_stored_offset_passes_a_returned_message(patch: Patch) -> None:
+    original = readers.store_progress
+
+    def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
+        reader.returned_id = 0
+        original(stream, reader, now)
+
+    patch.setattr(readers, "store_progress", store_progress)
+
+
+def a_standby_waits_for_ever(patch: Patch) -> None:
+    original = readers.promote
+
+    def promote(queue: Queue, stream: Stream) -> None:
+        original(queue, stream)
+        stream.has_standby = False
+
+    patch.setattr(readers, "promote", promote)
+
+
+def stored_offsets_are_not_saved(patch: Patch) -> None:
+    original = histories.add_changes
+
+    def add_changes(queue: Queue, rows: Any) -> None:
+        if queue.stream is not None:
+            queue.stream.dirty_offsets.clear()
+        original(queue, rows)
+
+    patch.setattr(histories, "add_changes", add_changes)
+
+
+def retention_drops_one_more(patch: Patch) -> None:
+    original = retention.truncate
+    patch.setattr(
+        retention, "truncate", lambda queue, history, position: original(queue, history, position + 1)
+    )
+
+
+def a_stream_counts_as_drained(patch: Patch) -> None:
+    original = Queue.is_drained
+    patch.setattr(Queue, "is_drained", lambda queue: queue.stream is not None or original(queue))
+
+
+MUTANTS = [
+    (a_merge_reverses_its_copies, 0),
+    (a_merge_keeps_the_old_entries, 0),
+    (a_merge_forgets_the_seconds, 0),
+    (nobody_merges, 0),
+    (a_rewind_leaves_the_cursor, 0),
+    (readers_are_not_woken, 0),
+    (the_cursor_is_stored_as_the_offset, 0),
+    (the_stored_offset_passes_a_returned_message, 0),
+    (a_standby_waits_for_ever, 0),
+    (stored_offsets_are_not_saved, 0),
+    (retention_drops_one_more, 0),
+    (a_stream_counts_as_drained, 0),
+]
+"""Each with a seed that notices it."""
