@@ -246,8 +246,8 @@ class NodeCore:
         if group in self.relayed:
             self.relay.fetch(group, slices)
 
-    def place(self, vhost: str, name: str) -> int:
-        return self._placement.choose_shard(vhost, name)
+    def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
+        return self._placement.choose_shard(vhost, name, is_stream=is_stream)
 
     def now_ms(self) -> int:
         return self.host.clock.now_ms

@@ -44,7 +44,7 @@ class QueuePlacement:
         self._topology = metadata.topology
         self.recount()
 
-    def choose_shard(self, vhost: str, name: str) -> int:
+    def choose_shard(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
         """A queue that exists keeps its shard, so a repeated declaration counts for nothing."""
         handles, counts = self._handles, self._queue_counts
         record = self._topology.queue(vhost, name)
@@ -53,10 +53,12 @@ class QueuePlacement:
         led = [shard for shard in counts if handles[shard].leader]
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
         membership = self._membership
-        large = {
-            shard for shard, size in membership.lifecycle.usage.stored.items() if size >= PACKED_BYTES_MAX
-        }
-        chosen = choose(membership.roster, membership.node, counts, current or led or list(counts), large)
+        usable, stored = current or led or list(counts), membership.lifecycle.usage.stored
+        large = {shard for shard, size in stored.items() if size >= PACKED_BYTES_MAX}
+        if is_stream:  # it may grow large, and never moves
+            least = min([stored.get(shard, 0) for shard in usable])
+            usable = [shard for shard in usable if stored.get(shard, 0) < least + PACKED_BYTES_MAX]
+        chosen = choose(membership.roster, membership.node, counts, usable, large)
         counts[chosen] += 1
         return chosen
 

@@ -119,7 +119,7 @@ def declare_queue(
             exclusive=exclusive,
             auto_delete=auto_delete,
             arguments=arguments,
-            group=node.place(session.vhost, name),
+            group=node.place(session.vhost, name, is_stream=arguments.get("x-queue-type") == "stream"),
             session=session.id,
             server_named=is_server_named,
         )

@@ -127,7 +127,7 @@ class NodeInterface(Protocol):
         `Frontend.on_records` is called when messages have arrived.
         """
 
-    def place(self, vhost: str, name: str) -> int:
+    def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
         """Choose the shard for a new queue: the least loaded one that this node leads. If it leads none, any other."""
 
     def now_ms(self) -> int:

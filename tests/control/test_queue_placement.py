@@ -89,6 +89,15 @@ def test_shard_with_a_large_backlog_gets_no_new_queue() -> None:
     assert core.place("/", "c") != first
 
 
+def test_stream_avoids_the_shards_that_store_much_more_than_another() -> None:
+    core = ready_cluster().cores[1]
+    own = core.place("/", "a")
+    assert core.place("/", "b", is_stream=True) == own
+    stored, smallest = core.host.membership.lifecycle.usage.stored, own % 3 + 1
+    stored |= dict.fromkeys(core.shards, 9 * PACKED_BYTES_MAX) | {smallest: 8 * PACKED_BYTES_MAX}
+    assert (core.place("/", "c"), core.place("/", "d", is_stream=True)) == (own, smallest)
+
+
 def test_shard_without_a_leader_or_behind_in_version_is_the_last_choice() -> None:
     core = ready_cluster().cores[1]
     placement, groups = (

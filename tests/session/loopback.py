@@ -140,7 +140,7 @@ class Loopback:
             raise self.damaged[group] if (group, index) in self.entries else LostEntry
         return self.entries[group, index]
 
-    def place(self, vhost: str, name: str) -> int:
+    def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
         """Any shard."""
         return 1 + len(vhost + name) % SHARDS
 
