@@ -10,10 +10,12 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from typing import Any
 
+from cluster.replication import checkpoint
 from cluster.types import METADATA_GROUP, Entry, EntryKind
 from node.broker import merger
 from node.broker.queues.commands import Parts, pause_queue, purge
 from node.broker.queues.commands.streams import Seek, Whence, truncate
+from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import history
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, OFFSET
@@ -235,7 +237,8 @@ class StreamsRun(BackupRun):
         """It has the stream as of the cut, and gives the next offset to a new message."""
         stream = self.stream
         stream.is_purged = False
-        end = bisect_right(stream.indexes, taken.header.groups[stream.group].index)
+        cut = taken.header.groups[stream.group].index
+        end = bisect_right(stream.indexes, cut)
         client.amqp.consume(1, STREAM, "c", no_ack=True, arguments={"x-stream-offset": "first"})
         publish(cluster, client, STREAM)
         for _ in range(CATCH_UP_MS // 100):
@@ -248,8 +251,12 @@ class StreamsRun(BackupRun):
         is_whole = [offset for offset, _ in read] == list(range(start, end + 1))
         is_early = start > stream.start_max()
         require(is_whole and not is_early, "restore is not the cut", f"it has {len(read)} from {start}")
-        for offset, body in read[:-1]:
+        machine = QueueMachine(1)
+        checkpoint.restore(taken.rows[stream.group], cut, checkpoint.GroupState(machine))
+        placed = len(read) - 1 - machine.waiting(stream.uid)[0]  # the delayed ones had no offsets yet
+        for offset, body in read[:placed]:
             stream.check_message(offset, body)
+        require(len({body for _, body in read}) == len(read), "restore is not the cut", "it has duplicates")
         live = taken.live.get(stream.group, ())
         self.changes["restores of a merged stream"] += any(index in live for index, _ in self._copies)
 
