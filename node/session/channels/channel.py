@@ -35,7 +35,7 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
 from node.session.delivery.shared_prefetch import SharedPrefetch
-from node.session.delivery.stream_reader import StreamReader, with_offsets
+from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
 from node.session.pending_requests import Runner, Script
@@ -257,7 +257,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             return
         if type(consumer) is LinkConsumer:
             self.write_numbers(consumer, piece)
-        elif type(consumer) is StreamReader:
+        elif consumer.reads_stream:
             data, offset = with_offsets(data, offset, piece, self.header_bytes_max), 0
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         count = piece.count

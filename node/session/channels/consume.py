@@ -30,6 +30,7 @@ from node.session.channels.events import consumer_created
 from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
 from node.session.counters import Traffic
 from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
+from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
 from node.session.delivery.shared_prefetch import SharedPrefetch
@@ -89,7 +90,7 @@ def _start_consumer(
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
         reading = arguments.reading() if record.settings.is_stream else None
     limit = channel.limit.prefetch if channel.limit is not None else 0
-    consumer = (LinkConsumer if options.link else StreamReader if reading else ClientConsumer)(
+    consumer = _consumer_class(channel, options, reading)(
         session.context.consumers,
         session.node.next_id(),
         group,
@@ -125,6 +126,14 @@ def _start_consumer(
     consumer_created(session, channel.id, consumer, holder)
     if channel.is_silenced:  # without acks, messages that are written to nobody would be lost
         consumer.suspend()
+
+
+def _consumer_class(
+    channel: ClientChannel, options: ConsumerOptions, reading: Reading | None
+) -> Callable[..., ClientConsumer]:
+    if reading is None:
+        return LinkConsumer if options.link else ClientConsumer
+    return partial(FilteredReader, channel.session, reading.filter) if reading.filter else StreamReader
 
 
 def _open_reply_queue(channel: ClientChannel, tag: str, *, no_ack: bool) -> tuple[int, int]:

@@ -1,12 +1,16 @@
 """Reads the x-* arguments of a consumer. Other protocols translate their options into these."""
 
+from functools import partial
 from typing import Final, NamedTuple
 
 from node.broker.queue_arguments import age_ms
 from node.broker.queues.commands.streams import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
 from node.errors import PreconditionFailed
+from node.message import codec
 from node.message.field_types import FieldValue, Table, Timestamp, type_name
+from node.session.delivery.filtered_reader import RecordFilter
 
+FILTER_HEADER: Final = b"x-stream-filter-value"
 _PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
 
 
@@ -15,6 +19,7 @@ class Reading(NamedTuple):
 
     start: Seek
     name: bytes
+    filter: RecordFilter | None
 
 
 class ConsumerArguments(NamedTuple):
@@ -42,7 +47,7 @@ class ConsumerArguments(NamedTuple):
             raise self._invalid(
                 "x-stream-offset", '"expected first, last, next, an offset, a timestamp or an age"'
             )
-        return Reading(start, self._name())
+        return Reading(start, self._name(), self._filter())
 
     def _name(self) -> bytes:
         if "x-stream-consumer" not in self.table:
@@ -52,8 +57,28 @@ class ConsumerArguments(NamedTuple):
             raise self._invalid("x-stream-consumer", f'"expected a string of 1 to {NAME_BYTES_MAX} bytes"')
         return name.encode()
 
+    def _filter(self) -> RecordFilter | None:
+        wanted = self.table.get("x-stream-filter")
+        if wanted is None:
+            return None
+        values = {_bytes_of(each) for each in (wanted if isinstance(wanted, list) else [wanted])}
+        if not values or None in values:
+            raise self._invalid("x-stream-filter", '"expected a string, or an array of strings"')
+        unfiltered = self.table.get("x-stream-match-unfiltered", False)
+        if not isinstance(unfiltered, bool):
+            raise self._invalid("x-stream-match-unfiltered", f'"expected bool, got {type_name(unfiltered)}"')
+        if unfiltered:
+            values.add(None)
+        return partial(codec.match_header, name=FILTER_HEADER, values=frozenset(values))
+
     def _invalid(self, key: str, reason: str) -> PreconditionFailed:
         return PreconditionFailed(f"invalid arg '{key}' for {self.queue}: {reason}")
+
+
+def _bytes_of(value: FieldValue) -> bytes | None:
+    if isinstance(value, str):
+        return value.encode()
+    return bytes(value) if isinstance(value, bytes) else None
 
 
 def seek_of(value: FieldValue) -> Seek | None:
@@ -62,6 +87,8 @@ def seek_of(value: FieldValue) -> Seek | None:
         return Seek(Whence.TIME, min(value * 1000, SEEK_VALUE_MAX))
     if isinstance(value, int) and not isinstance(value, bool):
         return Seek(Whence.OFFSET, min(max(int(value), 0), SEEK_VALUE_MAX))
+    if isinstance(value, bytes):
+        value = value.decode(errors="replace")
     if not isinstance(value, str):
         return None
     if value in _PLACES:

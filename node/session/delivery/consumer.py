@@ -13,7 +13,7 @@ done. Its states: `TRANSITIONS`.
 """
 
 from enum import Enum, auto
-from typing import Final, Literal, Protocol
+from typing import ClassVar, Final, Literal, Protocol
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import Recall, Slice
@@ -190,6 +190,8 @@ class ClientConsumer:
         "head", "id", "no_ack", "prefetch", "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
     )  # fmt: skip
 
+    reads_stream: ClassVar[bool] = False
+
     def __init__(  # noqa: PLR0917 - what it is, then how it behaves
         self,
         consumers: Consumers,
@@ -253,7 +255,7 @@ class ClientConsumer:
     def flush(self, count_max: int = UNLIMITED) -> bool:
         """Write waiting messages, as far as the socket and the credit allow. Returns whether any was written.
 
-        Under a shared prefetch, `count_max` is this consumer's share of the credit.
+        Under a shared prefetch, `count_max` is this consumer's share of the credit. A stream's filter sets it too.
         """
         writer = self.writer
         if writer is None:
@@ -267,6 +269,8 @@ class ClientConsumer:
         # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
         if limit is not None and not (self.no_ack and limit.credit > 0):
             credit = min(credit, limit.credit, count_max)
+        elif self.reads_stream:
+            credit = min(credit, count_max)
         has_sent = False
         while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
             piece = buffer.take(credit)
@@ -290,12 +294,16 @@ class ClientConsumer:
             elif limit is not None:
                 limit.sent(self.id, count)
         if credit > 0 and buffer.count:
-            session.stalled[self.id] = self
-            if session.writable:
-                self._consumers.stalled[session.conn] = session
+            self._stall(session)
         elif session.stalled:
             session.stalled.pop(self.id, None)
         return has_sent
+
+    def _stall(self, session: ClientConnection) -> None:
+        """Go on in the next turn, or when the socket has room again."""
+        session.stalled[self.id] = self
+        if session.writable:
+            self._consumers.stalled[session.conn] = session
 
     def deliver_directly(self, next_id: int, count: int, packed: bytes) -> bool:
         """Write messages that bypass their queue. False: they must wait in the queue.

@@ -31,6 +31,8 @@ class StreamReader(ClientConsumer):
 
     __slots__ = ()
 
+    reads_stream = True
+
     def settled(self, count: int, *, is_returned: bool) -> None:  # noqa: ARG002 - an override
         """A returned message does not come again, so the read-ahead stays."""
         super().settled(count, is_returned=False)
