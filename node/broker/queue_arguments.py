@@ -329,9 +329,13 @@ class Settings:
         return self.delivery_limit >= 0 or self.type == "quorum"
 
 
+def declares_stream(arguments: Arguments) -> bool:
+    return arguments.get("x-queue-type") == "stream"
+
+
 def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
     """The settings that follow from arguments. `apply` calls this, so it never raises: a wrong value has no effect."""
-    is_stream = arguments.get("x-queue-type") == "stream"
+    is_stream = declares_stream(arguments)
     return Settings(
         **{
             row.setting: arguments[row.name]

@@ -7,7 +7,13 @@ yet. These are checked, kept and compared like the others. Unknown arguments are
 from node.broker.argument_tables import Arguments, decode_table, is_same, show
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, known_arguments, read_settings, unsupported_version
+from node.broker.queue_arguments import (
+    QUEUE_ARGUMENTS,
+    declares_stream,
+    known_arguments,
+    read_settings,
+    unsupported_version,
+)
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed, ResourceLocked
 from node.message.field_types import type_name
@@ -23,6 +29,11 @@ _NOT_COMPARED_FROM = {
     "x-member-placement-tag": Behaviour.RELEASE_0_4,
 }
 """From these versions on, a redeclaration may differ in the argument. The queue keeps its first value."""
+_COMPARED_IN_STREAMS = (
+    "x-max-length-bytes", "x-max-age", "x-stream-max-segment-size-bytes", "x-initial-cluster-size",
+    "x-queue-leader-locator",
+)  # fmt: skip
+_ALLOWED_IN_STREAMS = frozenset({*_COMPARED_IN_STREAMS, *_NOT_COMPARED_FROM, "x-stream-filter-size-bytes"})
 
 
 def describe_queue(vhost: str, name: str) -> str:
@@ -45,6 +56,10 @@ def check_queue_arguments(
         kind = type_name(target)
         raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {subject}")
     given = [row for key, row in known_arguments(version).items() if key in arguments]
+    if version >= Behaviour.RELEASE_0_5 and declares_stream(arguments):
+        _refuse_for_type(
+            "stream", subject, [row.name for row in given if row.name not in _ALLOWED_IN_STREAMS]
+        )
     for row in given:
         error = row.check(arguments[row.name], arguments)
         if version < Behaviour.RELEASE_0_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
@@ -54,15 +69,26 @@ def check_queue_arguments(
         if error is not None:
             raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")
     kind = read_settings(arguments).type
-    for row in given:
-        if row.streams_only and kind != "stream":
-            raise PreconditionFailed(
-                f"invalid arg '{row.name}' for {subject} of queue type rabbit_{kind}_queue"
-            )
+    _refuse_for_type(kind, subject, [row.name for row in given if row.streams_only and kind != "stream"])
     if kind != "classic" and exclusive:
         raise PreconditionFailed(f"invalid property 'exclusive-owner' for {subject}")
     if kind != "classic" and not durable:
         raise PreconditionFailed(f"invalid property 'non-durable' for {subject}")
+
+
+def _refuse_for_type(kind: str, subject: str, keys: list[str]) -> None:
+    if keys:
+        raise PreconditionFailed(f"invalid arg '{keys[0]}' for {subject} of queue type rabbit_{kind}_queue")
+
+
+def check_stream_lifetime(
+    vhost: str, name: str, arguments: Arguments, *, auto_delete: bool, server_named: bool = False
+) -> None:
+    """Raise 406 for a new stream that is meant to be temporary."""
+    if declares_stream(arguments) and server_named:
+        raise PreconditionFailed("Cannot declare a server-named queue for type rabbit_stream_queue")
+    if declares_stream(arguments) and auto_delete:
+        raise PreconditionFailed(f"invalid property 'auto-delete' for {describe_queue(vhost, name)}")
 
 
 def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arguments:
@@ -73,7 +99,7 @@ def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arg
     subject = describe_queue(record.vhost, record.name)
     for key in updates:
         row = known_arguments(version).get(key)
-        if row is None or not row.online:
+        if row is None or not row.online or (row.streams_only and record.type != "stream"):
             raise PreconditionFailed(
                 f"invalid arg '{key}' for {subject}: it cannot change while the queue runs"
             )
@@ -125,7 +151,10 @@ def check_same_queue(
     subject = describe_queue(record.vhost, record.name)
     _check_same(subject, "durable", record.durable, durable and owner is None)
     _check_same(subject, "auto_delete", record.auto_delete, auto_delete)
-    for key in known_arguments(version):
+    is_stream = record.type == "stream"
+    if version >= Behaviour.RELEASE_0_5 and is_stream != declares_stream(arguments):
+        _check_same(subject, "x-queue-type", record.type, read_settings(arguments).type)
+    for key in _COMPARED_IN_STREAMS if is_stream else known_arguments(version):
         if key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]:
             _check_same_argument(subject, key, record.arguments, arguments)
 

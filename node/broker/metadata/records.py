@@ -93,7 +93,7 @@ class QueueRecord:
 
     @property
     def type(self) -> str:
-        """Classic or quorum: it is declared, and never changes."""
+        """Classic, quorum or stream: it is declared, and never changes."""
         return settings_of(self.table).type
 
     @property

@@ -123,6 +123,7 @@ def test_a_policy_for_everything_spares_what_links_declare_and_leaves_nothing(ne
         site.upstream(other)
         site.policy(pattern="")
     a.do(methods.QueueDeclare(queue="mine", exclusive=True))
+    a.do(methods.QueueDeclare(queue="log", durable=True, arguments={"x-queue-type": "stream"}))
     net.wait(4)
     assert [row["state"] for row in a.links()] == ["running"] * len(["x", "got", *range(5)])
     a.clear_policy()

@@ -91,6 +91,8 @@ class MqttCommands(MetadataPart):
         record = self._topology.queue(vhost, name) or self._declare(meta, vhost, name, group, arguments)
         if record.exclusive:
             raise locked_error(record)
+        if record.type == "stream":  # each member would get every message
+            raise PreconditionFailed(f"{describe_queue(vhost, name)} is a stream")
         uid = self._context.new_uid(meta)
         if self._mqtt.queue(record.uid) is None:
             queue = self._mqtt.put_queue(uid, record.uid, "", 0)

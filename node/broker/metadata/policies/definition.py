@@ -7,7 +7,13 @@ from functools import lru_cache
 from typing import Any
 
 from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table, term
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, QueueArgument, version_to_set
+from node.broker.queue_arguments import (
+    QUEUE_ARGUMENTS,
+    STREAM_SETTINGS,
+    QueueArgument,
+    declares_stream,
+    version_to_set,
+)
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
@@ -112,8 +118,9 @@ def _is_valid(key: str, value: Any) -> bool:
 def effective_table(table: bytes, policy: bytes, operator_policy: bytes) -> bytes:
     """The effective arguments of a queue, encoded, from its own `table` and two definitions (EMPTY for none)."""
     arguments = decode_table(table)
-    by_policy = _merge(_settings(operator_policy), _settings(policy))
-    return encode_table(_merge(arguments, by_policy))
+    is_stream = declares_stream(arguments)
+    by_operator, by_policy = [_settings(each, is_stream=is_stream) for each in (operator_policy, policy)]
+    return encode_table(_combine(arguments, by_operator=by_operator, by_policy=by_policy))
 
 
 def effective_definition(policy: bytes, operator_policy: bytes) -> Arguments:
@@ -137,7 +144,7 @@ def explain(
         "policy": _as_arguments(policy),
     }
     own = {**sides["argument"], **changed}
-    effective = _merge(own, _merge(sides["operator_policy"], sides["policy"]))
+    effective = _combine(own, by_operator=sides["operator_policy"], by_policy=sides["policy"])
 
     def source(name: str) -> str:
         # By identity: NaN is not equal to itself.
@@ -150,14 +157,27 @@ def _as_arguments(definition: bytes) -> dict[str, Any]:
     return {f"x-{key}": value for key, value in decode_table(definition or EMPTY).items()}
 
 
-def _settings(definition: bytes) -> dict[str, Any]:
+def _settings(definition: bytes, *, is_stream: bool) -> dict[str, Any]:
     """The keys of a definition that have an effect, as arguments."""
-    return {name: value for name, value in _as_arguments(definition).items() if _has_effect(name)}
+    return {
+        name: value
+        for name, value in _as_arguments(definition).items()
+        if _has_effect(name, is_stream=is_stream)
+    }
 
 
-def _has_effect(name: str) -> bool:
+def _has_effect(name: str, *, is_stream: bool) -> bool:
     row = QUEUE_ARGUMENTS.get(name)
-    return row is not None and row.by_policy and bool(row.setting)
+    if row is None or not (row.by_policy and row.setting):
+        return False
+    return name in STREAM_SETTINGS if is_stream else not row.streams_only
+
+
+def _combine(own: Arguments, *, by_operator: Arguments, by_policy: Arguments) -> dict[str, Any]:
+    """As in RabbitMQ, a policy overrides the arguments of a stream. So it can extend the retention, too."""
+    if declares_stream(own):
+        return _merge(by_operator, {**own, **by_policy})
+    return _merge(own, _merge(by_operator, by_policy))
 
 
 def _merge(stronger: Arguments, weaker: Arguments) -> dict[str, Any]:

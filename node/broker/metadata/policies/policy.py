@@ -8,11 +8,11 @@ from node.broker.regex.automaton import decode_automaton
 from node.errors import PreconditionFailed
 
 APPLY_TO = {
-    "all": ("classic", "quorum", "exchange"),
-    "queues": ("classic", "quorum"),
+    "all": ("classic", "quorum", "stream", "exchange"),
+    "queues": ("classic", "quorum", "stream"),
     "classic_queues": ("classic",),
     "quorum_queues": ("quorum",),
-    "streams": (),
+    "streams": ("stream",),
     "exchanges": ("exchange",),
 }
 """RabbitMQ's values of `apply-to`, and the kinds of entities that each covers."""
@@ -56,7 +56,7 @@ class Policy:
         return decode_table(self.table)
 
     def applies_to(self, kind: str, name: str) -> bool:
-        """Args: kind: classic, quorum or exchange."""
+        """Args: kind: classic, quorum, stream or exchange."""
         return kind in APPLY_TO.get(self.apply_to, ()) and decode_automaton(self.automaton).matches(name)
 
     @property

@@ -18,6 +18,7 @@ from node.broker.metadata.declare_checks import (
     check_queue_arguments,
     check_same_exchange,
     check_same_queue,
+    check_stream_lifetime,
     describe_exchange,
     describe_queue,
     locked_error,
@@ -205,6 +206,8 @@ class TopologyCommands(MetadataPart):
         if is_reached(limit, QUEUES, len(host.queues)):
             raise too_many_queues(vhost, name, limit[QUEUES])
         check_name_prefix(table)
+        if self._context.version >= Behaviour.RELEASE_0_5:
+            check_stream_lifetime(vhost, name, table, auto_delete=auto_delete, server_named=server_named)
         check_queue_arguments(
             vhost, name, table, durable=durable, exclusive=exclusive, version=self._context.version
         )
