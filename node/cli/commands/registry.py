@@ -21,6 +21,7 @@ from node.cli.commands.permissions import add_permissions
 from node.cli.commands.policies import add_policies
 from node.cli.commands.queues import add_queues
 from node.cli.commands.recover import add_recover
+from node.cli.commands.replay import add_replay
 from node.cli.commands.streams import add_streams
 from node.cli.commands.top import add_top
 from node.cli.commands.users import add_users
@@ -29,7 +30,7 @@ from node.cli.migrate.command import add_migrate
 
 COMMANDS = (
     *(add_members, add_queues, add_streams, add_exchanges, add_bindings),
-    *(add_messages, add_browse, add_message_ops),
+    *(add_messages, add_browse, add_message_ops, add_replay),
     *(add_connections, add_mqtt, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
     *(add_links, add_definitions, add_migrate, add_backup, add_recover, add_logs, add_bench, add_completion),
 )

@@ -64,14 +64,14 @@ async def lines(core: NodeCore, vhosts: Collection[str] | None) -> AsyncIterator
                 escaped = reader.name.translate(LABEL_ESCAPES)
                 readers.append((f'{labels[:-1]},reader="{escaped}"}}', reader))
     for name, text, of_stream in _OF_STREAMS:
-        async for part in _gauge(f"warren_stream_{name}", text, streams, of_stream):
+        async for part in gauge(f"warren_stream_{name}", text, streams, of_stream):
             yield part
     for name, text, of_reader in _OF_READERS:
-        async for part in _gauge(f"warren_stream_reader_{name}", text, readers, of_reader):
+        async for part in gauge(f"warren_stream_reader_{name}", text, readers, of_reader):
             yield part
 
 
-async def _gauge(
+async def gauge(
     name: str, text: str, rows: list[tuple[str, T]], read: Callable[[T], float]
 ) -> AsyncIterator[bytes]:
     yield f"# HELP {name} {text}\n# TYPE {name} gauge\n".encode()

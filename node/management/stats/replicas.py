@@ -27,6 +27,7 @@ class QueueStats(NamedTuple):
         growth: see `Samples.growth`.
         sole_consumer: see `QueueMachine.sole_consumer`.
         stream: see `StreamStats`.
+        retained: see `Retained`.
     """
 
     ready: int = 0
@@ -42,6 +43,7 @@ class QueueStats(NamedTuple):
     growth: int = 0
     sole_consumer: Sequence[int] | None = None
     stream: Sequence[int] | None = None
+    retained: Sequence[Any] | None = None
 
 
 IDLE: Final = QueueStats()
@@ -62,6 +64,7 @@ def read_queue_stats(
         read_growth(samples, machine, uid),
         machine.sole_consumer(uid),
         read_stream(machine, uid),
+        machine.retained(uid),
     )
 
 

@@ -19,6 +19,7 @@ from node.system.cooperative import filter_cooperatively
 FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream")
 FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
     "stream": lambda settings: settings.is_stream,
+    "retains": lambda settings: settings.retain_acked,
     "ttl": lambda settings: settings.ttl_ms >= 0,
     "expires": lambda settings: settings.expires_ms,
     "limit": lambda settings: settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES,

@@ -1,0 +1,113 @@
+"""`warren replay`: deliver acknowledged messages again."""
+
+import argparse
+import time
+from typing import Any, Final
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_json, complete
+from node.cli.http_client import RequestError, Unavailable
+from node.cli.output import print_line, print_note, show_json
+from node.cli.progress_line import ProgressLine
+from node.cli.times import MOMENT_HELP, format_moment, moment_ms
+
+POLL_S: Final = 0.5
+UNANSWERED_MAX: Final = 20
+"""So many polls in a row may fail, as they do during a failover."""
+
+
+def add_replay(commands: Commands) -> None:
+    parser = add_command(
+        commands, "replay", _run, "deliver acknowledged messages again, or show what a queue has retained",
+        "warren replay orders --since 2h --dry-run", has_vhost=True,
+    )  # fmt: skip
+    complete(parser.add_argument("queue", help="name of a queue with x-retain-acked"), "queues")
+    action = parser.add_mutually_exclusive_group()
+    action.add_argument(
+        "--since", type=moment_ms, metavar="TIME", help=f"acknowledged since then: {MOMENT_HELP}"
+    )
+    action.add_argument("--cancel", action="store_true", help="stop the replay; the rest stays retained")
+    parser.add_argument("--until", type=moment_ms, metavar="TIME", help="and before then (default: now)")
+    parser.add_argument("--id", default="", help="any text; a repeat with it starts no second replay")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--dry-run", action="store_true", help="only count the messages")
+    mode.add_argument(
+        "--wait", action="store_true", help="show the progress until consumers have got them all"
+    )
+    add_json(parser)
+
+
+def _run(api: ApiClient, options: argparse.Namespace) -> None:
+    path = ("queues", options.vhost or "/", options.queue, "replay")
+    if options.since is not None:
+        _start(api, path, options)
+        return
+    if options.until is not None or options.dry_run or options.id:
+        raise RequestError("--until, --dry-run and --id need --since")
+    if options.cancel:
+        api.delete(*path)
+    elif options.wait:
+        _wait(api, path)
+    (show_json if options.json else _show)(api.get(*path))
+
+
+def _start(api: ApiClient, path: tuple[str, ...], options: argparse.Namespace) -> None:
+    if options.since > moment_ms("now"):
+        raise RequestError("--since is in the future: give the day too, as in 'yesterday 22:00'")
+    oldest_ms = api.get(*path)["oldest_ms"]
+    body = {
+        "since_ms": options.since,
+        "until_ms": options.until,
+        "dry_run": options.dry_run,
+        "id": options.id,
+    }
+    answer = api.post(*path, body=body)
+    if oldest_ms is not None and options.since < oldest_ms // 1000 * 1000:
+        print_note(f"nothing is retained from before {format_moment(oldest_ms)}")
+    if options.json:
+        show_json(answer)
+    else:
+        until = "now" if options.until is None else format_moment(min(options.until, moment_ms("now")))
+        verb = "would replay" if options.dry_run else "replaying"
+        print_line(
+            f"{verb} {_messages(answer['messages'])}, acknowledged from {format_moment(options.since)} to {until}"
+        )
+    if options.wait and answer["messages"]:
+        _wait(api, path)
+
+
+def _wait(api: ApiClient, path: tuple[str, ...]) -> None:
+    remaining, unanswered = 0, 0
+    with ProgressLine() as progress:
+        while True:
+            try:
+                replay, unanswered = api.get(*path)["replay"], 0
+            except Unavailable:
+                if (unanswered := unanswered + 1) > UNANSWERED_MAX:
+                    raise
+            else:
+                if replay is None or replay["state"] == "done":
+                    return
+                if replay["state"] == "cancelled":
+                    raise RequestError(f"the replay was cancelled with {_messages(replay['remaining'])} left")
+                if replay["remaining"] > remaining:
+                    progress.begin("replay", replay["remaining"])
+                    progress.note("waiting for the consumers; the replay goes on if you interrupt this")
+                else:
+                    progress.advance(remaining - replay["remaining"])
+                remaining = replay["remaining"]
+            time.sleep(POLL_S)
+
+
+def _show(retained: Any) -> None:
+    since = f", acknowledged since {format_moment(retained['oldest_ms'])}" if retained["messages"] else ""
+    print_line(f"{_messages(retained['messages'])} retained{since}")
+    if replay := retained["replay"]:
+        print_line(
+            f"replay {replay['state']}: {replay['total'] - replay['remaining']:,} of {replay['total']:,} delivered,"
+            f" started by {replay['by']} at {format_moment(replay['started_ms'])}"
+        )
+
+
+def _messages(count: int) -> str:
+    return f"{count:,} message{'' if count == 1 else 's'}"

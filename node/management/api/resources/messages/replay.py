@@ -1,0 +1,107 @@
+"""`.../replay`: deliver the acknowledged messages again that a queue has retained."""
+
+import datetime as dt
+from functools import partial
+from hashlib import blake2b
+from typing import Any
+
+from node.broker.effects import Rejection
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues.commands.replay import Period, cancel_replay, start_replay
+from node.broker.version import Behaviour
+from node.management.api import errors
+from node.management.api.parsing.models import Flag, LongCount, Model, check_unicode, takes
+from node.management.api.request import ApiRequest
+from node.management.api.resource import Resource
+from node.management.api.resources.messages.browse import open_queue
+from node.management.api.resources.topology.queues import refuse_stream, show_retained
+from node.management.interfaces import UnansweredError
+from node.management.stats.queue_reader import QueueReader
+from node.session.publishing.directives import DELIVER_AT_MS_MAX
+
+
+class ReplayBody(Model):
+    since_ms: LongCount
+    until_ms: LongCount | None = None
+    dry_run: Flag = False
+    id: str = ""
+
+
+class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
+    """The acknowledged messages that a queue keeps for `x-retain-acked`."""
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Their number, the time of the oldest, and the progress of the last replay."""
+        record, reader = await open_queue(request), QueueReader(request.node.stats)
+        await reader.load([record])
+        queue_stats = reader.queue_stats(record)
+        if queue_stats is None:
+            raise UnansweredError("no replica of the queue is in reach")
+        return show_retained(queue_stats)
+
+    @takes(ReplayBody)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Deliver those again that were acknowledged from `since_ms` to `until_ms`. `dry_run` only counts them.
+
+        409 while another replay runs. A request with the `id` of the last replay starts no new one.
+        """
+        body = request.body(ReplayBody)
+        record, period = await _open(request, is_change=not body.dry_run), _period(body)
+        if not record.settings.retain_acked:
+            raise errors.bad_request(
+                f"queue '{record.name}' keeps no acknowledged messages: it needs x-retain-acked, or a policy with"
+                " retain-acked, before they are consumed"
+            )
+        command, changes = partial(start_replay, uid=record.uid, period=period), request.node.changes
+        if body.dry_run:
+            return _answer(await changes.read(record.group, partial(command, is_dry_run=True)))
+        until = "now" if body.until_ms is None else _format(body.until_ms)
+        text = f"{_name(record)}: replay what was acknowledged from {_format(body.since_ms)} to {until}"
+        command = partial(command, token=_token(body.id), by=request.caller.name)
+        return _answer(await changes.submit(request.caller, text, record.group, command))
+
+    async def delete(self, request: ApiRequest) -> None:
+        """Cancel the replay, if one runs. What it has not delivered stays retained."""
+        record = await _open(request, is_change=True)
+        text, command = f"{_name(record)}: cancel the replay", partial(cancel_replay, uid=record.uid)
+        await request.node.changes.submit(request.caller, text, record.group, command)
+
+
+async def _open(request: ApiRequest, *, is_change: bool) -> QueueRecord:
+    """A replay both reveals messages and puts them into the queue, so it needs both permissions."""
+    if is_change:
+        await request.require_access("write", "queue", request["queue"])
+    record = await open_queue(request)
+    refuse_stream(record, "its readers choose where they begin")
+    await request.require(Behaviour.RELEASE_0_5)
+    return record
+
+
+def _period(body: ReplayBody) -> Period:
+    if max(body.since_ms, body.until_ms or 0) >= DELIVER_AT_MS_MAX:
+        raise errors.bad_request("that is after the year 9999")
+    if body.until_ms is None:
+        return Period(body.since_ms)
+    if body.until_ms <= body.since_ms:
+        raise errors.bad_request("the period must end after it begins")
+    return Period(body.since_ms, body.until_ms)
+
+
+def _token(request_id: str) -> int:
+    return (
+        int.from_bytes(blake2b(check_unicode("id", request_id), digest_size=8).digest()) if request_id else 0
+    )
+
+
+def _answer(reply: object) -> dict[str, Any]:
+    if reply is Rejection.IN_USE:
+        raise errors.ApiError(409, "conflict", "a replay of this queue is running: wait for it, or cancel it")
+    return {"messages": 0 if isinstance(reply, Rejection) else reply}  # its shard has no such queue yet
+
+
+def _name(record: QueueRecord) -> str:
+    return f"queue {record.name!r} in vhost {record.vhost!r}"
+
+
+def _format(ms: int) -> str:
+    return dt.datetime.fromtimestamp(ms // 1000, dt.UTC).isoformat()

@@ -1,0 +1,84 @@
+"""Acknowledged messages are replayed over HTTP."""
+
+import logging
+
+import pytest
+
+from node.protocols.amqp091.wire import methods as m
+from tests.management.api.client import ApiDriver
+
+REPLAY = "queues/%2F/jobs/replay"
+ALL = {"since_ms": 0}
+
+
+@pytest.fixture
+def api() -> ApiDriver:
+    api = ApiDriver()
+    api.alone.declare("jobs")
+    api("PUT", "policies/%2F/keep", {"pattern": "jobs", "definition": {"retain-acked": "1h"}})
+    client = api.connect()
+    for body in (b"tea", b"milk"):
+        client.publish("jobs", body)
+    assert get(api) == [("tea", False), ("milk", False)]
+    return api
+
+
+def get(api: ApiDriver, count: int = 9) -> list[tuple[str, bool]]:
+    body = {"count": count, "ackmode": "ack_requeue_false", "encoding": "auto"}
+    return [(each["payload"], each["redelivered"]) for each in api("POST", "queues/%2F/jobs/get", body).json]
+
+
+def test_replay_is_counted_started_shown_and_cancelled(
+    api: ApiDriver, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    assert api("POST", REPLAY, ALL | {"dry_run": True}).json == {"messages": 2}
+    assert api("GET", REPLAY).json["replay"] is None
+    assert [api("POST", REPLAY, ALL | {"id": name}).status for name in "aab"] == [200, 200, 409]
+    assert "'jobs' in vhost '/': replay what was acknowledged from 1970-01-01" in caplog.text
+    assert get(api, 1) == [("tea", True)]
+    (queue,) = api("GET", "queues").json
+    assert (queue["messages_ready"], queue["retained"]["replay"]["by"]) == (1, "guest")
+    assert api("DELETE", REPLAY).status == 204
+    retained = api("GET", REPLAY).json
+    assert (retained["messages"], retained["replay"]["state"], get(api)) == (2, "cancelled", [])
+
+
+def test_replay_reaches_a_consumer_without_acks_once(api: ApiDriver) -> None:
+    client = api.connect()
+    client.call(m.BasicConsume(queue="jobs", no_ack=True), m.BasicConsumeOk)
+    for _ in range(2):
+        assert api("POST", REPLAY, ALL).json == {"messages": 2}
+        assert [item.body for item in client.take()] == [b"tea", b"milk"]
+        api.alone.wait(40)  # the next tick settles them
+
+
+@pytest.mark.parametrize(("read", "write", "allowed"), [(".*", "", 2), ("", ".*", 0), (".*", ".*", 4)])
+def test_replay_needs_both_permissions(api: ApiDriver, read: str, write: str, allowed: int) -> None:
+    api.add_user("mia", "management")
+    api("PUT", "permissions/%2F/mia", {"configure": "", "read": read, "write": write})
+    requests = [("GET", None), ("POST", ALL | {"dry_run": True}), ("POST", ALL), ("DELETE", None)]
+    statuses = [api(method, REPLAY, body, user="mia").status for method, body in requests]
+    assert statuses == [200, 200, 200, 204][:allowed] + [401] * (4 - allowed)
+
+
+@pytest.mark.parametrize(
+    "body",
+    [{}, {"since_ms": "1h"}, {"since_ms": 10**17}, {"since_ms": 5, "until_ms": 0}, ALL | {"id": "\ud800"}],
+)
+def test_replay_refuses_an_invalid_body(api: ApiDriver, body: object) -> None:
+    assert api("POST", REPLAY, body).status == 400
+
+
+@pytest.mark.parametrize(
+    ("declared", "reason"),
+    [
+        ({}, "needs x-retain-acked"),
+        ({"arguments": {"x-queue-type": "stream"}}, "is a stream"),
+        ({"exclusive": True}, "is exclusive"),
+    ],
+)
+def test_replay_says_why_a_queue_has_none(api: ApiDriver, declared: dict, reason: str) -> None:
+    api.connect().call(m.QueueDeclare(queue="other", durable=True, **declared), m.QueueDeclareOk)
+    assert reason in api("POST", "queues/%2F/other/replay", ALL).json["reason"]
+    assert "retained" not in api("GET", "queues/%2F/other").json
