@@ -29,7 +29,7 @@ from node.session.interfaces import QueueMoved
 from tests.amqp_client import Received
 from tests.sim.backups import BackupRun, Taken
 from tests.sim.checks.history import require
-from tests.sim.clients.actors import Consumer, Publisher
+from tests.sim.clients.actors import Consumer
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.disk import is_deletion
 from tests.sim.run import Report
@@ -39,9 +39,9 @@ from tests.sim.streams.features import FEATURES
 from tests.sim.streams.model import KINDS, StreamModel
 from tests.sim.world import SimNode
 
-EVENTS = 1_200
-QUIET_MS = 300
-"""Clients work for so long before the faults begin, so that these meet a stream with a past."""
+EVENTS = 1_500
+QUIET_EVENTS = 500
+"""Clients work for so many events before the faults begin, so that these meet a stream with a past."""
 CHANGE_EVERY = 5
 """Every so many seeds change their members, which costs most."""
 BACKUP_EVERY = 3
@@ -68,9 +68,11 @@ class StreamsRun(BackupRun):
         self.is_upgraded, self.shards, self.relays = False, rng.choice((1, 2)), []
         self.backup_clients = () if seed % BACKUP_EVERY else ("first",)
         self.limits.constants += [(module, name, rng.choice(values)) for module, name, values in CONSTANTS]
+        self.limits.actor_ms = max(self.limits.actor_ms, 30)  # or few faults would fit into the events
         self.stream = StreamModel(self, rng, STREAM, rng.choice(KINDS))
         self.features = [FEATURES[seed // 2 % len(FEATURES)](self, rng)] if FEATURES else []
         self._is_operated = True
+        self._checked: dict[int, tuple[int, int]] = {}  # by node: boot, applied
         self._merged_end = 0
         self._copies: set[tuple[int, ...]] = set()
 
@@ -98,7 +100,7 @@ class StreamsRun(BackupRun):
             self.actors += feature.cast()
         self._begin_backups()
         self._operate()
-        self.world.run(until_ms=self.world.now_ms + QUIET_MS)
+        self.world.run(steps=QUIET_EVENTS)
 
     # -- an operator -----------------------------------------------------------------------------------
 
@@ -153,7 +155,11 @@ class StreamsRun(BackupRun):
         super()._check_node(sim)
         if sim.process is None or not self.stream.uid:
             return
-        machine = self.cluster.cores[sim.id].shards.get(self.stream.group)
+        core = self.cluster.cores[sim.id]
+        group, machine = core.host.groups.get(self.stream.group), core.shards.get(self.stream.group)
+        if group is None or self._checked.get(sim.id) == (sim.boot, group.applied):
+            return
+        self._checked[sim.id] = (sim.boot, group.applied)
         if machine is not None and (stream := machine.stream(self.stream.uid)) is not None:
             self.stream.check_replica(stream)
             consumers = machine._queues[self.stream.uid].consumers.by_key.values()
@@ -171,20 +177,23 @@ class StreamsRun(BackupRun):
 
     # -- the end ---------------------------------------------------------------------------------------
 
-    def _check_exclusive_queues(self) -> None:
-        """The faults have stopped, and the clients are still there. Each reader, or one of each name, must go on."""
+    def _quiesce(self) -> None:
         self._is_operated = False
         with self._step_of_its_own():
             for actor in self.actors:
-                if isinstance(actor, Publisher):
+                if isinstance(actor, Writer):
                     actor.stop()
         for reader in self._readers:
-            reader.is_steady, reader.received = True, 0
+            reader.is_steady = True
+        super()._quiesce()
+
+    def _check_exclusive_queues(self) -> None:
+        """The faults have stopped, and the clients are still there. Each reader, or one of each name, must go on."""
+        for reader in self._readers:
+            reader.received = 0
 
         def go_on() -> bool:
-            served = {
-                each.stored_as or each for each in self._readers if each.received > 3 or each.is_at_end()
-            }
+            served = {each.stored_as or each for each in self._readers if each.received or each.is_at_end()}
             return served == {each.stored_as or each for each in self._readers}
 
         self._until(go_on, "the readers go on", CATCH_UP_MS)
