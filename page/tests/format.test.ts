@@ -5,7 +5,7 @@ import "./browser-stubs";
 
 const { setLanguage } = await import("../src/i18n");
 const { timeFormat } = await import("../src/state/time-format");
-const { duration, dateTime, formatRate, size, tick, timestamp, parseDateTime } = await import("../src/i18n/format");
+const { duration, dateTime, formatRate, size, tick, timestamp, parseDateTime, toDateTime } = await import("../src/i18n/format");
 
 test("a size has the unit that fits", () => {
   assert.deepEqual([0, 1023, 1536, 5 * 2 ** 30].map(size), ["0 B", "1,023 B", "1.5 KiB", "5 GiB"]);
@@ -39,4 +39,14 @@ test("times follow the preferred format, on a 24-hour clock", () => {
 
 test("less than a second is no duration", () => {
   assert.equal(timestamp(Date.now() + 500), "just now");
+});
+
+test("a time comes back from its input as it was", () => {
+  process.env.TZ = "Asia/Seoul";
+  const evening = Date.UTC(2020, 2, 9, 18, 5, 7);
+  for (const [format, text] of [["utc", "2020-03-09T18:05:07"], ["local", "2020-03-10T03:05:07"]] as const) {
+    timeFormat.value = format;
+    assert.deepEqual([toDateTime(evening), parseDateTime(text)], [text, evening]);
+  }
+  assert.deepEqual([undefined, NaN, 1e30].map(toDateTime), ["", "", ""]);
 });

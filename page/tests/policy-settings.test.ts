@@ -32,3 +32,8 @@ test("an operator policy has limits only", () => {
   ]);
   assert.deepEqual(settingsFor("policies", "exchanges").map(({ key }) => key), ["alternate-exchange"]);
 });
+
+test("a policy for streams has only what affects them", () => {
+  assert.deepEqual(settingsFor("policies", "streams").map(({ key }) => key), ["max-length-bytes", "consumer-timeout", "max-age"]);
+  assert.ok(settingsFor("policies", "quorum_queues").every(({ key }) => key !== "max-age"));
+});

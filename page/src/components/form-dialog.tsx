@@ -18,7 +18,7 @@ interface Props {
 
 export function FormDialog({ title, about, action, isDestructive = false, onSubmit, onClose, children }: Props) {
   const dialog = useModal();
-  const { error, state, run } = useAction();
+  const { error, state, run, reset } = useAction();
 
   async function submit(event: SubmitEvent) {
     event.preventDefault();
@@ -27,7 +27,7 @@ export function FormDialog({ title, about, action, isDestructive = false, onSubm
 
   return (
     <dialog ref={dialog} class="form" aria-labelledby="dialog-title" onClose={onClose}>
-      <form onSubmit={submit}>
+      <form onSubmit={submit} onInput={() => error !== "" && reset()}>
         <h2 id="dialog-title">{title}</h2>
         <p class="hint">{about}</p>
         {children}

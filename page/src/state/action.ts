@@ -13,10 +13,13 @@ export interface Action {
   run: (change: () => Promise<unknown>) => Promise<boolean>;
   /** Call when the user edits a field. */
   clearFieldError: (field: string) => void;
+  reset: () => void;
 }
 
+const IDLE = { error: "", fields: {}, state: "idle" } as const;
+
 export function useAction(): Action {
-  const [action, setAction] = useState<Omit<Action, "run" | "clearFieldError">>({ error: "", fields: {}, state: "idle" });
+  const [action, setAction] = useState<Omit<Action, "run" | "clearFieldError" | "reset">>(IDLE);
   async function run(change: () => Promise<unknown>): Promise<boolean> {
     setAction({ error: "", fields: {}, state: "busy" });
     try {
@@ -34,7 +37,7 @@ export function useAction(): Action {
     const error = Object.keys(others).length > 0 ? action.error : "";
     if (fieldError !== undefined) setAction({ ...action, error, fields: others });
   }
-  return { ...action, run, clearFieldError };
+  return { ...action, run, clearFieldError, reset: () => setAction(IDLE) };
 }
 
 /** The submitted form's fields. Also prevents the browser's own submission. */

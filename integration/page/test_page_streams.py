@@ -1,0 +1,34 @@
+"""Streams, replay and order by key in the management page, in a real Chromium."""
+
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+
+from integration.harness import Cluster
+from integration.nothing_lost import connected
+from integration.page.browser import needs_browser, run_scenario
+
+ODD = "<img src=x onerror=alert(1)> 주문/#?%" + "long" * 10
+
+
+@pytest.mark.timeout(300)
+@needs_browser
+def test_streams(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1) as cluster, connected(node := cluster.nodes[0]) as channel:
+        channel.queue_declare("events", durable=True, arguments={"x-queue-type": "stream", "x-max-age": "7D"})
+        channel.queue_declare("orders", durable=True, arguments={"x-retain-acked": "24h"})
+        for number in range(1200):
+            channel.basic_publish("", "events", b'{"sold": "cup", "order": %d}' % number)
+        for number in range(30):
+            channel.basic_publish("", "orders", b"order %d" % number)
+            channel.basic_ack(channel.basic_get("orders")[0].delivery_tag)
+        for reader, offset in (("audit", 40), ("billing", 1188), (ODD, 700)):
+            node.api("PUT", f"queues/%2F/events/readers/{quote(reader, safe='')}", {"offset": offset})
+        for _ in range(2):
+            channel.basic_consume("events", lambda *_: None, arguments={"x-stream-consumer": "billing"})
+        run_scenario("streams", node, ODD=ODD)
+        assert node.api("GET", "queues/%2F/clicks")["arguments"] == {
+            "x-queue-type": "stream",
+            "x-max-age": "7D",
+        }

@@ -1,0 +1,93 @@
+/** Streams, replay and order by key. integration/page/test_page_streams.py starts it. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { checkPage, expectFailedRequest, openAndLogIn, openTab, page, problems, setPreference } from "./harness";
+
+const { PAGE = "", ODD = "" } = process.env;
+const dialog = () => page.getByRole("dialog");
+const button = (name: string) => page.getByRole("button", { name, exact: true });
+const submit = (name: string) => dialog().getByRole("button", { name }).click();
+const row = (name: string) => page.getByRole("row").filter({ hasText: name });
+const firstMessage = (offset: number) => page.locator(".messages li:first-child .offset").getByText(String(offset), { exact: true });
+
+test("the overview counts streams apart, and a stream is declared", async () => {
+  await openAndLogIn("#/");
+  await page.getByText("In streams").waitFor();
+  await checkPage("stream-totals");
+  await page.getByRole("link", { name: "1,200" }).click();
+  await row("events").getByText("1,200 stored").waitFor();
+  assert.equal(await row("orders").count(), 0);
+  await page.getByText("New queue").click();
+  await page.getByLabel("Name", { exact: true }).fill("clicks");
+  await page.getByLabel("Type").selectOption("stream");
+  await page.getByLabel("x-max-age").fill("7D");
+  await checkPage("stream-new");
+  await button("Add queue").click();
+  await page.getByText("has its offset stored here").waitFor();
+});
+
+test("a truncation says what it deletes, and a reader then shows what it missed", async () => {
+  await page.goto(`${PAGE}#/queues/%2F/events`);
+  await button("Truncate stream").click();
+  await dialog().getByRole("spinbutton").fill("9999");
+  await submit("Truncate stream");
+  await dialog().getByText("whose next offset is 1200").waitFor();
+  await expectFailedRequest(400, "truncate");
+  await dialog().getByRole("spinbutton").fill("100");
+  await dialog().getByText("Messages to be lost: 100.").waitFor();
+  await checkPage("stream-truncate");
+  await submit("Truncate stream");
+  await row("audit").getByText("missed 60").waitFor();
+  await checkPage("stream");
+});
+
+test("only the offset of a detached reader can be set and deleted", async () => {
+  await row("billing").getByText("1 on standby").waitFor();
+  assert.equal(await row("billing").getByRole("button").count(), 0);
+  await row(ODD).getByRole("button", { name: "Delete offset" }).click();
+  await submit("Delete offset");
+  await row(ODD).waitFor({ state: "detached" });
+  await row("audit").getByRole("button", { name: "Set offset" }).click();
+  await dialog().getByRole("spinbutton").fill("1194");
+  await submit("Set offset");
+  await row("audit").getByRole("link", { name: "1,194" }).click();
+});
+
+test("a stream is read from an offset or a time", async () => {
+  await firstMessage(1194).waitFor();
+  assert.equal(await page.getByRole("checkbox").count(), 0);
+  await checkPage("stream-messages");
+  await button("Newest").click();
+  await firstMessage(1150).waitFor();
+  await page.getByLabel("Since").fill("2999-01-01T10:00");
+  await page.getByText("No messages found.").waitFor();
+  await button("Oldest").click();
+  await firstMessage(100).waitFor();
+  assert.equal(await page.getByLabel("Since").inputValue(), "");
+});
+
+test("retained messages are browsed, counted and replayed", async () => {
+  await page.goto(`${PAGE}#/queues/%2F/orders`);
+  await page.getByRole("link", { name: "Browse them" }).click();
+  await page.locator("summary", { hasText: /order 29.*acknowledged/ }).waitFor();
+  await openTab("Overview");
+  await button("Replay messages").click();
+  await button("Last 15 min").click();
+  await dialog().getByText("Messages to be delivered again: 30.").waitFor();
+  await checkPage("replay-dialog");
+  await submit("Replay messages");
+  await page.getByText("User guest started a replay").waitFor();
+  await checkPage("replay");
+  await button("Stop replay").click();
+  await submit("Stop replay");
+  await page.getByText("stopped", { exact: true }).waitFor();
+});
+
+test("a stream's page is in Korean too", async () => {
+  await page.goto(`${PAGE}#/queues/%2F/events`);
+  await setPreference("Language", "ko");
+  await row("billing").getByText("연결됨").waitFor();
+  await checkPage("stream-ko");
+});
+
+test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));
