@@ -382,3 +382,33 @@ def test_password_may_come_from_the_file_that_rabbitmq_names(
 )
 def test_echo_of_a_uri_has_no_password(typed: str, echoed: str) -> None:
     assert without_passwords(typed) == echoed
+
+
+@pytest.mark.parametrize(
+    ("line", "sent", "printed"),
+    [
+        ("streams set-offset s a/b --offset 0", 'readers/a%2Fb {"offset": 0}', "goes on at offset 4"),
+        ("streams set-offset s a --since 1970-01-01T00:01Z", '{"since_ms": 60000}', "goes on at offset 4"),
+        (
+            "streams truncate s --before-offset next",
+            'truncate {"before_offset": "next"}',
+            "1 message deleted",
+        ),
+        ("browse s --offset 0", "messages?offset=0&", "no messages"),
+    ],
+)
+def test_place_in_a_stream_reaches_the_node(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str], line: str, sent: str, printed: str
+) -> None:
+    peer.responses = [(200, '{"offset": 4, "deleted": 1, "messages": [], "next": null, "unreadable": 0}')]
+    assert main(line.split()) == 0
+    assert sent in peer.requests[0]
+    assert printed in capsys.readouterr().out
+
+
+def test_queues_of_an_older_release_are_not_listed_as_streams(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str]
+) -> None:
+    peer.responses = [(200, '[{"name": "orders", "type": "classic"}]')]
+    assert main(["streams", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == []

@@ -73,11 +73,13 @@ def _place(text: str) -> int | str:
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    queues = api.get("queues", *[options.vhost] if options.vhost else [], only="stream", **_query(options))
+    queues = api.get(
+        "queues", *[options.vhost] if options.vhost else [], only="stream", **_query(options, "type")
+    )
+    queues = [each for each in queues if each["type"] == "stream"]  # an older release ignores `only`
     if options.json:
         show_json(queues)
         return
-    queues = [queue for queue in queues if queue["type"] == "stream"]  # an older release ignores `only`
     for queue in queues:
         for column, field in (("oldest", "first_at_ms"), ("newest", "last_at_ms")):
             at_ms = queue.get("stream", {}).get(field)
@@ -125,9 +127,9 @@ def _path(options: argparse.Namespace) -> tuple[str, str, str]:
     return "queues", options.vhost or "/", options.stream
 
 
-def _query(options: argparse.Namespace) -> dict[str, str]:
+def _query(options: argparse.Namespace, *needed: str) -> dict[str, str]:
     return (
-        {"columns": ",".join(chosen_columns(options, {}).values())}
+        {"columns": ",".join([*chosen_columns(options, {}).values(), *needed])}
         if options.json and options.columns
         else {}
     )

@@ -68,7 +68,9 @@ class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its stored offset and its lag."""
         rows = await _readers(request, request["name"])
-        return _show(errors.found(rows[0] if rows else None))
+        if not rows:
+            raise _unknown(request)
+        return _show(rows[0])
 
     @takes(ReaderBody)
     async def put(self, request: ApiRequest) -> dict[str, Any]:
@@ -92,7 +94,7 @@ class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
         if not await _submit(
             request, record, text, lambda request_id: streams.delete_offset(request_id, record.uid, name)
         ):
-            raise errors.not_found()
+            raise _unknown(request)
 
 
 class TruncateStream(Resource, path="queues/{vhost}/{queue}/truncate"):
@@ -133,6 +135,10 @@ async def _readers(request: ApiRequest, name: str | None = None) -> list[Any]:
 def _show(row: Any) -> dict[str, Any]:
     reader = ReaderStats(*row[: len(ReaderStats._fields)])  # a later release may send more
     return reader._asdict() | {"name": shown_text(reader.name), "attached": reader.consumers > 0}
+
+
+def _unknown(request: ApiRequest) -> errors.ApiError:
+    return errors.ApiError(404, "not_found", f"stream '{request['queue']}' has no reader '{request['name']}'")
 
 
 def _name(request: ApiRequest) -> bytes:
