@@ -6,23 +6,19 @@ The bodies are nearly equal, so they compress far better than real ones.
 
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-import pika
-
 from bench.clusters import ClusterError, Warren, private_bytes
 from bench.growth import MIB, Row, fill, set_up
+from bench.probes import longest_confirm, peak_memory
 from node.backup.catalog import Catalog
 from node.backup.parts import PartReader
 from node.backup.targets.folder import Folder
 
 SPREAD = {"queues": 4, "producers": 4}
-SAMPLE_S = 0.02
 
 
 class Cost(NamedTuple):
@@ -56,16 +52,9 @@ def measure(count: int) -> Iterator[Row]:
 
 
 def _back_up(cluster: Warren, target: Path, name: str) -> Iterator[Row]:
-    pid, ended, began = cluster.pid(0), threading.Event(), threading.Event()
-    before = private_bytes(pid)
-    with ThreadPoolExecutor() as pool:
-        wait_s = pool.submit(_longest_confirm_s, cluster.hosts[1], began, ended)
-        peak = pool.submit(_peak_bytes, pid, ended.is_set)
-        try:
-            began.wait(30)
-            cost = _run("backup", target, "--url", cluster.http(0))
-        finally:
-            ended.set()
+    before = private_bytes(cluster.pid(0))
+    with longest_confirm(cluster.hosts[1]) as wait_s, peak_memory(cluster.pid(0)) as peak:
+        cost = _run("backup", target, "--url", cluster.http(0))
     catalog = Catalog(Folder(target))
     manifest = catalog.manifest(catalog.ids[-1])
     written = [stored.size_bytes for file, stored in catalog.files.items() if manifest.id in file]
@@ -84,39 +73,14 @@ def _back_up(cluster: Warren, target: Path, name: str) -> Iterator[Row]:
     yield Row(f"{name}: peak private memory of the node, MiB", peak.result() / MIB)
 
 
-def _longest_confirm_s(host: str, began: threading.Event, ended: threading.Event) -> float:
-    longest_s = 0.0
-    with pika.BlockingConnection(pika.URLParameters(f"amqp://{host}")) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
-        channel.queue_declare("probe", durable=True, arguments={"x-max-length": 1})
-        began.set()
-        while not ended.wait(0.002):
-            sent = time.monotonic()
-            channel.basic_publish("", "probe", b"")
-            longest_s = max(longest_s, time.monotonic() - sent)
-    return longest_s
-
-
-def _peak_bytes(pid: int, has_ended: Callable[[], bool]) -> int:
-    peak = 0
-    while not has_ended():
-        try:
-            peak = max(peak, private_bytes(pid))
-        except (OSError, ClusterError):  # it has just ended
-            break
-        time.sleep(SAMPLE_S)
-    return peak
-
-
 def _run(*arguments: object) -> Cost:
     started = time.monotonic()
     command = [sys.executable, "-m", "node", *map(str, arguments)]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
-        peak = _peak_bytes(process.pid, lambda: process.poll() is not None)
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process, peak_memory(process.pid) as peak:
+        process.wait()
     if process.returncode:
         raise ClusterError(f"warren {arguments[0]} ended with {process.returncode}")
-    return Cost(time.monotonic() - started, peak)
+    return Cost(time.monotonic() - started, peak.result())
 
 
 if __name__ == "__main__":

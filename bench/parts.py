@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from bench import comparison, curve, growth, links, perftest, report, scaling, streams
+from bench import comparison, curve, growth, large, links, perftest, report, scaling, streams
 from bench.clusters import SCRATCH, WARREN, Cluster, ClusterError, Remote, Warren
 from bench.comparison import Results
 from bench.counts import measure as counts
@@ -187,6 +187,9 @@ PARTS = {
     "cost": Part(1.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
     "processes": Part(
         2.0, Plan(3, 3.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
+    ),
+    "large": Part(
+        9.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table
     ),
 }
 """The most important first, because `--minutes` leaves out the last."""
