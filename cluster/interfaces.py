@@ -85,6 +85,7 @@ class GroupWrite:
             more.
         trims: indexes at or below compact_to whose rows may go. Ascending.
         live_rows: committed entries that this node lacks, or whose rows are damaged. They are kept beside the log.
+        replaced: indexes of those `live_rows` that take the place of compacted rows of the log, which go.
     """
 
     group: int
@@ -100,6 +101,7 @@ class GroupWrite:
     compact_term: int = 0
     trims: list[int] = field(default_factory=list)
     live_rows: list[Entry] = field(default_factory=list)
+    replaced: tuple[int, ...] = ()
 
 
 class LogStore(Protocol):

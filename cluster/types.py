@@ -37,6 +37,7 @@ class EntryKind(IntEnum):
     COMPARE = 4  # members compare their states as of this entry (see cluster.replication.checksums)
     VERSION = 5  # the group comes to the version in the data (see cluster.replication.version)
     ROSTER = 6  # a newer roster, or its revision (see cluster.replication.roster_register)
+    HOLLOW = 7  # the live messages of a compacted BATCH (see cluster.replication.hollow)
 
 
 class Entry(NamedTuple):

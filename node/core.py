@@ -31,6 +31,7 @@ from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
 from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
+from node.control.hollower import Hollower
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.memory_reports import MemoryReports
 from node.control.queue_moves.coordinator import MoveCoordinator
@@ -105,6 +106,7 @@ class NodeCore:
             read=self.host.directory.entry_data,
             on_records=self.frontend.on_records,
         )
+        self.hollower = Hollower(self.host.groups, store, self.host.clock, write=self.host.open.write)
         self._open_control_loops(disk, moves_queues=moves_queues)
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, tuple[int, int]] = {}  # (group, uid) by request id
@@ -320,6 +322,7 @@ class NodeCore:
 
     def _run_control_loops(self, ticks: int) -> None:
         self._flows.tick()
+        self.hollower.tick()
         has_tasks = self._leader_tasks.tick()
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.set_full(self._quotas.check())

@@ -13,6 +13,7 @@ from cluster.backup.stream import BackupFailed, End, Entries, Header, Live, Lost
 from cluster.cluster_time import Clock
 from cluster.interfaces import DamagedRow, LogStore, ReadPending, RepairPending
 from cluster.repair.entry_repair import EntryRepair
+from cluster.replication import hollow
 from cluster.replication.group import Group
 from cluster.types import Entry
 
@@ -166,6 +167,11 @@ class Export:
                 if isinstance(entry, Lost):
                     yield entry
                     continue
+                if cut.position.index < hollow.as_of(entry) <= cut.group.applied:
+                    raise BackupFailed(
+                        f"entry {index} of group {gid} was repaired on {self._where}, "
+                        "without the messages that have gone since the cut: try again"
+                    )
                 entries.append(entry)
                 size += len(entry.data)
                 if size >= RECORD_BYTES_MAX or len(entries) >= ENTRIES_MAX:

@@ -22,7 +22,7 @@ from cluster.raft.rpc import (
     InstallSnapshot,
     RaftMessage,
 )
-from cluster.replication import roster_register, version
+from cluster.replication import hollow, roster_register, version
 from cluster.replication.checksums import ChecksumReport, is_checksum_request
 from cluster.replication.envelope import (
     FREEZE_MS_MAX,
@@ -152,6 +152,15 @@ class PeerValidator:
         if not is_valid or entry.ts > TS_MAX:
             raise PeerProtocolError(f"an entry of group {group.id} that nobody can apply")
 
+    def _stored_entry(self, group: Group, entry: Entry) -> None:
+        """Check an entry that is kept beside the log, and so may be hollow."""
+        if entry.kind != EntryKind.HOLLOW:
+            self._entry(group, entry)
+            return
+        is_marked = group.id != METADATA_GROUP and entry.data.startswith(hollow.MARK)
+        if not is_marked or entry.ts > TS_MAX or not group.machine.understands(entry.data, hollow.HEAD.size):
+            raise PeerProtocolError(f"a hollow entry of group {group.id} that nobody can read")
+
     def check_batch(self, sender: int, boot: int, batch: Batch) -> None:
         """Check commands of a peer's stream into a group of the cluster, or into a transient group."""
         is_transient = 0 < owner_of(batch.group) <= NODE_ID_MAX
@@ -209,7 +218,7 @@ class PeerValidator:
         for entry in reply.entries:
             if entry.index != reply.index:
                 raise PeerProtocolError(f"another entry of group {reply.group} than {reply.index}")
-            self._entry(group, entry)
+            self._stored_entry(group, entry)
 
     def _offer(self, offer: SnapshotOffer) -> None:
         group, meta = self.check_group(offer.group, offer.term), offer.meta
@@ -238,7 +247,7 @@ class PeerValidator:
             if not index < entry.index <= part.index or entry.term > part.term:
                 raise PeerProtocolError(f"entries of group {part.group} that its snapshot cannot hold")
             index = entry.index
-            self._entry(group, entry)
+            self._stored_entry(group, entry)
 
 
 def check_shard(number: int) -> None:

@@ -2,8 +2,8 @@
 
 A row is checked when somebody needs it: a consumer, a member that is sent a snapshot, or Raft. Whoever needs a damaged
 row gets `RepairPending` and tries again later. Meanwhile this node asks the group's other members for it, one by one.
-Only committed entries are requested, so the entry is the same on all members. The copy is stored beside the log, and
-read in place of the damaged row.
+Only committed entries are requested, so any member's copy will do, unless it is hollow. It is stored beside the log,
+and read in place of the damaged row.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -15,7 +15,7 @@ from cluster.interfaces import DamagedRow, GroupWrite, LogStore, LostEntry, Repa
 from cluster.membership.peer import Peer
 from cluster.raft import damaged_entries
 from cluster.raft.membership import members
-from cluster.replication import roster_register
+from cluster.replication import hollow, roster_register
 from cluster.replication.envelope import RepairReply, RepairRequest
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
@@ -232,6 +232,13 @@ class EntryRepair:
             return
         group, entry = self._groups[reply.group], reply.entries[0]
         log = group.raft.log
+        if entry.kind == EntryKind.HOLLOW:
+            if entry.index > group.applied or self._intact_copy(group.id, entry.index):
+                repair.lacking[node] = None  # it is Raft that waits, and it needs the whole entry
+                return
+            repair.lacking.pop(node, None)
+            if hollow.as_of(entry) > group.applied:
+                return  # it may lack messages that are still live here
         if entry.index < log.first_index:
             is_committed = reply.is_applied  # the own log no longer knows the term of the entry
         else:

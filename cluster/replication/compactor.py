@@ -57,7 +57,7 @@ class Compactor:
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
         self.is_writing = False
         self.checkpoint_pins: set[object] = set()
-        self._is_requested = self._is_idle = False
+        self._is_requested = self._is_checkpoint_requested = self._is_idle = False
         self._applied_before = 0  # at the last `check_idle`
         self._trims: list[int] = []
         self._gathered: dict[bytes, bytes | None] = {}  # changed rows that the state has handed over already
@@ -81,6 +81,16 @@ class Compactor:
         """Checkpoint and compact in the next turn. After two requests, the log has none of the applied entries."""
         self._is_requested = True
         self._touch()
+
+    def request_checkpoint(self) -> None:
+        """Checkpoint in the next turn, without compacting."""
+        self._is_checkpoint_requested = True
+        self._touch()
+
+    def may_hollow(self, as_of: int) -> bool:
+        """Whether messages that were dead at this index may leave the disk: no restart, snapshot or backup has them."""
+        is_pinned = self.checkpoint_pins or self._pinned_indexes
+        return as_of <= self.checkpoint.index and not (is_pinned or self.is_writing)
 
     def checkpoints_due(self, applied: int) -> int:
         """How many checkpoints the log since the newest one would be worth."""
@@ -129,7 +139,12 @@ class Compactor:
             or applied - self._compactable.index >= CHECKPOINT_ENTRIES
         ):
             self._compact(self._write_checkpoint(applied, term, ts, output))
-        elif self._is_idle or self._gathered or (self._machine.is_save_due and not self._trims):
+        elif (
+            self._is_idle
+            or self._is_checkpoint_requested
+            or self._gathered
+            or (self._machine.is_save_due and not self._trims)
+        ):
             self._write_checkpoint(applied, term, ts, output)
             self._find_trims(self._first_index() - 1)
         elif self._trims or (self._pinned_trims and not self._pinned_indexes):
@@ -164,7 +179,7 @@ class Compactor:
             write.checkpoint_rows = list((self._gathered | dict(write.checkpoint_rows)).items())
             self._gathered = {}
         write.hard_state = self._raft.hard_state
-        self.is_writing, self._is_idle = True, False
+        self.is_writing, self._is_idle, self._is_checkpoint_requested = True, False, False
         self._checkpoint_at_bytes = self.applied_bytes
         return write
 

@@ -14,9 +14,8 @@ from node.broker.queues import commands
 from node.broker.queues.commands.streams import merge, skip_merge
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.history import Extent
-from node.broker.queues.state.runs import LOG_INDEX, Run
+from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.streams.merging import next_window
-from node.message import codec
 
 IN_FLIGHT_MAX: Final = 4
 """Merges of one group that are submitted and not applied."""
@@ -93,13 +92,10 @@ class Merger:
                 except KeyError:  # it is lost, or retention has dropped it meanwhile
                     return skip_merge(copy.uid, copy.extents[0].start, extent.end)
                 left_bytes -= len(entry.data)
-            copy.records.append(_records(entry.data, extent.run))
+            found = commands.find(entry.data, *extent.run[1:4])
+            if not found.data or found.messages < extent.run[COUNT]:  # retention again
+                return skip_merge(copy.uid, copy.extents[0].start, extent.end)
+            copy.records.append(found.records)
             copy.size_bytes += len(copy.records[-1])
         last = copy.extents[len(copy.records) - 1]
         return merge(copy.uid, copy.extents[0].start, last.end, last.run[LOG_INDEX], copy.records)
-
-
-def _records(data: bytes, run: Run) -> bytes:
-    _, command_offset, first, count, *_ = run
-    start = codec.skip(data, commands.enqueue_layout(data, command_offset)[0], first)
-    return data[start : codec.skip(data, start, count)]

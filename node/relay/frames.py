@@ -6,6 +6,7 @@ from typing import Any
 
 from cluster.interfaces import RepairPending
 from cluster.replication.envelope import PeerProtocolError
+from cluster.replication.hollow import MARK
 from cluster.replication.outbox import Item
 from cluster.replication.relay import ReadEntry
 from node.broker.queues import commands
@@ -60,9 +61,23 @@ def read_excerpts(read: ReadEntry, group: int, spans: Iterable[Span]) -> Iterato
         except KeyError:
             yield span, memoryview(b"")
             continue
-        start = codec.skip(data, commands.enqueue_layout(data, span.command_offset)[0], span.first_record)
-        end = codec.skip(data, start, span.count)
-        yield span, memoryview(data)[start:end]
-        size += end - start
+        if data[:3] == MARK:
+            for part, records in _hollow_excerpts(data, span):
+                yield part, records
+                size += len(records)
+        else:
+            start = codec.skip(data, commands.enqueue_layout(data, span.command_offset)[0], span.first_record)
+            end = codec.skip(data, start, span.count)
+            yield span, memoryview(data)[start:end]
+            size += end - start
         if size >= DATA_BYTES_MAX:
             return
+
+
+def _hollow_excerpts(data: bytes, span: Span) -> Iterator[tuple[Span, memoryview]]:
+    """A late request may name dead messages beside live ones. The gateway drops all that are reported as gone."""
+    for first, found in commands.find_all(data, *span[1:]):
+        yield (
+            span._replace(first_record=first, count=found.messages),
+            memoryview(found.data and found.records),
+        )

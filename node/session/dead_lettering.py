@@ -17,11 +17,11 @@ from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions
+from node.broker.queues.commands.hollow import Found
 from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.topics.names import SHARE_HEADER
 from node.limits import NAME_BYTES_MAX
-from node.message import codec
 from node.message.field_types import Long
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
@@ -148,22 +148,26 @@ class DeadLetterForwarder:
     def _send(self, record: QueueRecord, dead_letter: DeadLetter, number: int, first: int, low: int) -> bool:
         """Send the messages of a run, from sequence number `number` on. Returns whether more can be sent now."""
         index, command_offset, first_record, count = dead_letter.run[:4]
+        left = first + count - number
         try:
             data = self._context.node.entry_data(self._group, index)
+            found = commands.find(data, command_offset, first_record + number - first, left)
         except RepairPending:
             return False  # the next tick tries again
         except LostEntry:
+            found = Found(b"", 0, 0, left)
+        end, is_whole = number + found.messages, found.messages == left
+        if not found.data:
             lost = DeadLetterBatch(number, RoutePlan(()), (0, -1, b""), is_moved=False)
-            self.sender.send(partial(self._enqueue, lost, low), last=first + count - 1)
-            return True
-        start, _ = commands.enqueue_layout(data, command_offset)
+            self.sender.send(partial(self._enqueue, lost, low), last=end - 1)
+            return is_whole
+        data, command_offset, offset = found.data, found.command_offset, found.offset
         arrival = Arrival(
             commands.is_dead_letter(data, command_offset), commands.bcc_of(data, command_offset)
         )
-        offset = codec.skip(data, start, first_record + number - first)
         batch: DeadLetterBatch | None = None
         more = True
-        while more and number < first + count:
+        while more and number < end:
             if number - low >= IN_FLIGHT_MAX or self._is_full(batch):
                 more = False
                 break
@@ -185,7 +189,7 @@ class DeadLetterForwarder:
             if self._context.taps.open and not dead_letter.target:
                 self._context.taps.observe_records(record.vhost, [(1, packed)])
         self._submit(batch, low)
-        return more
+        return more and is_whole
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
         return (

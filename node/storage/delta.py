@@ -25,6 +25,7 @@ class GroupDelta:
         trims: rows to delete from the log and from beside it, if they are there.
         skipped: trimmed rows that never came into the log in LMDB. They may still have to be deleted beside it.
         live_rows: entries to keep beside the log.
+        replaced: rows to delete from the log only, if they are there.
     """
 
     is_deleted: bool = False
@@ -38,6 +39,7 @@ class GroupDelta:
     trims: list[int] = field(default_factory=list)
     skipped: list[int] = field(default_factory=list)
     live_rows: dict[int, RowLocation] = field(default_factory=dict)
+    replaced: list[int] = field(default_factory=list)
 
     def add(self, journaled: Journaled) -> None:
         """Add a later write of the group."""
@@ -69,6 +71,7 @@ class GroupDelta:
         self._truncate(min(write.install_applied, meta.index) + 1)
         if not meta.index:
             self.is_deleted, self.trims, self.skipped, self.live_rows = True, [], [], {}
+            self.replaced = []
         self.replaces_rows, self.rows = True, dict(write.install_rows)
         self.snapshot = meta
         self.compacted = meta.index, meta.term
@@ -113,6 +116,8 @@ class UnflushedDeltas:
             newest.writes += 1
             if journaled.write.trims:
                 self._trim(newest.groups[group], group, journaled.write.trims)
+            if journaled.write.replaced:
+                self._replace(newest.groups[group], group, journaled.write.replaced)
         return len(deltas)
 
     def has_until(self, sequence: int) -> bool:
@@ -139,6 +144,12 @@ class UnflushedDeltas:
             for group, changes in delta.groups.items()
             for index in changes.trims
         ]
+
+    def _replace(self, newest: GroupDelta, group: int, indexes: Sequence[int]) -> None:
+        for delta in self._deltas:
+            for index in indexes if group in delta.groups else ():
+                delta.groups[group].entries.pop(index, None)
+        newest.replaced += indexes
 
     def _trim(self, newest: GroupDelta, group: int, trims: Sequence[int]) -> None:
         skipped: set[int] = set()

@@ -185,6 +185,7 @@ class DeltaWriter:
         for index, location in changes.live_rows.items():
             self._put_live_entry(group, index, self._read(location))
             self._count_bytes(location.length)
+        self._trims.extend((False, group, index) for index in changes.replaced)
 
     def _purge(self, group: int) -> None:
         """Delete some entries of a deleted replica."""

@@ -15,7 +15,7 @@ from itertools import groupby, islice, takewhile
 from typing import Any, TypeVar
 
 from cluster.interfaces import Compacted, GroupWrite, Unavailable
-from cluster.types import Configuration, Entry, HardState, SnapshotMeta
+from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 from node.storage.checksum import Buffer
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
@@ -28,6 +28,8 @@ PAGE_BYTES = 1 << 20
 """A node that starts has no room for all rows of a group beside the state that it makes of them."""
 PAGE_KEYS = 64
 """Keys that are listed at once. With small rows, every few of them are on another page of the disk."""
+
+_HOLLOW = int(EntryKind.HOLLOW)
 
 RowKey = TypeVar("RowKey")
 Value = TypeVar("Value")
@@ -113,9 +115,9 @@ class GroupLog:
         size = 0
         for index in range(lo, hi):
             entry = self._cache.get(self._group, index) or self._warm.get(self._group, index)
-            if entry is None:
+            if entry is None or entry.kind == _HOLLOW:  # a peer's hollow copy serves only deliveries
                 entry = self._read_log(index)
-                if entry is None or entry.term != self.term(index):
+                if entry is None or entry.term != self.term(index) or entry.kind == _HOLLOW:
                     raise CorruptRow(self._group, index, "log row")
             size += len(entry.data)
             if entries and size > bytes_max:
@@ -271,7 +273,7 @@ class GroupLog:
             self._rows[key] = (number, changed)
         if write.compact_to is not None:
             self._compact(write.compact_to, write.compact_term)
-        for index in write.trims:
+        for index in (*write.trims, *write.replaced):
             self._cache.drop(self._group, index)
             self._warm.drop(self._group, index)
             self._unflushed.pop(index, None)

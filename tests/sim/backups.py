@@ -20,6 +20,7 @@ from node.broker.queues.machine import QueueMachine
 from node.message.field_types import Table
 from tests.amqp_client import Received
 from tests.sim.checks.history import Message, Violation, require
+from tests.sim.checks.hollow import serves
 from tests.sim.checks.queues import state_of
 from tests.sim.clients.actors import Actor
 from tests.sim.cluster import SimClient, SimCluster
@@ -250,7 +251,9 @@ class BackupRun(Run):
                 f"live of g{group}",
             )
             for key in [(group, index) for index in live]:
-                is_right = key in taken.lost or taken.entries.get(key) == self._committed[key][1]
+                is_right = key in taken.lost or serves(
+                    taken.entries.get(key), self._committed[key][1], machine
+                )
                 require(is_right, "backup is not the cut", f"entry {key}")
         self.taken.append(taken)
 

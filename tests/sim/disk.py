@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from cluster.interfaces import Compacted, DamagedRow, GroupWrite, ReadPending, Unavailable
 from cluster.replication.version import FIRST
-from cluster.types import Configuration, Entry, HardState, SnapshotMeta
+from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 
 FRESH = HardState(0, 0, 0)
 
@@ -36,6 +36,7 @@ class GroupImage:
     live: dict[int, Entry] = field(default_factory=dict)
     rows: dict[bytes, bytes] = field(default_factory=dict)
     damaged: dict[int, None] = field(default_factory=dict)  # entries whose rows cannot be read
+    hollow_only: set[int] = field(default_factory=set)  # damaged rows of the log that have a hollow copy
 
     def copy(self) -> "GroupImage":
         """An independent image; entries are shared, they never change."""
@@ -49,6 +50,7 @@ class GroupImage:
             dict(self.live),
             dict(self.rows),
             dict(self.damaged),
+            set(self.hollow_only),
         )
 
     def write(self, write: GroupWrite) -> None:
@@ -75,19 +77,24 @@ class GroupImage:
             assert write.compact_term == self.term(write.compact_to)
             self.compacted_term = write.compact_term
             self.compacted = write.compact_to
-        for index in write.trims:
+        for index in (*write.trims, *write.replaced):
             assert index <= self.compacted
             self.log.pop(index, None)
             self.live.pop(index, None)
             self.damaged.pop(index, None)
         for entry in write.live_rows:
             self.live[entry.index] = entry
+            if entry.kind != EntryKind.HOLLOW:
+                self.hollow_only.discard(entry.index)
+            elif entry.index in self.damaged and entry.index in self.log:
+                self.hollow_only.add(entry.index)
             self.damaged.pop(entry.index, None)
 
     def _install(self, meta: SnapshotMeta, write: GroupWrite) -> None:
         kept = {index: entry for index, entry in self.log.items() if index <= write.install_applied}
         self.live.update(kept)
         self.log.clear()
+        self.hollow_only.clear()
         if not meta.index:
             self.live.clear()
         self.damaged = {index: None for index in self.damaged if index in self.live}
@@ -162,7 +169,7 @@ class DiskView:
         found: list[Entry] = []
         size = 0
         for index in range(lo, hi):
-            if index in image.damaged:
+            if index in image.damaged or index in image.hollow_only:
                 raise Damaged(self._group, index)
             entry = image.log[index]
             size += len(entry.data)
@@ -278,7 +285,10 @@ class Disk:
     @property
     def has_damage(self) -> bool:
         """Whether rows here cannot be read."""
-        return any(image.damaged for image in self.durable.values())
+        return any(
+            image.damaged or max(image.hollow_only, default=0) > image.compacted
+            for image in self.durable.values()
+        )
 
     def damage(self, group: int, index: int) -> None:
         """The disk changes a bit in the row of an entry."""
@@ -303,7 +313,7 @@ class Disk:
         if index in image.damaged:
             raise Damaged(group, index)
         found = image.log.get(index)
-        return image.live[index] if found is None else found
+        return image.live[index] if found is None or index in image.hollow_only else found
 
     def entry_nowait(self, group: int, index: int) -> Entry:
         if self.is_cold(group, index):

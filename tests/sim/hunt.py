@@ -24,6 +24,7 @@ from tests.sim.mutants import (
     disks,
     divergence,
     general,
+    hollowing,
     links,
     members,
     moves,
@@ -41,6 +42,7 @@ from tests.sim.recovery import failure as recovery_failure
 from tests.sim.run import EVENTS, Run
 from tests.sim.scripts import SCRIPTS
 from tests.sim.streams.run import failure as stream_failure
+from tests.sim.workloads import Case
 
 MUTANTS = {
     "cluster": [
@@ -64,6 +66,7 @@ MUTANTS = {
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
     "streams": [*streams.MUTANTS],
+    "hollowing": hollowing.MUTANTS,
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
@@ -130,6 +133,7 @@ RUNS = {
     **{name: lambda seed, script=script: script(seed).execute().failure for name, script in SCRIPTS.items()},
     "moves": move_failure,
     "streams": stream_failure,
+    "hollowing": lambda seed: Case("hollowing", "safety", seed).run().failure,
     "links": link_failure,
     "mqtt": mqtt_failure,
     "mqtt-lag": slow_link_failure,

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
-from tests.sim import backups, recovery
+from tests.sim import backups, hollowing, recovery
 from tests.sim.links.run import LinksRun
 from tests.sim.moves import MovingRun
 from tests.sim.mqtt.run import MqttRun
@@ -21,7 +21,13 @@ class Workload(NamedTuple):
     modes: tuple[str, ...] = MODES
 
 
-WORKLOADS = {
+def _with_hollowing(seed: int, mode: str, keep_trace: bool) -> Report:
+    names = ("queues", "fixed", "gateways", "backups", "streams", "mqtt", "recovery")
+    with hollowing.eager():
+        return WORKLOADS[names[seed % len(names)]].run(seed, mode, keep_trace)
+
+
+WORKLOADS: dict[str, Workload] = {
     "queues": Workload(
         "every feature of queues, while the members change",
         lambda seed, mode, keep: Run(seed, mode=mode, keep_trace=keep).execute(),
@@ -63,6 +69,9 @@ WORKLOADS = {
         "a majority is lost, and an operator recovers",
         lambda seed, _, keep: recovery.tell(seed, keep_trace=keep),
         ("safety",),
+    ),
+    "hollowing": Workload(
+        "other workloads in turn, while all old entries are hollowed", _with_hollowing, ("safety",)
     ),
 }
 

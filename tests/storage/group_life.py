@@ -68,6 +68,9 @@ class GroupLife:
         elif kind == "trim":
             compacted = view.first_index() - 1
             write.trims = [i for i in self.disk.stored_below(GROUP, compacted) if i not in self.live]
+            # With the same data: until the old row is deleted, the store may show either.
+            write.replaced = tuple([i for i in sorted(self.live) if i <= compacted and (i + last) % 2])
+            write.live_rows = [self.disk.entry(GROUP, index) for index in write.replaced]
         elif kind == "install":
             return self._install(last)
         if write.entries:

@@ -14,6 +14,7 @@ from collections.abc import Container, Iterable, Iterator, KeysView, Mapping
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from cluster.replication.hollow import MARK
 from cluster.replication.state_machine import Meta, Relayed, Row
 from node.broker.effects import QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues.browse import (
@@ -23,13 +24,14 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.commands import CommandKind, MalformedCommand, framing
+from node.broker.queues.commands import CommandKind, MalformedCommand, framing, hollow
 from node.broker.queues.commands.publishing import are_valid
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
+from node.broker.queues.hollowing.census import Census
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
 from node.broker.queues.replay.summary import Retained, summarize_retained
@@ -37,7 +39,7 @@ from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX
-from node.broker.queues.state.refcounts import LiveSnapshot, live_counts
+from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot, live_counts
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.state.stream import Stream
 from node.broker.version import NEWEST, Behaviour
@@ -113,8 +115,8 @@ class QueueMachine:
     # --- entries ---
 
     def understands(self, data: bytes, offset: int) -> bool:
-        """Whether `data[offset:]` may be appended to a log; see `are_valid`."""
-        return are_valid(data, offset, _RECORD_FINDERS)
+        """Whether `data[offset:]` may be appended to a log; see `are_valid`. Or whether a hollow entry is readable."""
+        return hollow.is_valid(data) if data[:3] == MARK else are_valid(data, offset, _RECORD_FINDERS)
 
     def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.
@@ -210,13 +212,16 @@ class QueueMachine:
                 return by_entity, following
         return by_entity, 0
 
-    def live(self) -> Mapping[int, int]:
+    def live(self) -> EntryRefCounts:
         """Return log index -> number of live messages. A message in two queues counts twice. Do not change it."""
         return self._engine.refcounts
 
     def live_snapshot(self) -> LiveSnapshot:
         being_read = sum([queue.unacked_count for queue in self._queues.values() if queue.stream is not None])
         return LiveSnapshot(self._engine.refcounts, being_read)
+
+    def census(self, uses: Mapping[int, int]) -> Census:
+        return Census(self._queues.values(), uses)
 
     def take_dead(self) -> list[int]:
         refcounts = self._engine.refcounts

@@ -105,6 +105,12 @@ def _replication(core: NodeCore) -> list[Metric]:
         ),
         Metric.counter("snapshot_received_bytes", "Snapshot data received.", host.receivers.received_bytes),
         Metric.counter("snapshot_sent_bytes", "Snapshot data sent.", host.senders.sent_bytes),
+        Metric.counter(
+            "hollowing_read_bytes", "Old log entries examined for dead messages.", core.hollower.read_bytes
+        ),
+        Metric.counter(
+            "hollowing_freed_bytes", "Dead messages taken out of old log entries.", core.hollower.freed_bytes
+        ),
     ]
 
 

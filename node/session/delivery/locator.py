@@ -7,6 +7,7 @@ next slice of the run usually begins there.
 from collections.abc import Container
 
 from cluster.interfaces import LostEntry, RepairPending
+from cluster.replication.hollow import MARK
 from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.errors import InternalError
@@ -62,6 +63,8 @@ class Locator:
             except KeyError as missing:  # an entry must stay as long as a consumer holds a message of it
                 raise InternalError(f"entry {index} of group {group} is missing") from missing
             self._entry = (group, index, data)
+        if data[:3] == MARK:
+            return _in_hollow_entry(data, group, piece)
         key = (group, index, command_offset)
         position = self._runs.get(key)
         if position is None:
@@ -79,6 +82,18 @@ class Locator:
             offset = codec.skip(data, offset, record - at)
         self._runs[key] = (start, record + count, codec.skip(data, offset, count))
         return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
+
+
+def _in_hollow_entry(data: bytes, group: int, piece: Slice) -> tuple[bytes, int]:
+    index, command_offset, record, count, _, _, attempts = piece
+    found = commands.find(data, command_offset, record, count)
+    if found.messages < count:  # `LostEntry` would settle those that are still here
+        raise InternalError(f"some messages of entry {index} of group {group} are gone")
+    if not found.data:
+        raise LostEntry
+    return (
+        _with_attempts(found.data, found.offset, count, attempts) if attempts else (found.data, found.offset)
+    )
 
 
 def _with_attempts(data: bytes, offset: int, count: int, attempts: int) -> tuple[bytes, int]:

@@ -27,6 +27,9 @@ HEADER_BYTES = _HEADER.size + _CHECKSUM.size
 INSTALL, TRUNCATE, ENTRIES, HARD, CHECKPOINT, COMPACT, TRIMS, LIVE = (1 << bit for bit in range(8))
 NO_VALUE = 0xFFFFFFFF
 """In the place of a length: this row of the snapshot is deleted."""
+REPLACED = 1 << 63
+"""Marks an index of `GroupWrite.replaced` among the trims. An older release replays the journal before it finds that
+it must stop. It has no row of such a number, and so deletes nothing."""
 
 _WRITE = struct.Struct(">IB")  # group, which fields follow
 _INDEX = struct.Struct(">Q")
@@ -168,10 +171,11 @@ def _encode_write(write: GroupWrite, meta: list[bytes], rows: list[bytes]) -> in
     if write.compact_to is not None:
         fields |= COMPACT
         meta.append(_TWO.pack(write.compact_to, write.compact_term))
-    if write.trims:
+    if write.trims or write.replaced:
         fields |= TRIMS
-        meta.append(_LENGTH.pack(len(write.trims)))
-        meta.append(struct.pack(f">{len(write.trims)}Q", *write.trims))
+        trims = [*write.trims, *[index | REPLACED for index in write.replaced]]
+        meta.append(_LENGTH.pack(len(trims)))
+        meta.append(struct.pack(f">{len(trims)}Q", *trims))
     if write.live_rows:
         fields |= LIVE
         meta.append(_LENGTH.pack(len(write.live_rows)))
@@ -245,7 +249,9 @@ def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
     if fields & COMPACT:
         write.compact_to, write.compact_term = reader.numbers(_TWO)
     if fields & TRIMS:
-        write.trims = list(reader.numbers(struct.Struct(f">{reader.number(_LENGTH)}Q")))
+        trims = reader.numbers(struct.Struct(f">{reader.number(_LENGTH)}Q"))
+        write.trims = [index for index in trims if index < REPLACED]
+        write.replaced = tuple([index - REPLACED for index in trims if index >= REPLACED])
     if fields & LIVE:
         for _ in range(reader.number(_LENGTH)):
             index, length = reader.numbers(_LIVE_ROW)

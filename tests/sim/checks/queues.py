@@ -4,7 +4,10 @@ import zlib
 from collections import Counter
 from typing import Any
 
+from cluster.interfaces import GroupWrite
+from cluster.replication import checkpoint
 from cluster.replication.group import Group
+from cluster.types import Entry
 from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.consumer import ConsumerKey
@@ -14,6 +17,7 @@ from node.broker.queues.streams import readers
 from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
+from tests.sim.checks.hollow import serves
 from tests.sim.checks.log_model import LogModel
 from tests.sim.world import SimNode
 
@@ -29,6 +33,7 @@ class QueueChecks:
         self._states: dict[tuple[int, int], int] = {}  # (group, applied): state
         self._applied: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): boot, applied
         self._foremost: dict[int, tuple[int, set[int]]] = {}  # group: highest applied, the live entries there
+        self._whole: dict[tuple[int, int, int], Entry] = {}  # by group, index and term
         self._changes: dict[tuple[int, int], int] = {}
         self._saved: dict[tuple[int, int, int], set[int]] = {}  # live entries, by node, boot and group
         self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
@@ -38,6 +43,9 @@ class QueueChecks:
         core: Any = sim.process
         for write in turn.writes:
             key = (sim.id, sim.boot, write.group)
+            self._whole.update({(write.group, entry.index, entry.term): entry for entry in write.entries})
+            if write.replaced:
+                self._check_hollow(sim, write)
             if write.install is not None:
                 self._saved.pop(key, None)
             if write.group not in core.host.groups:
@@ -46,6 +54,14 @@ class QueueChecks:
                 self._saved[key] = set(core.host.groups[write.group].machine.live())
             elif early := self._saved.get(key, set()).intersection(write.trims):
                 raise Violation("trimmed too early", f"n{sim.id} g{write.group} entries {sorted(early)[:5]}")
+
+    def _check_hollow(self, sim: SimNode, write: GroupWrite) -> None:
+        image, machine = sim.disk.durable[write.group], QueueMachine(sim.id)
+        machine.version = image.snapshot.machine_version
+        checkpoint.restore(sorted(image.rows.items()), image.snapshot.index, checkpoint.GroupState(machine))
+        for entry in write.live_rows:
+            if not serves(entry, self._whole[write.group, entry.index, entry.term], machine):
+                raise Violation("hollowed too much", f"n{sim.id} g{write.group} entry {entry.index}")
 
     def check(self, sim: SimNode, core: NodeCore, group: Group) -> None:
         """Compare a replica with the others at the same index, and with the rows on its disk."""

@@ -257,6 +257,6 @@ class RaftChecks:
 def _held(sim: SimNode, group: Group, index: int) -> Entry:
     """An entry of a node's log, also where the node itself cannot read the row."""
     image = sim.disk.images[group.id]
-    if index in image.damaged and index in image.log:
+    if (index in image.damaged or index in image.hollow_only) and index in image.log:
         return image.log[index]
     return group.raft.log.entries(index, index + 1, 1 << 30)[0]

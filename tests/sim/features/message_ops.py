@@ -9,7 +9,6 @@ from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.version import Behaviour
 from node.core import NodeCore
-from node.message import codec
 from node.message.records import read_record
 from node.session.pending_requests import Runner, Script
 from tests.amqp_client import Received
@@ -110,8 +109,12 @@ class Operator(Actor):
             data = core.host.repair.entry(group, message_range.index).data
         except Exception:  # the row is damaged, or the last message has gone
             return None
-        start, _ = commands.enqueue_layout(data, message_range.command_offset)
-        offset = codec.skip(data, start, message_range.first_record)
+        kept = commands.find(
+            data, message_range.command_offset, message_range.first_record, message_range.messages
+        )
+        if not kept.data or kept.messages < message_range.messages:
+            return None
+        data, offset = kept.data, kept.offset
         found = []
         for _ in range(message_range.messages):
             record, offset = read_record(data, offset)

@@ -39,6 +39,7 @@ from node.broker.queues.commands.consuming import (
     vouch,
 )
 from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, Range, request_ids
+from node.broker.queues.commands.hollow import find, find_all, read_traits
 from node.broker.queues.commands.internal import (
     answer,
     dead_letters_done,
@@ -62,7 +63,6 @@ from node.broker.queues.commands.publishing import (
     is_dead_letter,
     marked_if_consumed,
     pack_keys,
-    read_traits,
     targets,
     unpack_keys,
 )
@@ -100,6 +100,8 @@ __all__ = [
     "enqueue",
     "enqueue_layout",
     "enqueue_with",
+    "find",
+    "find_all",
     "get_one",
     "get_some",
     "is_dead_letter",

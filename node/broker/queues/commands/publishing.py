@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import repeat
 from typing import Final, NamedTuple
 
+from cluster.replication.hollow import MARK
 from node.broker.errors import UnknownCommand
 from node.broker.queues.commands.fields import FieldReader, pack_numbers
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts, frames
@@ -264,10 +265,10 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     """Find the messages of an enqueue command. Returns (offset of record 0, number of records).
 
     Raises:
-        MalformedCommand: there is no enqueue command at that offset.
+        MalformedCommand: there is no enqueue command at that offset, or the entry is hollow: see `hollow.find`.
     """
     kind = data[command_offset] if len(data) - command_offset >= ENQUEUE.size else 0
-    if kind not in ENQUEUE_KINDS:
+    if kind not in ENQUEUE_KINDS or data[:3] == MARK:
         raise MalformedCommand(f"no enqueue command at offset {command_offset}")
     _, length, _, count, queues = ENQUEUE.unpack_from(data, command_offset)
     records = command_offset + ENQUEUE.size + UID_BYTES * queues
@@ -307,10 +308,10 @@ def body_sizes(data: bytes, offset: int, count: int) -> list[int]:
         raise MalformedCommand from error
 
 
-def read_traits(
+def command_traits(
     entry_data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool
 ) -> EntryTraits:
-    """Read the traits of an enqueue command's messages from its entry. `ts` is the time of the entry."""
+    """Read the traits of an enqueue command's messages from a whole entry. `ts` is the time of the entry."""
     begins_ms, ttl_ms, times = ts, -1, None
     kind, length = HEAD.unpack_from(entry_data, command_offset)
     if kind != KIND_ENQUEUE:

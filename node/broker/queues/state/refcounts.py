@@ -85,6 +85,19 @@ class EntryRefCounts(Mapping[int, int]):
     def __len__(self) -> int:
         return len(self.recent) + sum([len(page) - page.count(0) for page in self.recent.pages.values()])
 
+    def page_numbers(self) -> set[int]:
+        """The pages that have live entries, packed or not."""
+        return {index >> PAGE_SHIFT for index in self.recent}.union(self.recent.pages)
+
+    def of_page(self, number: int) -> dict[int, int]:
+        """The counts of a page's live entries, packed or not."""
+        indexes, page = (
+            range(number << PAGE_SHIFT, number + 1 << PAGE_SHIFT),
+            self.recent.pages.get(number, ()),
+        )
+        counts = dict(compress(zip(indexes, page, strict=False), page))
+        return counts | {index: self.recent[index] for index in indexes if index in self.recent}
+
     def add(self, references: Iterable[tuple[int, int]]) -> None:
         """Count more messages, of entries that may be packed already."""
         recent = self.recent

@@ -4,14 +4,11 @@ from bisect import bisect_left
 from collections.abc import AsyncGenerator, Iterator
 
 from cluster.types import Entry
-from node.broker.queues import commands
 from node.broker.queues.browse import BrowsedRun, MessageState, cursor_after
 from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.runs import LOG_INDEX
 from node.core import NodeCore
-from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
-from node.message import codec
-from node.message.records import read_record
+from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, kept_messages
 from node.system.cooperative import yield_if_due
 
 
@@ -81,10 +78,11 @@ class HistorySearch(Search):
 
     def _messages(self, run: BrowsedRun, entry: Entry, ts: int) -> Iterator[FoundMessage]:
         command_offset, first = run.position[4:]
-        at_byte = codec.skip(entry.data, commands.enqueue_layout(entry.data, command_offset)[0], first)
-        for passed in range(min(run.messages, self.left)):
+        count = min(run.messages, self.left)
+        for number, record, _ in kept_messages(entry.data, command_offset, first, count):
             self.left -= 1
-            record, at_byte = read_record(entry.data, at_byte)
+            passed = number - first
             self._move_to(run.position[2] + passed + 1)
             cursor = Cursor(run.state, position=cursor_after(run, passed))
             yield FoundMessage(cursor, run, ts, False, record, len(record.body))
+        self._move_to(run.position[2] + count)

@@ -22,7 +22,6 @@ from node.broker.queues.browse import START, BrowsedRun, MessageState, Position,
 from node.core import NodeCore
 from node.management.api import errors
 from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode
-from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
 from node.system.cooperative import yield_if_due
@@ -330,14 +329,12 @@ class Search:
             yield None
             return
         command_offset, record = run.position[4:]
-        start, _ = commands.enqueue_layout(entry.data, command_offset)
-        offset = codec.skip(entry.data, start, record + skipped)
-        is_dead_letter = commands.is_dead_letter(entry.data, command_offset)
-        for at in range(skipped, run.messages):
+        kept = kept_messages(entry.data, command_offset, record + skipped, run.messages - skipped)
+        for record_number, message, is_dead_letter in kept:
             if self.left <= 0:
                 return
             self.left -= 1
-            message, offset = read_record(entry.data, offset)
+            at = record_number - record
             cursor = self._advance(run, number, at)
             self._advance(run, number, at + 1)
             yield (
@@ -345,6 +342,7 @@ class Search:
                 if self.filters.matches(cursor.position[3:], message)
                 else None
             )
+        self._advance(run, number, run.messages)
 
     def _advance(self, run: BrowsedRun, number: int, passed: int) -> Cursor:
         """Move the cursor past the first `passed` messages of a run."""
@@ -367,3 +365,15 @@ class Search:
             return None  # its last message has just left the queue
         self.left_bytes -= len(entry.data)
         return entry
+
+
+def kept_messages(
+    data: bytes, command_offset: int, first: int, count: int
+) -> Iterator[tuple[int, Record, bool]]:
+    """The messages of a run that its entry still has: the record's number, it, and whether it is a dead letter."""
+    for start, found in commands.find_all(data, command_offset, first, count):
+        if found.data:
+            offset, is_dead_letter = found.offset, commands.is_dead_letter(found.data, found.command_offset)
+            for number in range(start, start + found.messages):
+                message, offset = read_record(found.data, offset)
+                yield number, message, is_dead_letter

@@ -1,0 +1,179 @@
+"""Makes and reads hollow entries (cluster/replication/hollow.py).
+
+    head | number of spans u32 | for each: command offset u32, first record u32, count u32, position u32 | commands
+
+A span is consecutive messages of an enqueue command of the batch. It is kept at its position, as an enqueue command of
+its own. Spans ascend and do not touch, so a live run lies within one. Runs go on naming their place in the batch.
+"""
+
+import struct
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from functools import partial
+from itertools import accumulate, groupby, pairwise
+from operator import itemgetter
+from typing import NamedTuple
+
+from cluster.replication import hollow
+from node.broker.queues.commands import publishing
+from node.broker.queues.commands.framing import HEAD, MalformedCommand
+from node.broker.queues.commands.publishing import EntryTraits, TimeColumns
+from node.message import codec
+
+Span = tuple[int, int, int]
+"""Command offset, first record, count."""
+
+_COUNT = struct.Struct(">I")
+_ROW = struct.Struct(">IIII")
+_ROWS_AT = hollow.HEAD.size + _COUNT.size
+
+
+class Found(NamedTuple):
+    """`messages` records of the enqueue command at `command_offset` in `data`. Without data, they were taken out."""
+
+    data: bytes
+    command_offset: int
+    first_record: int
+    messages: int
+
+    @property
+    def offset(self) -> int:
+        """Where the first record begins in `data`."""
+        start, _ = publishing.enqueue_layout(self.data, self.command_offset)
+        return codec.skip(self.data, start, self.first_record)
+
+    @property
+    def records(self) -> bytes:
+        start = self.offset
+        return self.data[start : codec.skip(self.data, start, self.messages)]
+
+
+def find(data: bytes, command_offset: int, first: int, count: int) -> Found:
+    """Find a span in the data of an entry, whole or hollow.
+
+    If only some of its messages were taken out, the answer covers those at its beginning that have the same fate. That
+    happens only to a reader whose state is out of date. It must not take the others for gone.
+    """
+    if data[:3] != hollow.MARK:
+        return Found(data, command_offset, first, count)
+    numbers = _row_numbers(data)
+    following = _rows_before(data, command_offset, first + 1)
+    if following:
+        offset, start, kept, position = _row(data, following - 1)
+        if offset == command_offset and first < start + kept:
+            return Found(_command_at(data, position), 0, first - start, min(count, start + kept - first))
+    if following in numbers:
+        offset, start, _, _ = _row(data, following)
+        if offset == command_offset:
+            count = min(count, start - first)
+    return Found(b"", 0, 0, count)
+
+
+def find_all(data: bytes, command_offset: int, first: int, count: int) -> Iterator[tuple[int, Found]]:
+    """Repeat `find` until the span is covered. Each part comes with the number of its first record in the batch."""
+    while count > 0:
+        found = find(data, command_offset, first, count)
+        yield first, found
+        first, count = first + found.messages, count - found.messages
+
+
+def read_traits(data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool) -> EntryTraits:
+    """Read the traits of an enqueue command's messages. `ts` is the time of the entry. Those taken out get zeros."""
+    if data[:3] != hollow.MARK:
+        return publishing.command_traits(data, index, command_offset, ts, has_sizes=has_sizes)
+    traits = EntryTraits(index, command_offset, ts, -1, ())
+    columns: tuple[list[int], ...] = ([], [], [])
+    numbers = _row_numbers(data)
+    for number in numbers[_rows_before(data, command_offset, 0) :]:
+        offset, first, _, position = _row(data, number)
+        if offset != command_offset:
+            break
+        traits = publishing.command_traits(_command_at(data, position), index, 0, ts, has_sizes=has_sizes)
+        for column, values in zip(columns, (traits.sizes, *(traits.times or ())), strict=False):
+            if values:
+                column.extend([0] * (first - len(column)) + list(values))
+    sizes, begins_ms, ttls_ms = columns
+    times = (begins_ms, ttls_ms) if begins_ms else None
+    return traits._replace(command_offset=command_offset, sizes=tuple(sizes), times=times)
+
+
+def is_valid(data: bytes) -> bool:
+    """Whether `find` can read these data of a peer."""
+    try:
+        rows = [_row(data, number) for number in _row_numbers(data)]
+        end = _ROWS_AT + _ROW.size * len(rows)
+        for _, _, count, position in rows:
+            command = _command_at(data, position)
+            start, total = publishing.enqueue_layout(command, 0)
+            if (position, count) != (end, total) or not codec.are_records(
+                command, start, count, len(command)
+            ):
+                return False
+            end += HEAD.size + HEAD.unpack_from(command)[1]
+    except (MalformedCommand, struct.error):
+        return False
+    return end == len(data) and all((a[0], a[1] + a[2]) < b[:2] for a, b in pairwise(rows))
+
+
+def hollowed(data: bytes, live: Iterable[Span], *, as_of: int) -> bytes | None:
+    """The data of a hollow entry with only these spans, which may overlap. None: `data` lacks some of them."""
+    spans = _union(live)
+    commands: list[bytes] = []
+    if data[:3] == hollow.MARK:
+        for span in spans:
+            found = find(data, *span)
+            if not found.data or found.messages < span[2]:
+                return None
+            commands += _excerpts(found.data, 0, [found[1:]])
+    else:
+        for command_offset, of_command in groupby(spans, itemgetter(0)):
+            commands += _excerpts(data, command_offset, of_command)
+    positions = accumulate(map(len, commands), initial=_ROWS_AT + _ROW.size * len(spans))
+    rows = [_ROW.pack(*span, position) for span, position in zip(spans, positions, strict=False)]
+    return b"".join([hollow.HEAD.pack(hollow.MARK, as_of), _COUNT.pack(len(spans)), *rows, *commands])
+
+
+def _union(spans: Iterable[Span]) -> list[Span]:
+    union: list[Span] = []
+    for span in sorted(spans):
+        offset, start, count = union[-1] if union else (-1, 0, 0)
+        if offset == span[0] and span[1] <= start + count:
+            union[-1] = (offset, start, max(count, span[1] + span[2] - start))
+        else:
+            union.append(span)
+    return union
+
+
+def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterator[bytes]:
+    """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and dedup ids."""
+    kind, length = HEAD.unpack_from(data, command_offset)
+    body, options = command_offset + HEAD.size, None
+    if kind != publishing.KIND_ENQUEUE:
+        options = publishing.decode_enqueue_with(data, body, body + length)[3]
+    passed, end = 0, publishing.enqueue_layout(data, command_offset)[0]
+    for _, first, count in spans:
+        start = codec.skip(data, end, first - passed)
+        passed, end = first + count, codec.skip(data, start, count)
+        if options is None:
+            yield b"".join(publishing.enqueue(0, b"", count, [data[start:end]]))
+        else:
+            columns = options.columns and TimeColumns(*[column[first:passed] for column in options.columns])
+            own = options._replace(dedup_ids=(), columns=columns)
+            yield b"".join(publishing.enqueue_with(0, b"", count, [data[start:end]], own))
+
+
+def _row_numbers(data: bytes) -> range:
+    return range(_COUNT.unpack_from(data, hollow.HEAD.size)[0])
+
+
+def _rows_before(data: bytes, *place: int) -> int:
+    """How many spans begin before a command offset and record."""
+    return bisect_left(_row_numbers(data), place, key=partial(_row, data))
+
+
+def _row(data: bytes, number: int) -> tuple[int, ...]:
+    return _ROW.unpack_from(data, _ROWS_AT + number * _ROW.size)
+
+
+def _command_at(data: bytes, position: int) -> bytes:
+    return data[position : position + HEAD.size + HEAD.unpack_from(data, position)[1]]

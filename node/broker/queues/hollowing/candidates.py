@@ -1,0 +1,85 @@
+"""Chooses the entries to examine: those that never were, or whose reference count has changed since.
+
+Entries are handled in the pages of `refcounts`. What is known of a page takes a few bytes for each entry, and is not
+stored: a new process examines everything again.
+"""
+
+import heapq
+from collections.abc import Mapping
+
+from node.broker.queues.state import columns
+from node.broker.queues.state.refcounts import PAGE_SHIFT, EntryRefCounts
+
+PAGES_MAX = 64
+"""One choice looks at so many open pages, and at as many others."""
+ENTRIES_MAX = 4096
+USES_MAX = 65_536
+"""A choice ends with so many entries, or references to them. A census may need an object for each reference."""
+
+
+class Candidates:
+    """A page is open while it may have entries to examine. The others are checked for changes in rotation."""
+
+    def __init__(self) -> None:
+        self._examined: dict[int, bytes] = {}  # by page: a block of indexes, and their counts at that time
+        self._open: set[int] = set()
+        self._rotation: list[int] = []
+        self._rotation_at = 0  # the applied index when it began
+        self._stop = self._opened_stop = 1
+        self._choices = 0
+
+    def advance(self, *, applied: int, stop: int) -> bool:
+        """From now on, entries below `stop` may be chosen. Returns whether there may be any."""
+        self._stop = max(self._stop, stop)
+        if not self._rotation and self._rotation_at != applied:
+            self._rotation, self._rotation_at = list(self._examined), applied
+        return bool(self._open or self._rotation) or self._stop > self._opened_stop
+
+    def choose(self, live: EntryRefCounts) -> dict[int, int]:
+        """Return some entries, with their counts.
+
+        The pages are scrambled, so that a long backlog of full entries does not hide the sparse ones behind it.
+        """
+        self._open_pages(live)
+        self._choices += 1
+        chosen: dict[int, int] = {}
+        uses = 0
+        for page in heapq.nsmallest(PAGES_MAX, self._open, key=self._scrambled):
+            changed = self._changed(live, page)
+            if not changed:
+                self._open.remove(page)
+            for index in sorted(changed):
+                chosen[index] = changed[index]
+                uses += changed[index]
+                if len(chosen) >= ENTRIES_MAX or uses >= USES_MAX:
+                    return chosen
+        return chosen
+
+    def mark_examined(self, uses: Mapping[int, int]) -> None:
+        by_page: dict[int, dict[int, int]] = {}
+        for index, count in uses.items():
+            by_page.setdefault(index >> PAGE_SHIFT, {})[index] = count
+        for page, counts in by_page.items():
+            known = self._known(page) | counts
+            self._examined[page] = columns.encode([list(known), list(known.values())])
+
+    def _open_pages(self, live: EntryRefCounts) -> None:
+        if self._stop > self._opened_stop:
+            pages = range(self._opened_stop >> PAGE_SHIFT, (self._stop >> PAGE_SHIFT) + 1)
+            self._open.update([page for page in live.page_numbers() if page in pages])
+            self._opened_stop = self._stop
+        self._open.update([page for page in self._rotation[-PAGES_MAX:] if self._changed(live, page)])
+        del self._rotation[-PAGES_MAX:]
+
+    def _changed(self, live: EntryRefCounts, page: int) -> dict[int, int]:
+        counts, known = live.of_page(page), self._known(page)
+        if not counts:
+            self._examined.pop(page, None)
+        return {index: count for index, count in counts.items() - known.items() if index < self._stop}
+
+    def _known(self, page: int) -> dict[int, int]:
+        block = self._examined.get(page)
+        return dict(zip(columns.column(block, 0), columns.column(block, 1), strict=True)) if block else {}
+
+    def _scrambled(self, number: int) -> int:
+        return hash((self._choices, number))  # of integers, so the same in every process

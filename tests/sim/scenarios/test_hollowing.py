@@ -1,0 +1,171 @@
+"""A few messages outlive the others of their entries."""
+
+import pytest
+
+from cluster.backup.stream import BackupFailed
+from cluster.replication import version
+from cluster.types import EntryKind
+from node.control import hollower
+from tests.amqp_client import Received
+from tests.sim.backups import RestoredCluster
+from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.test_backups import begin, finish
+from tests.sim.scenarios.test_cluster import step
+from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+
+SHARD = 1
+SLOW = [b"%100d" % number for number in range(5)]
+BUSY = [b"%1000d" % number for number in range(20)]
+WHOLE_BYTES = len(SLOW) * sum(map(len, BUSY))
+
+
+@pytest.fixture(autouse=True)
+def _short_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(hollower, "ROUND_MS", 100)
+
+
+def fill(cluster: SimCluster, slow: str = "slow", arguments=None) -> SimClient:
+    client = client_of(cluster, 1)
+    declare(cluster, client, "slow", durable=True)
+    declare(cluster, client, "busy", arguments, durable=True)
+    for body in SLOW:
+        for each in [*BUSY[:10], body, *BUSY[10:]]:
+            client.amqp.publish(1, "", slow if each is body else "busy", each)
+        step(cluster, client, 50)
+    return client
+
+
+def compact(cluster: SimCluster, nodes: tuple[int, ...] = ()) -> None:
+    for _ in range(2):
+        for node, group in cluster.replicas(SHARD).items():
+            if node in (nodes or cluster.running()):
+                group.compact_soon()
+        wait(cluster, 100)
+    wait(cluster, 1_500)
+
+
+def purge(cluster: SimCluster, client: SimClient, nodes: tuple[int, ...] = ()) -> None:
+    client.amqp.purge(1, "busy")
+    step(cluster, client, 200)
+    compact(cluster, nodes)
+
+
+def stored_bytes(cluster: SimCluster, node: int) -> int:
+    disk = cluster.world.nodes[node].disk
+    return sum(len(disk.data(SHARD, index)) for index in disk.stored_below(SHARD, 1 << 40))
+
+
+def consume(cluster: SimCluster, node: int, queue: str = "slow") -> list[bytes]:
+    client = client_of(cluster, node)
+    client.amqp.consume(1, queue, no_ack=True)
+    step(cluster, client, 1_000)
+    return [event.body for event in client.events if isinstance(event, Received)]
+
+
+def damage(cluster: SimCluster, node: int) -> None:
+    for index in cluster.cores[node].shards[SHARD].live():
+        cluster.world.nodes[node].disk.damage(SHARD, index)
+
+
+def test_a_slow_queue_keeps_only_its_own_messages():
+    cluster = started(3, 1)
+    client = fill(cluster)
+    compact(cluster)
+    assert all(stored_bytes(cluster, node) > WHOLE_BYTES for node in cluster.replicas(SHARD))
+    purge(cluster, client)
+    assert all(stored_bytes(cluster, node) < 1_500 for node in cluster.replicas(SHARD))
+    assert consume(cluster, 2) == SLOW
+    compact(cluster)
+    assert not any(sim.disk.durable[SHARD].live for sim in cluster.world.nodes.values())
+
+
+def test_unacked_survivors_of_one_command_become_dead_letters():
+    cluster = started(1, 1)
+    client = fill(cluster, "busy", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "slow"})
+    client.amqp.consume(1, "busy")
+    step(cluster, client, 300)
+    for event in client.events:
+        if isinstance(event, Received) and event.body in BUSY:
+            client.amqp.ack(1, event.method.delivery_tag)
+    step(cluster, client, 200)
+    compact(cluster)
+    assert stored_bytes(cluster, 1) < 1_500
+    client.amqp.nack(1, 0, multiple=True, requeue=False)
+    step(cluster, client, 300)
+    assert consume(cluster, 1) == SLOW
+
+
+def test_full_entries_are_read_once():
+    cluster = started(1, 1)
+    client = fill(cluster)
+    compact(cluster)
+    declare(cluster, client, "other", durable=True)
+    compact(cluster)
+    assert WHOLE_BYTES < cluster.cores[1].hollower.read_bytes < 1.1 * WHOLE_BYTES
+
+
+def test_nothing_is_hollowed_while_an_older_release_may_read_it():
+    cluster = SimCluster(1, 1, 1, is_upgraded=True, old_version=version.RELEASE_0_4)
+    wait(cluster, 1_500)
+    purge(cluster, fill(cluster))
+    assert stored_bytes(cluster, 1) > WHOLE_BYTES
+    cluster.crash(1)
+    cluster.world.start(1)
+    wait(cluster, 5_000)
+    assert stored_bytes(cluster, 1) < 1_500
+    assert consume(cluster, 1) == SLOW
+
+
+def test_a_snapshot_brings_hollow_entries():
+    cluster = started(3, 1)
+    cluster.crash(3)
+    wait(cluster, 1_500)
+    purge(cluster, fill(cluster))
+    cluster.world.start(3)
+    wait(cluster, 2_000)
+    assert 0 < cluster.cores[3].host.receivers.received_bytes < 5_000
+    assert consume(cluster, 3) == SLOW
+
+
+@pytest.mark.parametrize("compacted", [(1, 2), (1, 2, 3)])
+def test_a_hollow_copy_repairs_a_damaged_row(compacted: tuple[int, ...]):
+    cluster = started(3, 1)
+    purge(cluster, fill(cluster), compacted)
+    damage(cluster, 3)
+    assert consume(cluster, 3) == SLOW
+    assert {entry.kind for entry in cluster.world.nodes[3].disk.images[SHARD].live.values()} == {
+        EntryKind.HOLLOW
+    }
+
+
+def test_a_backup_of_hollow_entries_is_restored():
+    cluster = started(1, 1)
+    purge(cluster, fill(cluster))
+    taken = finish(cluster, 1, begin(cluster, 1))
+    assert {entry.kind for entry in taken.entries.values()} == {EntryKind.HOLLOW}
+    restored = RestoredCluster(taken)
+    wait(restored, 2_000)
+    assert consume(restored, 1) == SLOW
+
+
+def test_a_running_backup_keeps_the_messages_of_its_cut():
+    cluster = started(1, 1)
+    client = fill(cluster)
+    group = cluster.replicas(SHARD)[1]
+    group.compactor.pin_entries("backup", group.applied)
+    purge(cluster, client)
+    assert stored_bytes(cluster, 1) > WHOLE_BYTES
+    group.compactor.unpin_entries("backup")
+    wait(cluster, 2_000)
+    assert stored_bytes(cluster, 1) < 1_500
+
+
+def test_a_backup_fails_if_a_repair_brings_less_than_its_cut_had():
+    cluster = started(3, 1)
+    client = fill(cluster)
+    backup = begin(cluster, 3)
+    wait(cluster, 500)
+    purge(cluster, client)
+    damage(cluster, 3)
+    with pytest.raises(BackupFailed, match="gone since the cut"):
+        finish(cluster, 3, backup)
