@@ -125,7 +125,7 @@ def test_stream_is_copied_once_by_several_runs(old: Node, new: Node, shop: None)
     fill(old, "empty", 0, STREAM)
     for count in (5, 3):
         fill(old, "audit", count, STREAM)
-        output = Command(START, old, new, "--settle", "0").end()
+        output = Command(START, old, new, *SOON).end()
         assert f"done: moved {count}, doubtful 0, left 0" in output and "new offsets" in output
     copies = read_stream(new, "audit")
     assert "".join(each.body for each in copies) == "01234012"

@@ -30,7 +30,7 @@ from node.cli.migrate.inspection import inspect_brokers
 from node.cli.migrate.ledger import Ledger
 from node.cli.migrate.report import Report, totals
 from node.cli.migrate.shovels import Shovels, shovel_value
-from node.cli.migrate.streams import NOT_BACK, shortfalls, with_progress
+from node.cli.migrate.streams import NOT_BACK, UNREADABLE, shortfalls, with_progress
 from node.cli.output import print_note
 from node.links.link import STOP_MS
 
@@ -69,6 +69,7 @@ class Migration:
         self._quiet = QuietPeriod(options.settle_s * 1000)
         self._vhosts: set[str] = set()  # those that it has claimed
         self._offered: set[Name] = set()  # the old queues at the last import
+        self._unreadable: set[Name] = set()  # streams whose last message crashes RabbitMQ's channel
         self._imported_s = self._reported_s = -math.inf
 
     def rehearse(self) -> None:
@@ -242,7 +243,7 @@ class Migration:
             ]
             old = self._probes.recount(old, asked)
             old |= {
-                name: self._stream_progress(name, old[name], shovels.get(name, Shovel()), is_final=is_final)
+                name: self._stream_progress(name, old[name], shovels.get(name), is_final=is_final)
                 for name in asked
                 if old[name].is_stream and not old[name].is_down
             }
@@ -256,13 +257,23 @@ class Migration:
         }
         return Survey(old, new, shovels, clients, delayed)
 
-    def _stream_progress(self, name: Name, stream: Queue, shovel: Shovel, *, is_final: bool) -> Queue:
+    def _stream_progress(self, name: Name, stream: Queue, shovel: Shovel | None, *, is_final: bool) -> Queue:
         """A count of 0 may be old, but checking it takes a second. So only the last survey does."""
-        end = (
-            self._probes.of(name.vhost).end_of(name.queue, stream.ready) if stream.ready or is_final else None
-        )
-        offset = max(shovel.offset, self._ledger.offset(name))
-        return with_progress(stream, end=end, offset=offset, is_forced=self._options.choices.forces(name))
+        end = None
+        if name not in self._unreadable and (stream.ready or is_final):
+            try:
+                end = self._probes.of(name.vhost).end_of(name.queue, stream.ready)
+            except Unavailable as error:
+                if not str(error).endswith(": INTERNAL_ERROR"):
+                    raise
+                self._unreadable.add(name)
+        if name in self._unreadable:
+            return replace(stream, consumers=0, doubt=UNREADABLE)
+        offset = max(shovel.offset if shovel else 0, self._ledger.offset(name))
+        # Without a known end, all that shows a complete copy is a running shovel that has nothing to do.
+        is_reading = shovel is not None and (is_final or shovel.state == "running")
+        is_forced = is_reading and self._options.choices.forces(name)
+        return with_progress(stream, end=end, offset=offset, is_forced=is_forced)
 
     def _pause_all(self) -> dict[Name, Shovel]:
         """Returns when their counts are final. A command that is being stopped may still add some."""

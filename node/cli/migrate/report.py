@@ -86,8 +86,7 @@ def _trouble(survey: Survey, name: Name) -> str:
 
 
 def _state(survey: Survey, name: Name, decision: Decision) -> str:
-    trouble = _trouble(survey, name) if decision.verdict is Verdict.MOVES else ""
-    return trouble or ": ".join(filter(None, decision))
+    return ": ".join(decision) if decision.reason else _trouble(survey, name) or decision.verdict
 
 
 def _numbers(survey: Survey, name: Name) -> list[str]:

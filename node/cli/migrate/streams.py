@@ -10,7 +10,10 @@ from typing import Final
 from node.cli.migrate.decisions import Queue, Shovel, Survey
 from node.links.amqp.stream_cursor import ORIGINAL_OFFSET
 
-NOT_BACK: Final = "a stream: it is not copied back, because the old broker still has its first part"
+NOT_BACK: Final = "a stream: it is not copied back, because RabbitMQ still has its first part"
+UNREADABLE: Final = (
+    "RabbitMQ cannot give its messages to AMQP, as they are not in the format of AMQP 1.0: --skip it"
+)
 CHANGES: Final = (
     f"a stream's copy has new offsets, and the old ones in the header {ORIGINAL_OFFSET}; stored offsets do not move",
     "a stream's messages count as stored when they are copied: that is their time for max-age and for readers",
