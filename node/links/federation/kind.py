@@ -50,8 +50,6 @@ def _may_federate(metadata: MetadataMachine, record: ExchangeRecord | QueueRecor
         return not record.internal
     if record.settings.is_stream:  # two that pull from each other would copy each message for ever
         return False
-    if record.type == "stream":  # its readers take nothing away, so it has no demand
-        return False
     return not record.exclusive and metadata.mqtt.queue(record.uid) is None
 
 
