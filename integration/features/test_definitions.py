@@ -58,11 +58,10 @@ def assert_moved(address: Address) -> None:
 
 
 def test_rabbitmq_moves_to_warren(node: Node) -> None:
-    """Only what Warren does not have is missing."""
     assert_moved((HOST, node.amqp))
     plan = node.api("POST", "definitions?dry_run=true", json.loads(EXPORTED.read_text()))
     assert plan["changes"] == []
-    assert {each["name"] for each in plan["left_out"]} == {"q stream"}
+    assert plan["left_out"] == []
 
 
 @pytest.mark.timeout(240)

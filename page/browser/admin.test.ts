@@ -138,7 +138,7 @@ test("an import shows what would change, and then changes it", async () => {
   await page.getByRole("button", { name: "Download" }).click();
   const definitions = JSON.parse(readFileSync(await (await saved).path(), "utf8"));
   const [jobs] = definitions.queues;
-  definitions.queues.push({ ...jobs, name: "cups" }, { ...jobs, name: "river", arguments: { "x-queue-type": "stream" } });
+  definitions.queues.push({ ...jobs, name: "cups" }, { ...jobs, name: "river", arguments: { "x-queue-type": "delayed" } });
   definitions.parameters.push({ vhost: "/", component: "shovel", name: "mover", value: {} });
   definitions.vhosts.find((vhost: { name: string }) => vhost.name === "/").description = "Cups";
   await page.getByLabel("File").setInputFiles({

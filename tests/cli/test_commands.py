@@ -304,7 +304,7 @@ def test_dry_run_shows_what_an_import_would_change(
                 "before": user, "after": user | {"password_hash": "y", "tags": ["monitoring"]},
             },
         ],
-        "left_out": [{**queue, "name": "s", "reason": "unsupported queue type 'stream'"}],
+        "left_out": [{**queue, "name": "s", "reason": "unsupported queue type 'jms'"}],
     }  # fmt: skip
     peer.responses = [(200, '{"product_name": "Warren"}'), (200, json.dumps(plan))]
     assert main(["definitions", "import", str(file), "--dry-run"]) == 0
@@ -313,7 +313,7 @@ def test_dry_run_shows_what_an_import_would_change(
         "ACTION     KIND   VHOST  NAME  WHAT",
         "add        queue  /      jobs  -",
         "change     user   -      anna  password, tags: - -> monitoring",
-        "leave out  queue  /      s     unsupported queue type 'stream'",
+        "leave out  queue  /      s     unsupported queue type 'jms'",
     ]
 
 

@@ -11,7 +11,7 @@ from node.management.definitions.accounts import (
     UserSection,
     VhostSection,
 )
-from node.management.definitions.export_notes import refused_by_rabbitmq
+from node.management.definitions.export_notes import ignored_by_rabbitmq, refused_by_rabbitmq
 from node.management.definitions.normalize import unnest, with_owner
 from node.management.definitions.passwords import WARREN_HASH, with_hashes
 from node.management.definitions.plan import ImportPlan, make_plan
@@ -59,6 +59,7 @@ class Definitions:
             if vhost is None or section.is_in_vhost:
                 exported[section.name] = self._entities(section, vhost)
         notes = await map_cooperatively(str, refused_by_rabbitmq(self._core.metadata, vhost))
+        notes += await ignored_by_rabbitmq(self._core.metadata, vhost)
         if vhost is None:
             users = exported[UserSection.name] = await map_cooperatively(
                 lambda user: user, exported[UserSection.name]

@@ -1,14 +1,23 @@
-"""The notes of an export: what would make RabbitMQ 4.2 reject it. The export itself stays complete, for Warren."""
+"""The notes of an export: what RabbitMQ 4.2 would reject or ignore. The export itself stays complete, for Warren."""
 
 from collections.abc import Iterator
+from functools import partial
 
 from node.broker.metadata.accounts.limits import PUBLISH_RATE, STORED_BYTES
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import Scope
+from node.broker.metadata.records import QueueRecord, Scope
 from node.links.shovel.settings import OWN_KEYS
+from node.system.cooperative import filter_cooperatively
 
-_OWN_KEYS = ("ha-", "delayed-retry-", "consumer-disconnected-timeout", "quorum-target-group-size")
-"""Prefixes of the policy keys that RabbitMQ 4.2 rejects with any plugins: those of older and of newer releases."""
+_OWN_SETTINGS = ("order-by", "retain-acked")
+_OWN_KEYS = (
+    *_OWN_SETTINGS,
+    "ha-",
+    "delayed-retry-",
+    "consumer-disconnected-timeout",
+    "quorum-target-group-size",
+)
+"""Prefixes of the policy keys that RabbitMQ 4.2 rejects with any plugins: Warren's own, and those of other releases."""
 _OWN_LIMITS = (PUBLISH_RATE, STORED_BYTES)
 REFUSED = "RabbitMQ 4.2 refuses this file unless you remove"
 
@@ -23,6 +32,20 @@ def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterato
         yield from _limits(metadata, Scope.VHOST, name)
     for user in metadata.accounts.users() if vhost is None else ():
         yield from _limits(metadata, Scope.USER, user.name)
+
+
+async def ignored_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> list[str]:
+    """One note for each of Warren's own arguments that a queue has."""
+    notes = []
+    for key in _OWN_SETTINGS:
+        if queues := await filter_cooperatively(partial(_has, f"x-{key}"), metadata.topology.queues(vhost)):
+            more = f" and {len(queues) - 1} more" if queues[1:] else ""
+            notes.append(f"RabbitMQ 4.2 takes x-{key} without effect: see the queue {queues[0].name!r}{more}")
+    return notes
+
+
+def _has(argument: str, queue: QueueRecord) -> bool:
+    return argument in queue.arguments and not queue.exclusive
 
 
 def _parameters(metadata: MetadataMachine, vhost: str) -> Iterator[str]:

@@ -1,8 +1,8 @@
 """Plans an import: diffs each entity of a file against the metadata.
 
-The plan is all that an import does, so a dry run is exact. An entity that Warren cannot have, such as a stream, is
-skipped with the reason, and the rest is imported. One that is imported but has no effect, such as ha-mode, gets a
-warning. Malformed JSON rejects the whole file.
+The plan is all that an import does, so a dry run is exact. An entity that Warren cannot have, such as an exchange of
+an unknown type, is skipped with the reason, and the rest is imported. One that is imported but has no effect, such as
+ha-mode, gets a warning. Malformed JSON rejects the whole file.
 """
 
 from collections import Counter

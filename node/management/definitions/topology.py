@@ -11,10 +11,15 @@ from node.broker.argument_tables import decode_table
 from node.broker.events import NO_DESTINATION, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
-from node.broker.metadata.declare_checks import NO_TYPE, check_alternate, check_queue_arguments
+from node.broker.metadata.declare_checks import (
+    NO_TYPE,
+    check_alternate,
+    check_queue_arguments,
+    check_stream_lifetime,
+)
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import RESERVED_PREFIX, QueueRecord
-from node.broker.queue_arguments import QUEUE_ARGUMENTS
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, version_to_set
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
@@ -112,6 +117,12 @@ class QueueSection(Section):
             raise PreconditionFailed("a queue needs a name")
         _check_name(entity, "name")
         check_queue_arguments(vhost, name, arguments, durable=entity["durable"], exclusive=False)
+        is_generated = changes.strip_name(name).startswith(
+            RESERVED_PREFIX
+        )  # an export may have `amq.gen-` queues
+        check_stream_lifetime(
+            vhost, name, arguments, auto_delete=entity["auto_delete"], server_named=is_generated
+        )
         commands: list[Command] = [
             lambda request_id: changes.declare_queue(
                 request_id,
@@ -123,7 +134,7 @@ class QueueSection(Section):
                 arguments=arguments,
                 group=self._place(vhost, name),
                 session=0,
-                server_named=True,  # an exported `amq.gen-` queue must be importable
+                server_named=is_generated,
             )
         ]
         if ONLINE_ARGUMENTS in entity:
@@ -133,8 +144,12 @@ class QueueSection(Section):
         return commands
 
     def min_version(self, entity: Entity) -> Behaviour:
-        """Older nodes refuse two values that RabbitMQ exports."""
+        """Older nodes refuse streams, and two other values that RabbitMQ exports."""
         arguments = entity["arguments"]
+        if arguments.get(TYPE) == "stream":
+            return Behaviour.RELEASE_0_5
+        if (version := version_to_set(entity.get(ONLINE_ARGUMENTS, ()))) > Behaviour.RELEASE_0_4:
+            return version
         is_new = arguments.get(TYPE) == NO_TYPE or arguments.get("x-queue-version") == 1
         return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
 

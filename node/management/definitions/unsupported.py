@@ -4,13 +4,17 @@ from collections.abc import Iterator
 
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS
-from node.broker.queue_arguments import QUEUE_ARGUMENTS
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.upstreams import policy_errors
 from node.management.definitions.section import Entity
 
 _FEATURES = {
     "ha-": "every durable queue is replicated without it",
+    "stream-max-segment-size-bytes": "a stream has no segments",
+    "stream-filter-size-bytes": "filters are exact",
+    "initial-cluster-size": "a stream has the replicas of its shard",
+    "super-stream": "the exchange routes to its streams, but Warren has no stream protocol",
 }
 """Why a feature has no effect, by the prefix of its names."""
 
@@ -33,6 +37,8 @@ def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
             yield f"the argument {key!r} has no effect: write 'x-{key}'"
         elif key.startswith("x-") and not has_effect(key):
             yield _no_effect("argument", key)
+        elif has_effect(key) and arguments.get("x-queue-type") == "stream" and key not in STREAM_SETTINGS:
+            yield f"the argument {key!r} has no effect on a stream"
 
 
 def ignored_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
@@ -42,15 +48,14 @@ def ignored_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
 
 
 def ignored_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:
-    """A warning for each key that has no effect, or one for the whole policy."""
-    if apply_to == "streams":
-        yield "it applies to streams, and Warren has none"
-        return
+    """A warning for each key that has no effect."""
     for error in policy_errors(definition).values():
         yield f"it federates nothing: {error}"
     for key in definition:
         if key not in (ALTERNATE, *FEDERATION_KEYS) and not has_effect(f"x-{key}"):
             yield _no_effect("key", key)
+        elif apply_to == "streams" and f"x-{key}" not in STREAM_SETTINGS:
+            yield f"the key {key!r} has no effect on a stream"
 
 
 def _no_effect(kind: str, key: str) -> str:

@@ -172,3 +172,5 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
     missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN | PLUGINS_FOR_MQTT]
     if missing:
         yield f"{rabbitmq.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"
+    if any(plugin.startswith("rabbitmq_stream") for plugin in missing):
+        yield "streams need no plugin over AMQP 0-9-1, but nothing listens on the stream protocol's port 5552"

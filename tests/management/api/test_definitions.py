@@ -116,7 +116,7 @@ def test_definitions_of_rabbitmq_are_imported(api: ApiDriver) -> None:
     assert api("POST", "definitions", wanted).status == 200
     plan = api("POST", "definitions?dry_run=true", wanted).json
     assert plan["changes"] == []
-    assert {each["name"] for each in plan["left_out"]} == {"q stream"}
+    assert plan["left_out"] == []
     topology = api.core.metadata
     for user, password in (
         ("anna", "old secret"),
@@ -125,6 +125,49 @@ def test_definitions_of_rabbitmq_are_imported(api: ApiDriver) -> None:
         ("md5", "p-md5"),
     ):
         assert verify_password(topology.accounts.user(user), password)
+
+
+def test_super_stream_is_imported_and_exported(api: ApiDriver) -> None:
+    stream = {"x-queue-type": "stream", "x-max-length-bytes": 900}
+    here = {"vhost": "/", "durable": True, "auto_delete": False}
+    binding = {"vhost": "/", "source": "bills", "destination_type": "queue"}
+    wanted = {
+        "queues": [here | {"name": f"bills-{at}", "arguments": stream} for at in range(2)],
+        "exchanges": [
+            here
+            | {"name": "bills", "type": "direct", "internal": False, "arguments": {"x-super-stream": True}}
+        ],
+        "bindings": [
+            binding
+            | {
+                "destination": f"bills-{at}",
+                "routing_key": str(at),
+                "arguments": {"x-stream-partition-order": at},
+            }
+            for at in range(2)
+        ],
+        "policies": [
+            {
+                "vhost": "/",
+                "name": "week",
+                "pattern": "^bills",
+                "apply-to": "streams",
+                "priority": 0,
+                "definition": {"max-age": "7D"},
+            }
+        ],
+    }
+    assert api("POST", "definitions", wanted).json["left_out"] == []
+    assert api.core.metadata.topology.queue("/", "bills-1").settings.max_age == "7D"
+    exported = api("GET", "definitions").json
+    assert all(each in exported[section] for section, entities in wanted.items() for each in entities)
+
+
+def test_export_names_the_settings_that_only_warren_has(api: ApiDriver) -> None:
+    api("PUT", "queues/%2F/keyed", {"durable": True, "arguments": {"x-order-by": "routing-key"}})
+    api("PUT", "policies/%2F/kept", {"pattern": "^kept", "definition": {"retain-acked": "1h"}})
+    notes = " ".join(api("GET", "definitions").json["notes"])
+    assert "x-order-by without effect" in notes and "remove retain-acked from the policy 'kept'" in notes
 
 
 def test_the_length_of_a_hash_tells_its_algorithm(api: ApiDriver) -> None:
@@ -208,8 +251,8 @@ def test_dry_run_shows_the_difference_and_changes_nothing(api: ApiDriver) -> Non
     [
         ({"queues": [QUEUE | {"durable": False}]}, "it is there with other properties, and stays as it is"),
         (
-            {"queues": [QUEUE | {"name": "s", "arguments": {"x-queue-type": "stream"}}]},
-            "invalid arg 'x-queue-type' for queue 's' in vhost '/': \"unsupported queue type 'stream'\"",
+            {"queues": [QUEUE | {"name": "s", "arguments": {"x-queue-type": "jms"}}]},
+            "invalid arg 'x-queue-type' for queue 's' in vhost '/': \"unsupported queue type 'jms'\"",
         ),
         ({"exchanges": [EXCHANGE | {"name": "r", "type": "x-none"}]}, "unknown exchange type 'x-none'"),
         ({"bindings": [BINDING | {"destination": "none"}]}, "there is no queue 'none'"),

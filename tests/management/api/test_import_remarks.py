@@ -52,7 +52,7 @@ def form(*fields: tuple[str, bytes]) -> bytes:
             "the key 'ha-mode' has no",
         ),
         ({"policies": [POLICY | {"definition": {"federation-upstream-set": 1}}]}, "federates nothing"),
-        ({"policies": [POLICY | {"apply-to": "streams"}]}, "it applies to streams"),
+        ({"policies": [POLICY | {"apply-to": "streams"}]}, "has no effect on a stream"),
         ({"policies": [POLICY | {"apply_to": "all"}]}, "'apply_to' is not read"),
         (queue(x_queue_mode="lazy", owner="me"), "the argument 'x-queue-mode' has no effect"),
         (queue(x_queue_leader_locator="min-masters"), "the argument 'x-queue-leader-locator' has no effect"),
@@ -200,8 +200,8 @@ def test_the_command_names_remarks_and_does_not_count_what_is_left_out(
     api: ApiDriver, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "d.json"
-    stream = QUEUE | {"name": "s", "arguments": {"x-queue-type": "stream"}}
-    file.write_text(json.dumps({"queues": [QUEUE, stream], "parameters": [SHOVEL], "other": [1]}), "utf-16")
+    unknown = QUEUE | {"name": "s", "arguments": {"x-queue-type": "jms"}}
+    file.write_text(json.dumps({"queues": [QUEUE, unknown], "parameters": [SHOVEL], "other": [1]}), "utf-16")
     by_command(api, file)
     out, err = capsys.readouterr()
     assert out == "imported: 1 queues, 1 parameters\n"

@@ -17,7 +17,7 @@ FEATURES = {
     "detailed_queues_endpoint": "The list of queues is at /api/queues/detailed, too",
     "drop_unroutable_metric": "Messages without a queue are counted",
     "empty_basic_get_metric": "A basic.get that finds no message is counted",
-    "stream_queue": "Listed because NServiceBus does not start without it. Queues of type `stream` are refused",
+    "stream_queue": "Queues of type `stream`, over AMQP 0-9-1",
     "virtual_host_metadata": "Virtual hosts have a description and tags",
     "user_limits": "Configure connection and channel limits for a user",
 }
