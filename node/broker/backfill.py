@@ -16,6 +16,8 @@ from node.broker.queues.machine import QueueMachine
 
 ENTRIES_MAX = 16_384
 """Entries that one command covers. Each command makes all members scan the whole queue."""
+KEYS_MAX = 8_192
+"""A command ends with the entry that brings it to so many keys: each may become a run, on all members at once."""
 READ_BYTES_MAX = 4 << 20
 """Bytes of entries that are read in one tick; one more entry is always read."""
 
@@ -53,26 +55,30 @@ class Backfiller:
             progress = by_uid.get(uid)
             if progress is None or progress.backfill_pending != backfill_pending:
                 progress = _Progress(backfill_pending, machine.to_backfill(uid, ENTRIES_MAX), [])
+                progress.request.commands.reverse()  # the oldest is popped first
             elif not progress.request.commands:
                 continue  # submitted already
             by_uid[uid] = progress
             if self._read_more(group, progress):
                 request = progress.request
-                self._submit(
-                    group, commands.backfill(uid, request.revision, request.last, progress.entry_traits)
-                )
+                last = progress.entry_traits[-1].index if request.commands else request.last
+                request.commands.clear()
+                self._submit(group, commands.backfill(uid, request.revision, last, progress.entry_traits))
 
     def leave(self, group: int) -> None:
         """Another node leads the group now, or it has no pending backfill."""
         self._progress.pop(group, None)
 
     def _read_more(self, group: int, progress: _Progress) -> bool:
-        """Read some more entries; returns whether all are read."""
+        """Read some more entries; returns whether they are enough for a command."""
         _, request, entry_traits = progress
         left_bytes = READ_BYTES_MAX
         entry = None
+        key_count = sum([len(one.keys) for one in entry_traits])
         while request.commands and left_bytes > 0:
             index, command_offset = request.commands[-1]
+            if key_count >= KEYS_MAX and index != entry_traits[-1].index:
+                return True
             if entry is None or entry.index != index:
                 try:
                     entry = self._read(group, index)
@@ -83,7 +89,6 @@ class Backfiller:
                     continue
                 left_bytes -= len(entry.data)
             request.commands.pop()
-            entry_traits.append(
-                commands.read_traits(entry.data, index, command_offset, entry.ts, has_sizes=request.has_sizes)
-            )
+            entry_traits.append(request.read(entry.data, index, command_offset, entry.ts))
+            key_count += len(entry_traits[-1].keys)
         return not request.commands

@@ -126,11 +126,13 @@ class Deliver(NamedTuple):
 
     Args:
         is_late: the messages were ready earlier, but had to wait until the group applied the acks of this consumer.
+        is_ordered: each keeps the next message of its key waiting, so acks must not be batched.
     """
 
     consumer: int
     slices: list[Slice]
     is_late: bool = False
+    is_ordered: bool = False
 
 
 class Cancelled(NamedTuple):

@@ -6,7 +6,7 @@ of RabbitMQ 4.x (rabbit_amqqueue:declare_args).
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
@@ -285,8 +285,13 @@ class Settings:
 
     @cached_property
     def is_plain_fifo(self) -> bool:
-        """Whether new messages never affect the ready ones: the queue has no priorities and no length limit."""
-        return not (self.priority_max or self.length_max >= 0 or 0 <= self.bytes_max < NEVER_REACHED_BYTES)
+        """Whether new messages never affect the ready ones: the queue has no priorities, keys or length limit."""
+        return not (
+            self.priority_max
+            or self.order_by
+            or self.length_max >= 0
+            or 0 <= self.bytes_max < NEVER_REACHED_BYTES
+        )
 
     @cached_property
     def rejects_publish(self) -> bool:
@@ -336,7 +341,7 @@ def declares_stream(arguments: Arguments) -> bool:
 def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
     """The settings that follow from arguments. `apply` calls this, so it never raises: a wrong value has no effect."""
     is_stream = declares_stream(arguments)
-    return Settings(
+    settings = Settings(
         **{
             row.setting: arguments[row.name]
             for row in known_arguments(version).values()
@@ -346,6 +351,7 @@ def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
             and (row.name in STREAM_SETTINGS if is_stream else not row.streams_only)
         }
     )
+    return replace(settings, priority_max=0) if settings.order_by else settings  # they would reorder a key
 
 
 def settings_of(table: bytes, version: int = NEWEST) -> Settings:

@@ -157,6 +157,20 @@ def header_fields(payload: bytes) -> list[tuple[bytes, bytes]]:
     return fields
 
 
+def find_header(payload: bytes, name: bytes) -> bytes:
+    """The tagged value of a header in a valid content header; of two, the last one, as clients read it. Empty: none."""
+    if not payload[12] & 0x80 >> _HEADERS:
+        return b""
+    pos = _skip_to_headers(payload) + 4
+    end, found = pos + int.from_bytes(payload[pos - 4 : pos], "big"), b""
+    while pos < end:
+        start, value = pos + 1, pos + 1 + payload[pos]
+        pos = skip_value(payload, value, end, 1)
+        if payload[start:value] == name:
+            found = payload[value:pos]
+    return found
+
+
 def with_header_fields(payload: bytes, fields: list[tuple[bytes, bytes]]) -> bytes:
     """A valid content header with other headers, in the form of `header_fields`."""
     table = b"".join([bytes((len(name),)) + name + value for name, value in fields])

@@ -43,7 +43,12 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
             if kind is Reply:
                 _encode_reply(effect.request_id, effect.value, numbers, slices, blobs)
             elif kind is Deliver:
-                numbers += (DELIVER, effect.consumer, effect.is_late, len(effect.slices))
+                numbers += (
+                    DELIVER,
+                    effect.consumer,
+                    effect.is_late | effect.is_ordered << 1,
+                    len(effect.slices),
+                )
                 numbers += chain.from_iterable(effect.slices)
                 slices += effect.slices
             else:
@@ -98,8 +103,8 @@ def _slices(take: Next) -> list[Slice]:
 
 
 def _deliver(take: Next) -> Deliver:
-    consumer, is_late = take(), bool(take())
-    return Deliver(consumer, _slices(take), is_late)
+    consumer, flags = take(), take()
+    return Deliver(consumer, _slices(take), bool(flags & 1), bool(flags & 2))
 
 
 def _got(take: Next) -> Reply:

@@ -352,6 +352,7 @@ class Frontend:
             elif kind is Deliver:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
                 if consumer is not None:
+                    consumer.is_ordered = effect.is_ordered  # type: ignore[attr-defined]
                     consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
             elif kind is Recall:
                 self._context.consumers.recall(group, effect)  # type: ignore[arg-type]

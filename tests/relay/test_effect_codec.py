@@ -32,6 +32,7 @@ EFFECTS = [
     Reply(6, GetResult(FIRST, 9, (SECOND,))),
     *[Reply(7, rejection) for rejection in Rejection],
     Deliver(8, [FIRST, SECOND], is_late=True),
+    Deliver(8, [], is_ordered=True),
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),

@@ -66,6 +66,8 @@ def check_queue_arguments(
             error = error or unsupported_version(1)
         if version < Behaviour.RELEASE_0_5 and row.name == "x-queue-type" and arguments[row.name] == "stream":
             error = "\"unsupported queue type 'stream'\""
+        if row.name == "x-order-by" and arguments.get("x-max-priority"):
+            error = error or '"x-max-priority would reorder the messages of a key"'
         if error is not None:
             raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")
     kind = read_settings(arguments).type

@@ -1,20 +1,22 @@
 """basic.get: a client takes one message. If it polls again and again, it gets read-ahead."""
 
-from node.broker.effects import GetResult, Slice
+from node.broker.effects import GetResult, Reply, Slice
+from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS
+from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, RETURNS, Run
 
 
 def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:
     """Take the next message, and up to `more` as the holder's read-ahead. The queue must have a ready message."""
     if more or holder.read_ahead:
         holder.window = holder.unacked
-    first = _take_slice(queue, holder, 1)
+    first = hold(queue, holder, queue.take(1))
     ahead: list[Slice] = []
     while more and queue.settings.is_plain_fifo and may_read_ahead(queue, now):
-        ahead.append(_take_slice(queue, holder, more))
+        ahead.append(hold(queue, holder, queue.take(more)))
         more -= ahead[-1].count
     holder.read_ahead = sum([piece.count for piece in ahead])
     queue.consumers.update_reading_ahead(holder)
@@ -22,9 +24,24 @@ def take(queue: Queue, holder: Consumer, more: int, now: int) -> GetResult:
     return GetResult(first, queue.waiting_count - holder.read_ahead, tuple(ahead))
 
 
-def _take_slice(queue: Queue, holder: Consumer, count_max: int) -> Slice:
-    run = queue.take(count_max)
+def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
     queue.unacked_count += run[COUNT]
     first_id = holder.hold(run)
     attempts = run[FAILURES] if queue.settings.counts_attempts else 0
     return Slice(run[LOG_INDEX], run[OFFSET], run[FIRST], run[COUNT], first_id, run[RETURNS] > 0, attempts)
+
+
+def answer(
+    queue: Queue,
+    holder: Consumer,
+    result: GetResult | None,
+    effects: EffectBuffer,
+    registry: ConsumerRegistry,
+) -> None:
+    """Reply to one of the `pending_gets`."""
+    effects.add(holder.key[0], Reply(holder.request_id, result))
+    holder.request_id = 0
+    del queue.consumers.pending_gets[holder.key]
+    queue.consumers.dirty[holder.key] = None
+    if not holder.unacked:
+        registry.remove(holder, queue)

@@ -8,11 +8,13 @@ from bisect import bisect_right, insort
 from collections.abc import Iterator
 from enum import IntEnum
 from heapq import nsmallest
+from itertools import islice
 from typing import NamedTuple
 
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, read_ahead_count
 from node.broker.queues.state.delayed import Item, Remainder
 from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -33,6 +35,7 @@ The last three numbers name the message: log index, command offset, record. Befo
 
 - held messages: origin and id of the consumer, delivery id
 - ready messages: 255 - priority, then 0 and 0 if they came back from a consumer, else 1 and the position in the lane
+- parked messages: 255, 0, and their position + 1
 - delayed messages: when they are due, 0, 0
 - retained messages: 0, 0, the position in the history
 """
@@ -101,7 +104,7 @@ def first_waiting(queue: Queue) -> int:
     if queue.stream is not None:
         return 0
     if queue.ready_count:
-        return min([index for lane in queue.in_order if (index := lane.first_index)])
+        return min([index for lane in queue.fronts if (index := lane.first_index)])
     return min([_first_ahead(consumer)[1] for consumer in queue.consumers.reading_ahead.values()], default=0)
 
 
@@ -119,14 +122,28 @@ def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
             continue
         begin = start if rank == start[0] else START
         if not begin[1]:
-            runs = lane.returned_from(begin[3:], RUNS_AT_ONCE)
+            runs = [] if begin[2] else lane.returned_from(begin[3:], RUNS_AT_ONCE)
             if runs:
                 return [_browsed((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
+            if (
+                queue.order is not None
+                and not lane.priority
+                and (batch := _parked(queue.order.parked, begin))
+            ):
+                return batch
             begin = START
         batch = _never_delivered(lane, rank, begin)
         if batch:
             return batch
     return []
+
+
+def _parked(parked: ParkedRuns, start: Position) -> list[BrowsedRun]:
+    runs = (
+        _browsed((255, 0, at + 1, *run[:3]), MessageState.READY, run)
+        for at, run in parked.items(start[2] - 1)
+    )
+    return list(islice((each for each in runs if each.position >= start), RUNS_AT_ONCE))
 
 
 def _never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]:

@@ -79,6 +79,14 @@ def _checksum(queue: Queue) -> int:
             queue.stream.merged_end,
             sum([each.offset for each in queue.stream.offsets.values()]) & _MASK,
         )
+    if (order := queue.order) is not None:
+        numbers += (
+            len(order.busy),
+            len(order.since),
+            order.parked.count,
+            order.parked.end,
+            order.is_rekeying,
+        )
     if queue.revision:
         numbers += (queue.revision & _MASK, queue.backfill_pending[0] & _MASK)
     if queue.consumers.pause is not None:

@@ -79,7 +79,9 @@ class EffectBuffer:
         else:
             self.unreported_overflows.add(meta.origin)
 
-    def deliver(self, consumer: Consumer, run: Run, first_id: int, attempts: int) -> None:
+    def deliver(
+        self, consumer: Consumer, run: Run, first_id: int, attempts: int, is_ordered: bool = False
+    ) -> None:
         origin, number = key = consumer.key
         if origin != self.local_node and origin not in self.relayed:
             return
@@ -89,7 +91,7 @@ class EffectBuffer:
             return
         slices = self.deliveries[key] = [piece]
         is_ending = consumer.timeout_ms > 0 and is_near_timeout(consumer, self.now)
-        self.add(origin, _new(Deliver, (number, slices, consumer is self.late and not is_ending)))
+        self.add(origin, _new(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered)))
         if is_ending and consumer.read_ahead:
             self.add(origin, Recall(number, needs_reply=True))
 

@@ -7,19 +7,20 @@ and entries that no message needs any more are released.
 from collections.abc import Iterable
 from itertools import chain
 
-from node.broker.effects import Reply
 from node.broker.queues import basic_get, read_ahead
 from node.broker.queues.assignment import assign, hand_over
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.ordering import dispatch
 from node.broker.queues.replay import feeding
 from node.broker.queues.state import columns
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.inbox import Inbox
+from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import live_counts
-from node.broker.queues.state.runs import COUNT, Run
+from node.broker.queues.state.runs import Run
 from node.broker.queues.state.stream import Stream
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.queues.streams import appending, merging, readers, retention
@@ -128,6 +129,9 @@ class Engine:
         if queue.stream is not None:
             self._follow_up_stream(queue, queue.stream)
             return
+        if queue.order is not None:
+            self._follow_up_ordered(queue, queue.order)
+            return
         now, uid, consumers = self._now, queue.uid, queue.consumers
         if queue.is_timed:
             queue.expire(now, is_served=False)
@@ -164,6 +168,31 @@ class Engine:
                 queue.expire(now, is_served=True)
         elif consumers.reading_ahead and (consumers.with_credit or consumers.pending_gets):
             self.starved[uid] = None
+        if queue.gone or queue.gone_blocks:
+            self._release_gone(queue)
+        if queue.outbox.run_count:
+            self.with_dead_letters[uid] = None
+
+    def _follow_up_ordered(self, queue: Queue, order: KeyOrder) -> None:
+        now, uid = self._now, queue.uid
+        self.dirty.touched[uid] = None
+        if queue.is_timed:
+            queue.expire(now, is_served=False)
+            self.retimed[uid] = None
+        order.forget_settled(queue.in_order)
+        self._slices_left = dispatch.serve(queue, order, self._slices_left, self.effects, self.consumers)
+        if queue.is_limited:
+            before = queue.ready_count
+            queue.enforce_length_limits(now)
+            self.overflowed += before - queue.ready_count
+        if queue.is_timed:
+            queue.expire(now, is_served=True)
+        if not order.busy:  # an empty queue may move, and must have no rows of its order
+            order.forget_settled(queue.in_order)
+        if _is_unfinished(queue):
+            self.unfinished[uid] = None
+        elif uid in self.unfinished:
+            del self.unfinished[uid]
         if queue.gone or queue.gone_blocks:
             self._release_gone(queue)
         if queue.outbox.run_count:
@@ -219,12 +248,7 @@ class Engine:
                 break
             else:
                 value = None
-            self.effects.add(key[0], Reply(holder.request_id, value))
-            holder.request_id = 0
-            del consumers.pending_gets[key]
-            consumers.dirty[key] = None
-            if not holder.unacked:
-                self.consumers.remove(holder, queue)
+            basic_get.answer(queue, holder, value, self.effects, self.consumers)
 
     def _release_gone(self, queue: Queue) -> None:
         self.refcounts.release(queue, queue.gone)
@@ -263,8 +287,8 @@ class Engine:
 
     def _on_timer(self, queue: Queue) -> None:
         now = self._now
-        if queue.history is not None and not 0 < queue.next_due() <= now:
-            return  # it is early, and messages age between the whole seconds too
+        if (queue.history is not None or queue.order is not None) and not 0 < queue.next_due() <= now:
+            return  # it is early, and a follow-up could change such a queue
         self.dirty.touch(queue.uid)
         unused_ms = queue.settings.expires_ms
         if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
@@ -295,8 +319,7 @@ class Engine:
         if consumer.attached:
             queue.consumers.detach(consumer)
             self.effects.cancel(consumer)
-        runs = consumer.release(1, consumer.next_id)
-        queue.unacked_count -= sum([run[COUNT] for run in runs])
+        runs = queue.release(consumer, 1, consumer.next_id)
         self.consumers.remove(consumer, queue)
         queue.requeue(runs, failed=False, now=self._now)
         queue.consumers.activate_next()
@@ -344,6 +367,8 @@ class Engine:
 
 def _is_unfinished(queue: Queue) -> bool:
     consumers = queue.consumers
+    if queue.order is not None:
+        return dispatch.is_unfinished(queue, queue.order)
     if queue.stream is not None:
         return bool(consumers.with_credit or consumers.with_read_ahead_credit)
     return bool((queue.ready_count or queue.replay) and consumers.with_credit)

@@ -183,11 +183,13 @@ class ClientConsumer:
     Attributes:
         unacked: number of messages that were sent to the client and that it has not settled.
         read_ahead: messages that are assigned to the consumer and not sent yet.
+        is_ordered: see `Deliver`.
     """
 
     __slots__ = (
         "_ack_rate", "_batched_acks", "_consumers", "_depth", "_low_water", "_rewinds", "_settled_count", "group",
-        "head", "id", "no_ack", "prefetch", "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
+        "head", "id", "is_ordered", "no_ack", "prefetch", "read_ahead", "state", "tag", "uid", "unacked", "window",
+        "writer",
     )  # fmt: skip
 
     reads_stream: ClassVar[bool] = False
@@ -218,6 +220,7 @@ class ClientConsumer:
         self.window = window
         self.prefetch = prefetch
         self.unacked = 0
+        self.is_ordered = False
         self.read_ahead = ReadAheadBuffer()
         self._depth = 0  # of the read-ahead, as last submitted to the group
         self._low_water = 0  # when the buffer has fallen to so many messages, the group must refill it
@@ -342,6 +345,8 @@ class ClientConsumer:
         self._consumers.ack_batcher.add(self.group, self.id, first_id, last_id)
         self.unacked -= count
         self._settled_count += count
+        if self.is_ordered:
+            return True
         self._batched_acks += count
         left = self.read_ahead.count - count
         if left > self._low_water or not self.window:

@@ -65,9 +65,7 @@ class Replicas:
         while uid in self.machine.backfill_pending:
             request = self.machine.to_backfill(uid, ENTRIES_MAX)
             entry_traits = [
-                commands.read_traits(
-                    self._log[index], index, offset, self._times[index], has_sizes=request.has_sizes
-                )
+                request.read(self._log[index], index, offset, self._times[index])
                 for index, offset in request.commands
             ]
             effects += self.submit(commands.backfill(uid, request.revision, request.last, entry_traits))

@@ -6,6 +6,7 @@ Replicas may cut the same runs into different blocks.
 import struct
 from collections.abc import Iterator
 
+from node.broker.queues.checkpoint import key_orders
 from node.broker.queues.checkpoint.layout import (
     DEAD_LETTER_BLOCK,
     DELAYED_BLOCK,
@@ -57,6 +58,8 @@ def pack(queue: Queue) -> dict[tuple[int, int], dict[int, bytes]]:
     if queue.outbox.run_count:
         queue.outbox.pack()
         values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
+    if queue.order is not None:
+        values |= key_orders.values_of(queue.order)
     return {section: by_number for section, by_number in values.items() if by_number}
 
 
@@ -86,6 +89,12 @@ def restore(queue: Queue) -> None:
             elif section == DEAD_LETTER_BLOCK:
                 queue.outbox.add_block(number, checked(block, dead_letter_outbox.FIELDS))
                 queue.stored_bytes += packed.size_of(block)
+            elif (section, priority) == key_orders.PARKED_RUNS:
+                _count_ready(queue, checked(block, packed.FIELDS))
+            elif (section, priority) == key_orders.SINCE:
+                checked(block, 2)
+    if queue.order is not None:
+        key_orders.restore(queue, queue.order)
 
 
 def checked(block: bytes, fields: int) -> bytes:
@@ -96,6 +105,10 @@ def checked(block: bytes, fields: int) -> bytes:
 
 def put_ready(queue: Queue, priority: int, number: int, block: bytes) -> None:
     queue.lane(priority).put_packed(number, block)
+    _count_ready(queue, block)
+
+
+def _count_ready(queue: Queue, block: bytes) -> None:
     size_bytes = packed.size_of(block)
     queue.ready_count += packed.message_count(block)
     queue.ready_bytes += size_bytes

@@ -12,12 +12,14 @@ from node.broker.queues.checkpoint.layout import (
     QUEUE_KEY,
     Rows,
     RunDecoder,
+    decode_records,
+    encode_keyed,
 )
 from node.broker.queues.commands.links import pack_sequences, unpack_sequences
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, EXPIRES_AT, TRAITS, size_of
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, PRIORITY, PRIORITY_MASK, TRAITS, size_of
 
 CONSUMER_VALUE = struct.Struct(">QQBiQQQ")  # session, window, flags, priority, next id, timeout, number
 READ_AHEAD = struct.Struct(">QQQ")  # read-ahead, purged, request id
@@ -143,13 +145,20 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
 
 def _held_value(chunk: list[Held]) -> bytes:
     pack_one = HELD_VALUE.pack
-    return b"".join([pack_one(first_id, *run[:6], *run[TRAITS]) for first_id, run in chunk])
+    return b"".join(
+        [
+            pack_one(first_id, *run[:6], *run[TRAITS])
+            if run[TRAITS][PRIORITY] <= PRIORITY_MASK
+            else encode_keyed(HELD_VALUE, run, first_id)
+            for first_id, run in chunk
+        ]
+    )
 
 
 def read_held(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     _, _, _, origin, number, chunk = HELD_KEY.unpack(key)
     consumer = queue.consumers.by_key[origin, number]
-    held = [(fields[0], decoder.decode(fields[1:])) for fields in HELD_VALUE.iter_unpack(value)]
+    held = [(fields[0], decoder.decode(fields[1:])) for fields in decode_records(HELD_VALUE, value, 1)]
     consumer.chunks[chunk] = held
     for _, run in held:
         consumer.unacked += run[COUNT]

@@ -21,6 +21,7 @@ Keys, all big-endian:
     Q uid 14                                 its history: the next position, and how far it is merged or replayed
     Q uid 15 position u64                    a block of the history
     Q uid 16 name                            the stored offset of a stream's reader
+    Q uid 20 part u8 number u64              its order by key: the head, times of keys, parked runs, their slots
     Z origin u16                             the next reply to this node must report rejected messages
 
 Version 18 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
@@ -32,7 +33,19 @@ counts, timers and sessions are not stored: they are derived from the rows.
 import struct
 from collections.abc import Iterable
 
-from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, TRAITS, Run, Traits
+from node.broker.queues.state.runs import (
+    COUNT,
+    EXPIRES_AT,
+    KEY_SHIFT,
+    LOG_INDEX,
+    PLAIN,
+    PRIORITY,
+    PRIORITY_MASK,
+    TRAITS,
+    Run,
+    Traits,
+    key_of,
+)
 
 ROW_VERSION = 2
 CHUNK_SHIFT = 8
@@ -42,6 +55,7 @@ VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 HISTORY, HISTORY_BLOCK, STORED_OFFSET = range(14, 17)
+ORDER = 20
 EXPIRED_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")
@@ -51,7 +65,10 @@ CONSUMER_KEY = struct.Struct(">cQBHQ")
 HELD_KEY = struct.Struct(">cQBHQQ")
 DELAYED_KEY = struct.Struct(">cQBQQII")
 RUN = struct.Struct(">QIIIHHBQI")
-"""Log index, command offset, first record, count, returns, failures, then the traits."""
+"""Log index, command offset, first record, count, returns, failures, then the traits.
+
+A run with a key is two records. The first has the count 0, and the key in the place of the log index.
+"""
 
 Rows = dict[bytes, bytes | None]
 """Changed rows by key. None deletes a row."""
@@ -63,7 +80,35 @@ def chunk_count(runs: int) -> int:
 
 def encode_runs(runs: Iterable[Run]) -> bytes:
     pack_one = RUN.pack
-    return b"".join([pack_one(*run[:6], *run[TRAITS]) for run in runs])
+    return b"".join(
+        [
+            pack_one(*run[:6], *run[TRAITS])
+            if run[TRAITS][PRIORITY] <= PRIORITY_MASK
+            else encode_keyed(RUN, run)
+            for run in runs
+        ]
+    )
+
+
+def encode_keyed(record: struct.Struct, run: Run, *before: int) -> bytes:
+    """Make the two records of a run with a key. `before` are their fields ahead of those of `RUN`."""
+    priority, expires_at, size = run[TRAITS]
+    key = record.pack(*before, key_of(run), 0, 0, 0, 0, 0, *PLAIN)
+    return key + record.pack(*before, *run[:6], priority & PRIORITY_MASK, expires_at, size)
+
+
+def decode_records(record: struct.Struct, value: bytes, before: int = 0) -> list[tuple[int, ...]]:
+    """The fields of each run in a row, with its key in its traits. `before` counts the fields ahead of `RUN`."""
+    records, key, at = [], 0, before + TRAITS + PRIORITY
+    for fields in record.iter_unpack(value):
+        if fields[before + COUNT]:
+            records.append(
+                (*fields[:at], key << KEY_SHIFT | fields[at], *fields[at + 1 :]) if key else fields
+            )
+            key = 0
+        else:
+            key = fields[before + LOG_INDEX]
+    return records
 
 
 class RunDecoder:

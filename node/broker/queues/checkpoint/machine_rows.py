@@ -136,7 +136,13 @@ def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder:
     if section in (layout.READY, layout.DELAYED, layout.DEAD_LETTER):
         queue.is_in_blocks = False
     match section:
-        case layout.READY_BLOCK | layout.DELAYED_BLOCK | layout.DELAYED_TAKEN | layout.DEAD_LETTER_BLOCK:
+        case (
+            layout.READY_BLOCK
+            | layout.DELAYED_BLOCK
+            | layout.DELAYED_TAKEN
+            | layout.DEAD_LETTER_BLOCK
+            | layout.ORDER
+        ):
             blocks.read_block(queue, key, value)
         case layout.READY:
             unpacked.read_ready(queue, key, value)

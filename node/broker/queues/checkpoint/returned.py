@@ -48,7 +48,7 @@ def _returned_rows(uid: int, lane: Lane, first: int) -> list[tuple[bytes, bytes]
 
 
 def read_returned(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> None:
-    runs = [decoder.decode(fields) for fields in RUN.iter_unpack(value)]
+    runs = [decoder.decode(fields) for fields in layout.decode_records(RUN, value)]
     queue.lane(LANE_KEY.unpack(key)[3]).returned.extend(runs)
     for run in runs:
         queue.ready_count += run[COUNT]

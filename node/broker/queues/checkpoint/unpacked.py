@@ -7,7 +7,7 @@ import struct
 from collections.abc import Iterator
 from itertools import islice
 
-from node.broker.queues.checkpoint import layout
+from node.broker.queues.checkpoint import key_orders, layout
 from node.broker.queues.checkpoint.blocks import put_ready
 from node.broker.queues.checkpoint.layout import (
     DEAD_LETTER,
@@ -26,8 +26,9 @@ from node.broker.queues.state import columns
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import DelayedKey, Queue
-from node.broker.queues.state.runs import TRAITS, Run, size_of
+from node.broker.queues.state.runs import Run, size_of
 
+DEATH = struct.Struct(">BQ")  # reason, time
 DEAD_LETTER_VALUE = struct.Struct(">BQQIIIHHBQI")
 TARGET = struct.Struct(">Q")  # follows if an operator moves the messages to a queue
 
@@ -40,6 +41,11 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield DELAYED_KEY.pack(b"Q", uid, DELAYED, due, *run[:3]), encode_runs((run,))
     for first, dead_letter in queue.outbox:
         yield NUMBER_KEY.pack(b"Q", uid, DEAD_LETTER, first), _dead_letter_value(dead_letter)
+    if queue.order is not None:  # only for `state_bytes`: such a queue is stored in blocks
+        for section, values in key_orders.values_of(queue.order).items():
+            yield from [
+                (LANE_KEY.pack(b"Q", uid, *section, number), value) for number, value in values.items()
+            ]
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:
@@ -115,9 +121,7 @@ def read_delayed(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) ->
 
 
 def _dead_letter_value(dead_letter: DeadLetter) -> bytes:
-    value = DEAD_LETTER_VALUE.pack(
-        dead_letter.reason, dead_letter.ts, *dead_letter.run[:6], *dead_letter.run[TRAITS]
-    )
+    value = DEATH.pack(dead_letter.reason, dead_letter.ts) + encode_runs([dead_letter.run])
     return value + TARGET.pack(dead_letter.target) if dead_letter.target else value
 
 

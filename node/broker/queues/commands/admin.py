@@ -29,6 +29,8 @@ BACKFILL = struct.Struct(">QQQ")
 ENTRY_TRAITS = struct.Struct(">QIQqI")
 HAS_TIMES = 1 << 31
 """In the number of sizes: `EntryTraits.times` follows them. Only an `ENQUEUE_COLUMNS` in the log leads to that."""
+HAS_KEYS = 1 << 30
+"""Likewise for `EntryTraits.keys`, which come last."""
 MESSAGE_OP = struct.Struct(">QQBQ")
 MESSAGE_RANGE = struct.Struct(">QIIIQ")
 PAUSE = struct.Struct(">QQB")
@@ -140,10 +142,13 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
     """
     parts = [BACKFILL.pack(uid, revision, last)]
     for one in entry_traits:
-        parts.append(ENTRY_TRAITS.pack(*one[:4], len(one.sizes) | (HAS_TIMES if one.times else 0)))
+        flags = (HAS_TIMES if one.times else 0) | (HAS_KEYS if one.keys else 0)
+        parts.append(ENTRY_TRAITS.pack(*one[:4], len(one.sizes) | flags))
         parts.append(struct.pack(f">{len(one.sizes)}I", *one.sizes))
         if one.times:
             parts += [pack_numbers("Q", one.times[0]), pack_numbers("q", one.times[1])]
+        if one.keys:
+            parts.append(pack_numbers("I", one.keys))
     return frame(CommandKind.BACKFILL, b"".join(parts))
 
 
@@ -159,15 +164,18 @@ def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, li
             raise MalformedCommand
         *fixed, count = ENTRY_TRAITS.unpack_from(data, at)
         has_times, count = divmod(count, HAS_TIMES)
+        has_keys, count = divmod(count, HAS_KEYS)
         at, times = start + 4 * count, None
         if at > end:
             raise MalformedCommand
+        reader = FieldReader(data, at, end)
         if has_times:
-            reader = FieldReader(data, at, end)
-            times, at = (reader.numbers("Q"), reader.numbers("q")), reader.offset
+            times = reader.numbers("Q"), reader.numbers("q")
             if len(times[0]) != len(times[1]):
                 raise MalformedCommand
-        entry_traits.append(EntryTraits._make((*fixed, struct.unpack_from(f">{count}I", data, start), times)))
+        keys, at = reader.numbers("I") if has_keys else (), reader.offset
+        sizes = struct.unpack_from(f">{count}I", data, start)
+        entry_traits.append(EntryTraits._make((*fixed, sizes, times, keys)))
     return uid, revision, last, entry_traits
 
 

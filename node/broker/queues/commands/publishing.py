@@ -108,6 +108,7 @@ class EntryTraits(NamedTuple):
         ttl_ms: their own time to live, -1: none.
         sizes: bytes of each body. Empty if the queue does not count them.
         times: `begins_ms` and `ttl_ms` of each message, as two columns, instead of those fields. None: they are equal.
+        keys: the hash of each message's ordering key. Empty unless the queue's order has changed.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -116,6 +117,7 @@ class EntryTraits(NamedTuple):
     ttl_ms: int
     sizes: tuple[int, ...]
     times: tuple[Sequence[int], Sequence[int]] | None = None
+    keys: Sequence[int] = ()
 
 
 def targets(uids: Sequence[int]) -> bytes:

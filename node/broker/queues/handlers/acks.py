@@ -115,6 +115,8 @@ def release(engine: Engine, consumer: Consumer, queue: Queue, ranges: tuple[int,
         runs = [run for first, last in pairs(ranges) for run in consumer.release(first, last)]
     if runs:
         queue.unacked_count -= before - consumer.unacked
+        if queue.order is not None:
+            queue.order.unlock(runs)
         queue.consumers.dirty[consumer.key] = None
         if queue.consumers.reading_ahead:
             queue.consumers.update_reading_ahead(consumer)

@@ -13,6 +13,7 @@ from node.broker.queues.commands.admin import (
 from node.broker.queues.commands.framing import decode_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, reconfigure
+from node.broker.queues.ordering import rekeying
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import retention
@@ -39,9 +40,7 @@ def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     request_id, uid, revision, arguments = decode_change_queue(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision > queue.revision:
-        reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
-        engine.awaits_upgrade |= queue.config.awaits_upgrade
-        _reconfigured(engine, queue)
+        _change(engine, queue, revision, arguments, meta)
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
 
@@ -50,17 +49,26 @@ def upgrade_queues(engine: Engine, meta: Meta) -> None:
     engine.awaits_upgrade = False
     for _, queue in sorted(engine.queues.items()):
         if queue.config.awaits_upgrade:
-            config = queue.config.with_arguments(queue.config.arguments, engine.version)
             # Only the header of a revised queue stores a pending backfill.
-            reconfigure.change(queue, queue.revision or 1, config, meta)
-            _reconfigured(engine, queue)
+            _change(engine, queue, queue.revision or 1, queue.config.arguments, meta)
 
 
-def backfill(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
+    order_by = queue.settings.order_by
+    reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
+    engine.awaits_upgrade |= queue.config.awaits_upgrade
+    if queue.settings.order_by not in ("", order_by):  # what was not sent yet must follow the new order
+        engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
+    _reconfigured(engine, queue)
+
+
+def backfill(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     uid, revision, last, entry_traits = decode_backfill(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision == queue.revision:
         reconfigure.backfill(queue, last, entry_traits)
+        if queue.order is not None and queue.order.is_rekeying and not queue.backfill_pending[1]:
+            rekeying.finish(queue, queue.order, meta.ts)
         engine.unsaved_runs += len(entry_traits)
         _reconfigured(engine, queue)
 

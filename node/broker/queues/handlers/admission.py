@@ -10,12 +10,14 @@ from operator import add, ne, sub
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.links import LINKED
 from node.broker.queues.engine import Engine
+from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
+    OFFSET,
     SIZE,
     TRAITS,
     Run,
@@ -38,6 +40,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     sizes: list[int],
     now: int,
     engine: Engine,
+    data: bytes,
 ) -> list[Range]:
     """Put a new run into a queue, as far as the rules allow.
 
@@ -46,6 +49,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         run: has plain traits, and is not in the queue yet.
         options: None for plain messages.
         sizes: bytes of the body of each message of the command. Empty if no queue counts them.
+        data: of the entry.
 
     Returns:
         The rejected messages: ranges of their numbers within the command.
@@ -79,27 +83,39 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         dues, ttls_ms = options.times(run[FIRST] + run[COUNT], now)
         runs = by_times(runs, priority, dues, expiries_of(dues, ttls_ms, settings.ttl_ms), 0)
         last_due = max(dues)
+    if queue.order is not None:
+        runs = by_key(
+            runs, read_hashes(settings.order_by, data, run[OFFSET], run[FIRST], run[COUNT]), run[FIRST]
+        )
     rejected: list[Range] = []
     if last_due > now or settings.can_refuse:
-        for part in runs:
-            due = dues[part[FIRST]] if dues else last_due
-            if due > now:
-                queue.delay(part, due)
-            elif settings.can_refuse:
-                is_kept = is_linked(options, engine)
-                if rest := (
-                    part if is_kept and rejected else _put_within_limits(queue, part, engine.follow_up)
-                ):
-                    rejected.append(_reject(queue, rest, now, is_kept_by_sender=is_kept))
-            else:
-                queue.put(part)
-    elif runs and not (len(runs) == 1 and engine.try_hand_over(queue, runs[0])):
+        rejected = _place_each(queue, runs, dues, last_due, options, engine)
+    elif runs and not (len(runs) == 1 and queue.order is None and engine.try_hand_over(queue, runs[0])):
         queue.put_all(runs)
     if dedup_ids:
         rejected += _remember_ids(queue, run, dedup_ids, rejected)
     engine.follow_up(queue)
     if queue.ready_count > BLOCK_RUNS:
         queue.pack_backlog()
+    return rejected
+
+
+def _place_each(  # noqa: PLR0917 - as `admit`
+    queue: Queue, runs: list[Run], dues: Sequence[int], last_due: int, options: MessageOptions, engine: Engine
+) -> list[Range]:
+    """Delay, enqueue or reject each run. Without `dues`, all are due at `last_due`."""
+    now = engine.effects.now
+    rejected: list[Range] = []
+    for part in runs:
+        due = dues[part[FIRST]] if dues else last_due
+        if due > now:
+            queue.delay(part, due)
+        elif queue.settings.can_refuse:
+            is_kept = is_linked(options, engine)
+            if rest := (part if is_kept and rejected else _put_within_limits(queue, part, engine.follow_up)):
+                rejected.append(_reject(queue, rest, now, is_kept_by_sender=is_kept))
+        else:
+            queue.put(part)
     return rejected
 
 

@@ -12,7 +12,7 @@ from node.broker.queues.handlers.link_consumers import try_reserve
 from node.broker.queues.reservations import NO_NODE
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, Run
+from node.broker.queues.state.runs import Run
 from node.broker.queues.streams import readers
 from node.broker.version import Behaviour
 
@@ -143,9 +143,8 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
             if consumer.attached:
                 queue.consumers.detach(consumer)
             if not try_reserve(engine, consumer, queue, now):
-                runs += consumer.release(1, consumer.next_id)
+                runs += queue.release(consumer, 1, consumer.next_id)
                 engine.consumers.remove(consumer, queue)
-        queue.unacked_count -= sum(run[COUNT] for run in runs)
         queue.requeue(runs, failed=failed, now=now)
         engine.dirty.touch(uid)
         if not (had_consumers and engine.auto_delete(queue)):

@@ -41,7 +41,7 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
         holder = Consumer(key, (meta.origin, session), window=0, attached=False)
         queue.consumers.by_key[key] = holder
         engine.consumers.add(holder, queue)
-    if queue.ready_count:
+    if queue.ready_count and queue.order is None:
         result = basic_get.take(queue, holder, more, meta.ts)
         # Expired messages behind this one are next now. They go, and are not counted.
         engine.follow_up(queue)
@@ -49,6 +49,7 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
         engine.effects.reply(meta, request_id, result._replace(remaining=remaining))
     else:
         # Other consumers have read-ahead. The queue is empty only if all of it was sent, so recall it.
+        # Or the queue is ordered, and the search for a free key may take several entries.
         holder.request_id = request_id
         queue.consumers.pending_gets[key] = holder
         queue.consumers.dirty[key] = None

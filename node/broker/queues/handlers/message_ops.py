@@ -15,8 +15,19 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.delayed import Item
 from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import TIME_MAX, Queue
-from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, TRAITS, Run, first_part, last_part, size_of
+from node.broker.queues.state.runs import (
+    COUNT,
+    FIRST,
+    LOG_INDEX,
+    RETURNS,
+    TRAITS,
+    Run,
+    first_part,
+    last_part,
+    size_of,
+)
 
 Selected = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending."""
@@ -65,9 +76,20 @@ def _later(run: Run, ms: int) -> Run:
 
 def _take_ready(queue: Queue, selected: Selected) -> list[Run]:
     taken = [run for lane in queue.in_order for run in _take_from(lane, selected)]
+    if queue.order is not None:
+        returned = [run for run in taken if run[RETURNS]]
+        taken = (
+            returned + _take_parked(queue.order.parked, selected) + [run for run in taken if not run[RETURNS]]
+        )
     queue.ready_count -= sum([run[COUNT] for run in taken])
     queue.ready_bytes -= size_of(taken)
     return taken
+
+
+def _take_parked(parked: ParkedRuns, selected: Selected) -> list[Run]:
+    items = parked.items(may_match=_Extractor(selected, 0).may_match)
+    positions = [position for position, run in items if split(run, selected.get(run[:2], ()))[1]]
+    return [parked.take_at(position) for position in positions]
 
 
 def _take_from(lane: Lane, selected: Selected) -> list[Run]:

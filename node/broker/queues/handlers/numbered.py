@@ -17,7 +17,7 @@ SEQUENCE_MS: Final = 7 * 24 * 3_600_000
 
 
 def admit_numbered(  # noqa: PLR0917 - as `admit`
-    queue: Queue, run: Run, options: MessageOptions, sizes: list[int], meta: Meta, engine: Engine
+    queue: Queue, run: Run, options: MessageOptions, sizes: list[int], meta: Meta, engine: Engine, data: bytes
 ) -> list[Range]:
     """Admit the messages of a command that are new to the queue, and count them as live. Returns the rejected ones."""
     base, live, is_ordered = options.source_seq, engine.refcounts.recent, is_linked(options, engine)
@@ -30,7 +30,7 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
         if not is_ordered or window.take_turn(first, last):
             part = first_part(last_part(run, first - base), last - first + 1)
             live[meta.index] = live.get(meta.index, 0) + part[COUNT]
-            overflow = admit(queue, part, options, sizes, meta.ts, engine)
+            overflow = admit(queue, part, options, sizes, meta.ts, engine, data)
         for start, end in overflow:
             window.refuse(start + base, end + base, is_ordered=is_ordered)
         rejected += overflow

@@ -32,7 +32,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.enqueued += count
         engine.dirty.touched[queue.uid] = None
         if not queue.skips_admission:
-            rejected += admit(queue, run, None, sizes, meta.ts, engine)
+            rejected += admit(queue, run, None, sizes, meta.ts, engine, data)
         elif not engine.try_hand_over(queue, run):
             queue.put(run)
             if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
@@ -66,10 +66,10 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.dirty.touched[queue.uid] = None
         run = (index, command_offset, 0, count, 0, 0, PLAIN)
         if options.source_uid:
-            rejected += admit_numbered(queue, run, options, sizes, meta, engine)
+            rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
         else:
             live[index] = live.get(index, 0) + count
-            rejected += admit(queue, run, options, sizes, meta.ts, engine)
+            rejected += admit(queue, run, options, sizes, meta.ts, engine, data)
     if missing:
         missing -= _pass_to_inbox(engine, uids, data, body, options)
     if missing and not engine.departed.isdisjoint(uids):

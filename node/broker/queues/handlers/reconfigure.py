@@ -1,7 +1,7 @@
 """Changes the arguments of a running queue, and backfills them into the messages that it already has.
 
 Most settings are read when they are needed, so a new value takes effect at once. But the traits of a run were
-computed when it arrived: its time of expiry, and the size of its bodies if the queue limits bytes. Recomputing them
+computed when it arrived: its time of expiry, its key, and the size of its bodies if that counts. Recomputing them
 needs the messages' entries, which the machine cannot read. So the queue records up to which entry a backfill is
 pending. The leader reads these entries (`node.broker.backfill`), and replicates what it finds by the command
 `backfill`. Until then a message follows the old settings.
@@ -11,12 +11,14 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from cluster.replication.state_machine import Meta
-from node.broker.queues.commands import EntryTraits, QueueConfig
+from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
 from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
+from node.broker.queues.ordering import rekeying
+from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.replay.retaining import as_retained
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.lane import BLOCK_RUNS, Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -48,12 +50,23 @@ class Backfill(NamedTuple):
         has_sizes: the queue needs the sizes of the bodies.
         commands: log index and offset of each enqueue command to read, ascending. No command of an entry is left out.
         last: log index. After this backfill, all messages up to this entry are done.
+        order_by: where the keys are, if the queue needs them.
     """
 
     revision: int
     has_sizes: bool
     commands: list[tuple[int, int]]
     last: int
+    order_by: str = ""
+
+    def read(self, data: bytes, index: int, command_offset: int, ts: int) -> EntryTraits:
+        """Read one of the commands from its entry."""
+        traits = read_traits(data, index, command_offset, ts, has_sizes=self.has_sizes)
+        return (
+            traits._replace(keys=read_hashes(self.order_by, data, command_offset))
+            if self.order_by
+            else traits
+        )
 
 
 def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None:
@@ -72,7 +85,10 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None
         or (queue.history and queue.history.count)
     )
     counts_bytes_now = before.bytes_max < 0 <= settings.bytes_max
-    if has_messages and (settings.ttl_ms != before.ttl_ms or counts_bytes_now):
+    if settings.order_by != before.order_by:
+        rekeying.begin(queue, has_messages=bool(has_messages))
+    has_new_keys = settings.order_by not in ("", before.order_by)
+    if has_messages and (settings.ttl_ms != before.ttl_ms or counts_bytes_now or has_new_keys):
         queue.backfill_pending = (1, meta.index)
     elif queue.backfill_pending[1]:
         # The leader may be reading for the settings before these. A new range makes it begin again.
@@ -109,7 +125,10 @@ def to_backfill(queue: Queue, entries_max: int) -> Backfill:
             if len(pending) > 2 * COMMANDS_MAX:
                 commands, last = _first_commands(pending, entries_max, last)
                 pending = set(commands)
-    return Backfill(queue.revision, queue.counts_bytes, *_first_commands(pending, entries_max, last))
+    order_by = queue.settings.order_by if queue.order is not None and queue.order.is_rekeying else ""
+    return Backfill(
+        queue.revision, queue.counts_bytes, *_first_commands(pending, entries_max, last), order_by
+    )
 
 
 def _first_commands(
@@ -127,6 +146,9 @@ def _first_commands(
 
 def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> None:
     """Recompute the traits of messages, as if they had arrived under the current settings."""
+    is_rekeying = queue.order is not None and queue.order.is_rekeying
+    if any(bool(one.keys) != is_rekeying for one in entry_traits):
+        return  # it was read before an upgrade gave the queue its order, or another leader has done the work
     if last >= queue.backfill_pending[1]:
         queue.backfill_pending = (0, 0)
     else:
@@ -137,12 +159,19 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
 
     def recompute(run: Run) -> list[Run]:
         entry = by_command.get(run[:2])
-        return with_current_traits(queue, run, entry) if entry is not None else [run]
+        if entry is None:
+            return [run]
+        parts = with_current_traits(queue, run, entry)
+        return by_key(parts, entry.keys, 0) if len(entry.keys) >= run[FIRST] + run[COUNT] else parts
 
     indexes = sorted({index for index, _ in by_command})
     queue.ready_bytes = 0
     for lane in queue.in_order:
         queue.ready_bytes += _backfill_lane(lane, recompute, indexes[0], indexes[-1])
+    if queue.order is not None:
+        parked = queue.order.parked
+        parked.rewrite(lambda run: recompute(run)[0], indexes[0], indexes[-1])
+        queue.ready_bytes += size_of(parked.loose_runs()) + sum(map(packed.size_of, parked.blocks()))
     for due, run in sorted(queue.delayed.take_of(indexes)):
         queue.mark_undelayed(run, due)
         for part in recompute(run):
@@ -180,9 +209,12 @@ def _backfill_lane(lane: Lane, recompute: Recompute, first: int, last: int) -> i
     returned = [part for run in lane.returned for part in reversed(recompute(run))]
     lane.clear()
     for number, block in blocks:
+        pieces = [block]
         if packed.may_refer(block, first, last):
-            block = packed.pack([part for run in packed.unpack(block) for part in recompute(run)])
-        lane.put_packed(number, block)
+            runs = [part for run in packed.unpack(block) for part in recompute(run)]
+            pieces = [packed.pack(runs[at : at + BLOCK_RUNS]) for at in range(0, len(runs), BLOCK_RUNS)]
+        for piece in pieces:
+            lane.put_packed(max(number, lane.packed[-1][0] + 1) if lane.packed else number, piece)
     lane.returned.extend(returned)
     return size_of(returned) + sum(map(packed.size_of, lane.blocks()))
 

@@ -51,10 +51,8 @@ def detach(engine: Engine, session: Session, first_unsent: int, now: int) -> Que
 
 def _undo(engine: Engine, consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:
     """Return unsent deliveries. Their ids are free again, so reconnects do not use up the packet ids."""
-    held = consumer.unacked
-    engine.refcounts.release(queue, consumer.release(first_id, consumer.purged))
-    queue.undo(consumer.release(first_id, consumer.next_id), now, as_redelivered=False)
-    queue.unacked_count -= held - consumer.unacked
+    engine.refcounts.release(queue, queue.release(consumer, first_id, consumer.purged))
+    queue.undo(queue.release(consumer, first_id, consumer.next_id), now, as_redelivered=False)
     consumer.next_id = min(consumer.next_id, first_id)
 
 

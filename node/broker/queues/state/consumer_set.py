@@ -66,6 +66,12 @@ class ConsumerSet:
         self._revoke_read_ahead_credit(consumer)
         return consumer
 
+    def end_turn(self, consumer: Consumer) -> None:
+        """Move a consumer that got a message to the end of its rotation, or out of it."""
+        self.dirty[consumer.key] = None
+        self._revoke_credit(consumer)
+        self.serve(consumer)
+
     def attach(self, consumer: Consumer) -> None:
         self.attached_ever += 1
         consumer.number = self.attached_ever

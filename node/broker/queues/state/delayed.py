@@ -13,7 +13,7 @@ from heapq import heapify, heappop, heappush, heapreplace
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, RETURNS, Run
 
 Item = tuple[int, Run]
 """When a run is due, in ms since the epoch, and the run."""
@@ -75,6 +75,13 @@ class DelayedRuns:
         yield from self.fresh
         for remainder in self.blocks.values():
             yield from remainder.items()
+
+    def retries(self) -> Iterator[Item]:
+        """Yield the runs that came back from consumers, in no order."""
+        yield from [item for item in self.fresh if item[1][RETURNS]]
+        for remainder in self.blocks.values():
+            if columns.bounds(remainder.block, RETURNS)[1]:
+                yield from [item for item in remainder.items() if item[1][RETURNS]]
 
     def add(self, due: int, run: Run) -> None:
         self.count += run[COUNT]

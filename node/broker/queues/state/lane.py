@@ -187,6 +187,38 @@ class Lane:
         self.head += 1
         return run
 
+    def next_new(self) -> Run | None:
+        """Like `next_run`, without the returned runs."""
+        if self.packed and not self.ready:
+            self._unpack()
+        return self.ready[0] if self.ready else None
+
+    def take_new(self, limit: int) -> Run:
+        """Like `take`, for the run that `next_new` has returned."""
+        self.is_head_taken = True
+        run = self.ready.popleft()
+        if run[COUNT] > limit:
+            self.ready.appendleft(last_part(run, limit))
+            return first_part(run, limit)
+        self.head += 1
+        return run
+
+    def take_returned(self, at: int) -> Run:
+        """Remove and return the first message of `returned[at]`."""
+        run = self.returned[at]
+        self.returned[at : at + 1] = [last_part(run, 1)] if run[COUNT] > 1 else []
+        self.returned_kept = min(self.returned_kept, at)
+        return first_part(run, 1)
+
+    def prepend(self, blocks: list[bytes]) -> None:
+        """Put runs before all that were never delivered. All get new positions."""
+        self.pack()
+        blocks, returned = blocks + self.blocks(), self.returned[:]
+        self.clear()
+        self.returned += returned
+        for number, block in enumerate(blocks):
+            self.put_packed(number, block)
+
     def stretch_count(self, count_max: int, expiry_min: int) -> int:
         """Return the number of messages in the next stretch, which ends before one that expires before `expiry_min`.
 

@@ -3,19 +3,21 @@
 `assignment` moves runs to consumers, and `checkpoint` makes rows of them.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state import packed
-from node.broker.queues.state.consumer import ConsumerKey, read_ahead_count
+from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeadLetterOutbox, DeathReason
 from node.broker.queues.state.dedup import DedupWindow
 from node.broker.queues.state.delayed import DelayedRuns
 from node.broker.queues.state.history import History
+from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
+from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.replay import Replay
 from node.broker.queues.state.runs import (
     COUNT,
@@ -26,6 +28,7 @@ from node.broker.queues.state.runs import (
     OFFSET,
     PLAIN,
     PRIORITY,
+    PRIORITY_MASK,
     RETURNS,
     SIZE,
     TRAITS,
@@ -47,6 +50,8 @@ DelayedKey = tuple[int, int, int, int]
 class Queue:
     """Invariant: each message is in one place: a lane, `delayed`, `outbox`, `history`, or a chunk of one `Consumer`.
 
+    An ordered queue has one more place for ready messages: `order.parked`.
+
     Only the readers of a stream hold messages that are in the history too, each with a reference of its own.
 
     Runs that leave for good go to `gone` or `gone_blocks`, from where the engine releases them.
@@ -64,7 +69,9 @@ class Queue:
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
     lanes: dict[int, Lane] = field(default_factory=dict)
     in_order: list[Lane] = field(default_factory=list)  # all lanes, highest priority first
-    ready_count: int = 0  # messages in all lanes
+    order: KeyOrder | None = None  # None: the queue has no x-order-by
+    fronts: Sequence[Lane | ParkedRuns] = ()  # all places of ready messages: `in_order`, and the parked ones
+    ready_count: int = 0  # messages in all of them
     ready_bytes: int = 0  # bytes of their bodies; 0 if the queue does not count bytes
     stored_bytes: int = 0  # bytes of all bodies that the queue still needs, as far as it has counted them
     unacked_count: int = 0
@@ -100,19 +107,28 @@ class Queue:
             self.history = History()
             self.stream = Stream(self.history)
         self.use(self.config)
+        if self.settings.order_by:
+            self.reset_order()
 
     def use(self, config: QueueConfig) -> None:
         """Put a configuration into effect."""
         self.config = config
         settings = self.settings = config.settings
         self.is_limited = settings.is_limited
-        self.skips_admission = settings.ttl_ms < 0 and not settings.is_limited and self.stream is None
+        self.skips_admission = (
+            settings.ttl_ms < 0 and not (settings.is_limited or settings.order_by) and self.stream is None
+        )
         self.is_timed = (
             self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
         )
         self.counts_bytes = settings.bytes_max >= 0 or self.stream is not None
         self.retains_acked = bool(settings.retain_acked) and not config.exclusive
         self.consumers.is_single_active = settings.single_active
+
+    def reset_order(self) -> None:
+        """Begin with the order of the settings, and no busy key."""
+        self.order = KeyOrder() if self.settings.order_by else None
+        self.fronts = self.in_order if self.order is None else [self.order.parked, *self.in_order]
 
     # --- ready messages ---
 
@@ -141,6 +157,7 @@ class Queue:
         if lane is None:
             lane = self.lanes[priority] = Lane(priority)
             self.in_order = [self.lanes[number] for number in sorted(self.lanes, reverse=True)]
+            self.fronts = self.in_order if self.order is None else [self.order.parked, *self.in_order]
         return lane
 
     def put(self, run: Run) -> None:
@@ -150,12 +167,12 @@ class Queue:
         if traits is PLAIN:
             self.base.tail.append(run)
         else:
-            self.lane(traits[PRIORITY]).tail.append(run)
+            self.lane(traits[PRIORITY] & PRIORITY_MASK).tail.append(run)
             self.ready_bytes += run[COUNT] * traits[SIZE]
 
     def put_all(self, runs: list[Run]) -> None:
         """Append new runs of one priority, at least one."""
-        self.lane(runs[0][TRAITS][PRIORITY]).tail.extend(runs)
+        self.lane(runs[0][TRAITS][PRIORITY] & PRIORITY_MASK).tail.extend(runs)
         self.ready_count += sum(map(count_of, runs))
         if self.counts_bytes:
             self.ready_bytes += size_of(runs)
@@ -187,7 +204,7 @@ class Queue:
             self.ready_bytes -= size_of(runs)
         return runs
 
-    def take_from(self, lane: Lane, limit: int) -> Run:
+    def take_from(self, lane: Lane | ParkedRuns, limit: int) -> Run:
         run = lane.take(limit)
         self.ready_count -= run[COUNT]
         size = run[TRAITS][SIZE]
@@ -195,14 +212,14 @@ class Queue:
             self.ready_bytes -= run[COUNT] * size
         return run
 
-    def _take_block(self, lane: Lane) -> bytes:
+    def _take_block(self, lane: Lane | ParkedRuns) -> bytes:
         block = lane.take_block()
         self.ready_count -= packed.message_count(block)
         self.ready_bytes -= packed.size_of(block)
         return block
 
     def drop_ready(self) -> None:
-        for lane in self.in_order:
+        for lane in self.fronts:
             self.gone += lane.loose_runs()
             self.gone_blocks += lane.blocks()
             lane.clear()
@@ -212,7 +229,7 @@ class Queue:
 
     def loose_runs(self, *, with_dead_letters: bool = True) -> list[Run]:
         """Return the runs that are not packed, wherever they wait or whoever holds them, in no order."""
-        runs = [run for lane in self.in_order for run in lane.loose_runs()]
+        runs = [run for lane in self.fronts for run in lane.loose_runs()]
         runs += [run for _, run in self.delayed.fresh]
         for consumer in self.consumers.by_key.values():
             runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
@@ -222,7 +239,7 @@ class Queue:
 
     def blocks(self, *, with_dead_letters: bool = True) -> Iterator[bytes]:
         """Yield the blocks with all other runs."""
-        for lane in self.in_order:
+        for lane in self.fronts:
             yield from lane.blocks()
         for remainder in self.delayed.blocks.values():
             yield remainder.as_block()
@@ -230,6 +247,20 @@ class Queue:
             yield from self.history.blocks()
         for _, block in self.outbox.blocks if with_dead_letters else ():
             yield block
+
+    def outstanding_runs(self) -> Iterator[Run]:
+        """Yield the runs that consumers hold or that wait for a retry, in no order."""
+        for consumer in self.consumers.by_key.values():
+            yield from [run for chunk in consumer.chunks.values() for _, run in chunk]
+        yield from (run for _, run in self.delayed.retries())
+
+    def release(self, consumer: Consumer, first: int, last: int) -> list[Run]:
+        """Take the deliveries `first..last` from a consumer. The caller gives them their next place."""
+        runs = consumer.release(first, last)
+        self.unacked_count -= sum(map(count_of, runs))
+        if self.order is not None:
+            self.order.unlock(runs)
+        return runs
 
     # --- returned messages ---
 
@@ -268,11 +299,13 @@ class Queue:
         return runs
 
     def make_ready_again(self, runs: list[Run]) -> None:
+        if self.order is not None:
+            self.order.returned(runs)
         by_priority: dict[int, list[Run]] = {}
         for run in runs:
             self.ready_count += run[COUNT]
             self.ready_bytes += run[COUNT] * run[TRAITS][SIZE]
-            by_priority.setdefault(run[TRAITS][PRIORITY], []).append(run)
+            by_priority.setdefault(run[TRAITS][PRIORITY] & PRIORITY_MASK, []).append(run)
         for priority, part in by_priority.items():
             self.lane(priority).requeue(part)
 
@@ -282,12 +315,16 @@ class Queue:
         """Keep a run back until the time `due`."""
         due = min(due, TIME_MAX)
         self.delayed.add(due, run)
+        if self.order is not None and run[RETURNS]:
+            self.order.lock(run)
         if not self.is_in_blocks:
             self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = run
         self.is_timed = True
 
     def mark_undelayed(self, run: Run, due: int) -> None:
-        """Record for the next checkpoint that a run has left `delayed`."""
+        """Record that a run has left `delayed`."""
+        if self.order is not None and run[RETURNS]:
+            self.order.unlock([run])
         if not self.is_in_blocks:
             self.dirty_delayed[due, run[LOG_INDEX], run[OFFSET], run[FIRST]] = None
 
@@ -319,7 +356,7 @@ class Queue:
         Args:
             is_served: all consumers were served. So messages that expire at `now` are discarded too.
         """
-        for lane in self.in_order if self.ready_count else ():
+        for lane in self.fronts if self.ready_count else ():
             expired: list[Run] = []
             while True:
                 block = lane.next_block() if lane.packed else None
@@ -344,12 +381,14 @@ class Queue:
             return
         dropped: list[Run] = []
         lanes = reversed(self.in_order)
-        lane = next(lanes)
+        lane: Lane | ParkedRuns = next(lanes)
         while True:
             excess = self.ready_count - settings.length_max if settings.length_max >= 0 else 0
             excess_bytes = self.ready_bytes - settings.bytes_max if settings.bytes_max >= 0 else 0
             if (excess <= 0 and excess_bytes <= 0) or not self.ready_count:
                 break
+            if self.order is not None:
+                lane = self._oldest_front()
             while lane.is_empty:
                 lane = next(lanes)
             block = lane.next_block() if lane.packed else None
@@ -368,6 +407,11 @@ class Queue:
             dropped.append(self.take_from(lane, excess))
         if dropped:
             self.dead_letter(dropped, DeathReason.MAXLEN, now)
+
+    def _oldest_front(self) -> Lane | ParkedRuns:
+        """In an ordered queue, the parked messages stand between the returned ones and the rest."""
+        returned = [lane for lane in self.in_order if lane.returned]
+        return returned[0] if returned else next(front for front in self.fronts if not front.is_empty)
 
     def capacity(self, size: int) -> int:
         """Return how many more messages of `size` bytes the limits of the queue allow."""
@@ -443,7 +487,7 @@ class Queue:
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
         due = self.delayed.next_due()
-        for lane in self.in_order:
+        for lane in self.fronts:
             run = lane.next_run()
             if run is not None and run[TRAITS][EXPIRES_AT]:
                 due = min(due or run[TRAITS][EXPIRES_AT], run[TRAITS][EXPIRES_AT])

@@ -25,12 +25,19 @@ PRIORITY: Final = 0
 EXPIRES_AT: Final = 1
 SIZE: Final = 2
 """The positions in its traits."""
+KEY_SHIFT: Final = 8
+PRIORITY_MASK: Final = (1 << KEY_SHIFT) - 1
+"""In an ordered queue, the bits above the priority are the hash of the key. They stay if the order is removed."""
 
 PLAIN: Traits = (0, 0, 0)
 ATTEMPTS_MAX = 0xFFFF
 """The highest count of returns and of failures. A row has 16 bits for each."""
 
 count_of: Callable[[Run], int] = itemgetter(COUNT)
+
+
+def key_of(run: Run) -> int:
+    return run[TRAITS][PRIORITY] >> KEY_SHIFT
 
 
 def size_of(runs: Iterable[Run]) -> int:

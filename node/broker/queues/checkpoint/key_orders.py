@@ -1,0 +1,38 @@
+"""The rows of an ordered queue. `blocks` saves them like its own. A queue without messages has none."""
+
+import struct
+
+from node.broker.queues.checkpoint.layout import ORDER
+from node.broker.queues.state import columns
+from node.broker.queues.state.key_order import KeyOrder
+from node.broker.queues.state.parked import Block
+from node.broker.queues.state.queue import Queue
+
+HEAD, SINCE, PARKED_RUNS, PARKED_SLOTS = [(ORDER, part) for part in range(4)]
+HEAD_VALUE = struct.Struct(">Q?")  # the next parked position, `is_rekeying`
+
+
+def values_of(order: KeyOrder) -> dict[tuple[int, int], dict[int, bytes]]:
+    """In the form of `Queue.saved_blocks`."""
+    blocks, keys = order.parked.all_blocks(), sorted(order.since)
+    return {
+        HEAD: {0: HEAD_VALUE.pack(order.parked.end, order.is_rekeying)}
+        if blocks or order.is_rekeying
+        else {},
+        SINCE: {0: columns.encode([keys, [order.since[key] for key in keys]])} if keys else {},
+        PARKED_RUNS: {number: block.runs for number, block in blocks.items()},
+        PARKED_SLOTS: {number: block.slots for number, block in blocks.items()},
+    }
+
+
+def restore(queue: Queue, order: KeyOrder) -> None:
+    """The queue must have its consumers and delayed runs."""
+    saved = queue.saved_blocks
+    for value in saved.get(HEAD, {}).values():
+        order.parked.end, order.is_rekeying = HEAD_VALUE.unpack(value)
+    for value in saved.get(SINCE, {}).values():
+        order.since = dict(zip(columns.column(value, 0), columns.column(value, 1), strict=True))
+    for number, runs in saved.get(PARKED_RUNS, {}).items():
+        slots = saved.get(PARKED_SLOTS, {}).get(number, b"")
+        order.parked.restore(number, Block(runs, slots))
+    order.index(queue.outstanding_runs())

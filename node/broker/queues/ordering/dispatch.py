@@ -1,0 +1,139 @@
+"""Serves the consumers of an ordered queue: the next message is the oldest one whose key is not busy.
+
+The ready messages of a key are, in their order: returned ones, parked ones, and the rest of the lanes. A message at the
+head of a lane whose key is busy is parked, so each is passed over only once.
+"""
+
+from enum import Enum, auto
+from itertools import islice
+from operator import attrgetter
+from typing import Final
+
+from node.broker.effects import GetResult
+from node.broker.queues import basic_get
+from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer_registry import ConsumerRegistry
+from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.key_order import KeyOrder
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import (
+    COUNT,
+    EXPIRES_AT,
+    FAILURES,
+    KEY_SHIFT,
+    PRIORITY,
+    RETURNS,
+    SIZE,
+    TRAITS,
+    Run,
+    key_of,
+)
+
+BUSY_KEYS_MAX: Final = 65_536
+"""While so many keys of a queue are busy, no other begins."""
+LOOK_AHEAD_RUNS: Final = 1024
+"""If the keys of so many returned runs are busy, all behind them wait. Only a new order or a replay leads to that."""
+MESSAGE_COST: Final = 4
+"""Of the budget of an entry, in which parking a message costs 1."""
+_SCANNED_PER_COST: Final = 32
+_unacked: Final = attrgetter("unacked")
+
+
+class _Source(Enum):
+    RETURNED = auto()
+    PARKED = auto()
+    NEW = auto()  # its key may be busy
+
+
+_Place = tuple[_Source, Lane, int]
+"""With the index among the lane's returned runs, or the position among the parked ones."""
+
+
+def is_unfinished(queue: Queue, order: KeyOrder) -> bool:
+    """Whether `serve` has something to do."""
+    consumers = queue.consumers
+    return bool(consumers.pending_gets or (consumers.with_credit and _next_place(queue, order)))
+
+
+def serve(
+    queue: Queue, order: KeyOrder, budget: int, effects: EffectBuffer, registry: ConsumerRegistry
+) -> int:
+    """Answer the basic.gets that wait, and use the credit of consumers. Returns what is left of the budget."""
+    consumers, now = queue.consumers, effects.now
+    while budget > 0 and (consumers.pending_gets or consumers.with_credit):
+        place = _next_place(queue, order)
+        if place is None:
+            while consumers.pending_gets:
+                _answer_get(queue, None, effects, registry)
+            break
+        source, lane, at = place
+        if source is _Source.NEW and (count := _park(order, lane, budget)):
+            budget -= count
+            continue
+        budget -= MESSAGE_COST + min(len(lane.returned), LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
+        if source is _Source.PARKED:
+            run = order.parked.take_at(at)
+        else:
+            run = lane.take_new(1) if source is _Source.NEW else lane.take_returned(at)
+        queue.ready_count -= 1
+        queue.ready_bytes -= run[TRAITS][SIZE]
+        if 0 < run[TRAITS][EXPIRES_AT] < now + (run[RETURNS] > 0):  # as in `Queue.expire`
+            queue.dead_letter([run], DeathReason.EXPIRED, now)
+            continue
+        order.delivered(run, now)
+        if consumers.pending_gets:
+            _answer_get(queue, run, effects, registry)
+        else:
+            _assign(queue, run, effects)
+            budget -= consumers.attached_count // _SCANNED_PER_COST
+    return budget
+
+
+def _next_place(queue: Queue, order: KeyOrder) -> _Place | None:
+    if not queue.ready_count or order.is_rekeying or queue.consumers.pause is not None:
+        return None
+    busy = order.busy
+    for lane in queue.in_order:
+        for skipped, run in enumerate(islice(reversed(lane.returned), LOOK_AHEAD_RUNS)):
+            if run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
+                return _Source.RETURNED, lane, len(lane.returned) - 1 - skipped
+        if len(lane.returned) > LOOK_AHEAD_RUNS:
+            return None
+    if (position := order.next_parked()) >= 0:
+        return _Source.PARKED, queue.base, position
+    for lane in queue.in_order if len(busy) < BUSY_KEYS_MAX else ():
+        if lane.ready or lane.packed:
+            return _Source.NEW, lane, 0
+    return None
+
+
+def _park(order: KeyOrder, lane: Lane, count_max: int) -> int:
+    """Park the next messages of a lane for as long as their keys are busy. Returns their number."""
+    count = 0
+    while count < count_max and (run := lane.next_new()) is not None and key_of(run) in order.busy:
+        run = lane.take_new(count_max - count)
+        order.parked.append(run)
+        count += run[COUNT]
+    return count
+
+
+def _assign(queue: Queue, run: Run, effects: EffectBuffer) -> None:
+    """Choose the consumer that holds least. In plain rotation, the keys would gather in the slowest one's prefetch."""
+    consumers = queue.consumers
+    consumer: Consumer = min(consumers.with_credit[max(consumers.with_credit)], key=_unacked)
+    first_id = consumer.hold(run)
+    queue.unacked_count += 1
+    if consumer.timeout_ms:
+        consumer.mark(first_id, effects.now)
+    effects.deliver(
+        consumer, run, first_id, run[FAILURES] if queue.settings.counts_attempts else 0, is_ordered=True
+    )
+    consumers.end_turn(consumer)
+
+
+def _answer_get(queue: Queue, run: Run | None, effects: EffectBuffer, registry: ConsumerRegistry) -> None:
+    holder = queue.consumers.pending_gets[min(queue.consumers.pending_gets)]
+    result = GetResult(basic_get.hold(queue, holder, run), queue.waiting_count) if run is not None else None
+    basic_get.answer(queue, holder, result, effects, registry)

@@ -1,0 +1,64 @@
+"""Reads the ordering keys of messages. The machine keeps only their hashes; keys with the same hash count as one."""
+
+from collections.abc import Sequence
+from itertools import groupby
+from zlib import crc32
+
+from node.broker.queue_arguments import BY_HEADER, BY_ROUTING_KEY
+from node.broker.queues.commands.framing import HEAD
+from node.broker.queues.commands.publishing import enqueue_layout
+from node.broker.queues.state.runs import KEY_SHIFT, PRIORITY_MASK, Run
+from node.message import codec
+from node.message.content_header import find_header
+from node.message.reference import RECORD_HEAD
+
+_TEXTS, _SIGNED, _UNSIGNED = b"Sx", b"bsIlL", b"Bui"
+
+
+def read_keys(order_by: str, data: bytes, command_offset: int, first: int = 0, count: int = 0) -> list[bytes]:
+    """The keys of `count` messages of an enqueue command; 0: of all. A missing key is the empty one."""
+    offset, total = enqueue_layout(data, command_offset)
+    end = command_offset + HEAD.size + HEAD.unpack_from(data, command_offset)[1]
+    if not codec.are_records(data, offset, total, end):  # `apply` must not raise
+        return [b""] * (count or total)
+    name = order_by.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
+    is_routing_key = order_by == BY_ROUTING_KEY
+    offset = codec.skip(data, offset, first)
+    keys = []
+    for _ in range(count or total):
+        head_bytes, body_bytes = RECORD_HEAD.unpack_from(data, offset)
+        start = offset + RECORD_HEAD.size
+        key_at = start + 1 + data[start]
+        header_at = key_at + 1 + data[key_at]
+        if is_routing_key:
+            keys.append(data[key_at + 1 : header_at])
+        else:
+            keys.append(_as_key(find_header(data[header_at : start + head_bytes], name)))
+        offset = start + head_bytes + body_bytes
+    return keys
+
+
+def _as_key(tagged: bytes) -> bytes:
+    """Clients choose the width of an integer themselves, so it counts as its digits."""
+    if not tagged or tagged[0] in _TEXTS:
+        return tagged[5:]
+    if tagged[0] in _SIGNED or tagged[0] in _UNSIGNED:
+        return b"%d" % int.from_bytes(tagged[1:], signed=tagged[0] in _SIGNED)
+    return tagged[1:]
+
+
+def read_hashes(order_by: str, data: bytes, command_offset: int, first: int = 0, count: int = 0) -> list[int]:
+    return list(map(crc32, read_keys(order_by, data, command_offset, first, count)))
+
+
+def by_key(runs: list[Run], hashes: Sequence[int], base: int) -> list[Run]:
+    """Cut runs into parts of one key, and record it in their traits. `hashes` begin with the record `base`."""
+    parts: list[Run] = []
+    for index, offset, first, count, returns, failures, (priority, expires_at, size) in runs:
+        at = first
+        for key, equal in groupby(hashes[first - base : first - base + count]):
+            length = len(list(equal))
+            traits = (key << KEY_SHIFT | priority & PRIORITY_MASK, expires_at, size)
+            parts.append((index, offset, at, length, returns, failures, traits))
+            at += length
+    return parts

@@ -1,0 +1,94 @@
+"""What an ordered queue knows of its keys. A key that is not busy and has no parked message takes no memory."""
+
+from collections.abc import Iterable
+from heapq import heappop, heappush, heapreplace
+
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.parked import ParkedRuns
+from node.broker.queues.state.runs import COUNT, RETURNS, Run, key_of
+
+
+class KeyOrder:
+    """A key is busy while a consumer holds one of its messages, or one waits for a retry.
+
+    Invariant: each key that has parked messages and is not busy is in `_free`, at or before its first position.
+
+    Attributes:
+        busy: the number of such messages, by key. It exceeds 1 only for those delivered before this order was set.
+        since: when the present message of a key was first delivered. It stays while that message is ready again.
+        is_rekeying: a backfill reads the keys of older messages. Until it ends, nothing is delivered or counted.
+    """
+
+    __slots__ = ("_free", "_listed", "_released", "busy", "is_rekeying", "parked", "since")
+
+    def __init__(self) -> None:
+        self.parked = ParkedRuns()
+        self.busy: dict[int, int] = {}
+        self.since: dict[int, int] = {}
+        self.is_rekeying = False
+        self._free: list[tuple[int, int]] = []  # a heap of (position, key)
+        self._listed: set[int] = set()  # its keys
+        self._released: dict[int, None] = {}  # keys whose message has left; empty between commands
+
+    def index(self, outstanding: Iterable[Run]) -> None:
+        """Build what is not stored, after a restore or a backfill."""
+        for run in outstanding:
+            self.lock(run)
+        for key in self.parked.by_key:
+            self._list(key)
+
+    def delivered(self, run: Run, now: int) -> None:
+        self.lock(run)
+        if not run[RETURNS] or key_of(run) not in self.since:
+            self.since[key_of(run)] = now
+
+    def lock(self, run: Run) -> None:
+        if not self.is_rekeying:
+            key = key_of(run)
+            self.busy[key] = self.busy.get(key, 0) + run[COUNT]
+
+    def unlock(self, runs: Iterable[Run]) -> None:
+        for run in () if self.is_rekeying else runs:
+            key = key_of(run)
+            self.busy[key] -= run[COUNT]
+            if not self.busy[key]:
+                del self.busy[key]
+                self._released[key] = None
+                self._list(key)
+
+    def returned(self, runs: Iterable[Run]) -> None:
+        """Keep `since` for messages that are ready again."""
+        for run in runs:
+            self._released.pop(key_of(run), None)
+
+    def forget_settled(self, lanes: list[Lane]) -> None:
+        """Remove from `since` the keys whose message has left the queue.
+
+        Nobody reports a returned message that expires or is dropped. Such keys go when they are the majority.
+        """
+        for key in self._released:
+            if key not in self.busy:
+                self.since.pop(key, None)
+        self._released = {}
+        if len(self.since) > 2 * (len(self.busy) + sum([len(lane.returned) for lane in lanes])):
+            returned = {key_of(run) for lane in lanes for run in lane.returned}
+            self.since = {key: ts for key, ts in self.since.items() if key in self.busy or key in returned}
+
+    def next_parked(self) -> int:
+        """The position of the oldest parked message whose key is not busy. -1: there is none."""
+        free = self._free
+        while free:
+            listed_at, key = free[0]
+            position = self.parked.first_of(key)
+            if position < 0 or key in self.busy:
+                self._listed.remove(heappop(free)[1])
+            elif position != listed_at:
+                heapreplace(free, (position, key))
+            else:
+                return position
+        return -1
+
+    def _list(self, key: int) -> None:
+        if key in self.parked.by_key and key not in self._listed:
+            self._listed.add(key)
+            heappush(self._free, (self.parked.first_of(key), key))

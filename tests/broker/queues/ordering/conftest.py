@@ -1,0 +1,12 @@
+"""Small blocks and budgets, so that a few messages reach their ends."""
+
+import pytest
+
+from node.broker.queues import engine
+from node.broker.queues.state import parked
+
+
+@pytest.fixture
+def _small(monkeypatch):
+    monkeypatch.setattr(parked, "BLOCK_POSITIONS", 3)
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 9)

@@ -1,0 +1,55 @@
+"""What counts as the key of a message, and which values x-order-by takes."""
+
+import pytest
+
+from node.broker.metadata.declare_checks import check_queue_arguments
+from node.broker.metadata.policies.definition import version_of_definition
+from node.broker.queues.ordering.keys import read_keys
+from node.broker.version import Behaviour
+from node.errors import PreconditionFailed
+from node.message.field_types import Byte, Long, UnsignedByte
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
+from tests.broker.queues.driver import enqueue
+
+
+@pytest.mark.parametrize(
+    ("headers", "key"),
+    [
+        *[
+            ({"before": [1], "id": value}, b"200")
+            for value in ("200", b"200", 200, Long(200), UnsignedByte(200))
+        ],
+        ({"id": Byte(-1)}, b"-1"),
+        *[(headers, b"") for headers in (None, {}, {"id": None}, {"ID": "x"}, {"other": {"id": "x"}})],
+    ],
+)
+def test_key_in_a_header(headers, key):
+    record = pack_record(
+        "shop", "route", BasicProperties(content_type="text/plain", headers=headers), b"body"
+    )
+    data = b"".join(enqueue([1], 3, record * 3))
+    assert read_keys("header:id", data, 0) == [key] * 3
+    assert read_keys("routing-key", data, 0, 2, 1) == [b"route"]
+
+
+def test_damaged_records_have_no_key():
+    assert read_keys("header:id", b"".join(enqueue([1], 2)), 0) == [b"", b""]
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        *[{"x-order-by": value} for value in ("", "id", "header:", "header:" + "é" * 128, 5, None)],
+        {"x-order-by": "routing-key", "x-max-priority": 3},
+    ],
+)
+def test_wrong_argument_is_refused_from_the_version_that_knows_it(arguments):
+    check_queue_arguments("/", "q", arguments, durable=True, exclusive=False, version=Behaviour.RELEASE_0_4)
+    with pytest.raises(PreconditionFailed, match="invalid arg 'x-order-by'"):
+        check_queue_arguments("/", "q", arguments, durable=True, exclusive=False)
+
+
+def test_policy_needs_the_version_of_its_newest_key():
+    assert version_of_definition({"max-length": 5, "ha-mode": "all"}) is Behaviour.RELEASE_0_3
+    assert version_of_definition({"max-length": 5, "order-by": "routing-key"}) is Behaviour.RELEASE_0_5
