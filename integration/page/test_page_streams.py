@@ -3,6 +3,7 @@
 from pathlib import Path
 from urllib.parse import quote
 
+import pika
 import pytest
 
 from integration.harness import Cluster
@@ -14,6 +15,7 @@ ODD = "<img src=x onerror=alert(1)> 주문/#?%" + "long" * 10
 
 @pytest.mark.timeout(300)
 @needs_browser
+@pytest.mark.long
 def test_streams(tmp_path: Path) -> None:
     with Cluster(tmp_path, nodes=1) as cluster, connected(node := cluster.nodes[0]) as channel:
         channel.queue_declare("events", durable=True, arguments={"x-queue-type": "stream", "x-max-age": "7D"})
@@ -27,6 +29,15 @@ def test_streams(tmp_path: Path) -> None:
             node.api("PUT", f"queues/%2F/events/readers/{quote(reader, safe='')}", {"offset": offset})
         for _ in range(2):
             channel.basic_consume("events", lambda *_: None, arguments={"x-stream-consumer": "billing"})
+        retry = {"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}
+        channel.queue_declare("payments", durable=True, arguments={"x-order-by": "header:user", **retry})
+        for number, user in enumerate(["ben", *["anna"] * 4, "ben", ODD]):
+            properties = pika.BasicProperties(headers={"user": user})
+            channel.basic_publish("", "payments", b"payment %d" % number, properties)
+        channel.basic_reject(channel.basic_get("payments")[0].delivery_tag)
+        channel.basic_consume("payments", lambda *_: None, consumer_tag="cashier")
+        policy = {"pattern": "^events$", "apply-to": "streams", "definition": {"max-age": "7D"}}
+        node.api("PUT", "policies/%2F/week", policy)
         run_scenario("streams", node, ODD=ODD)
         assert node.api("GET", "queues/%2F/clicks")["arguments"] == {
             "x-queue-type": "stream",

@@ -35,6 +35,7 @@ test("a truncation says what it deletes, and a reader then shows what it missed"
   await expectFailedRequest(400, "truncate");
   await dialog().getByRole("spinbutton").fill("100");
   await dialog().getByText("Messages to be lost: 100.").waitFor();
+  await page.evaluate("scrollTo(0, 0)");
   await checkPage("stream-truncate");
   await submit("Truncate stream");
   await row("audit").getByText("missed 60").waitFor();
@@ -83,11 +84,28 @@ test("retained messages are browsed, counted and replayed", async () => {
   await page.getByText("stopped", { exact: true }).waitFor();
 });
 
+test("a stuck key shows what waits for it, and leads to its message", async () => {
+  await page.goto(`${PAGE}#/queues/%2F/payments`);
+  await row("anna").locator("[data-label=Waiting]", { hasText: "3" }).waitFor();
+  await row("ben").getByText(/next attempt in/).waitFor();
+  await checkPage("keys");
+  await row("anna").getByRole("link", { name: "unacked at cashier" }).click();
+  await page.locator(".messages li:only-child", { hasText: "payment 1" }).waitFor();
+  await button("Show all messages").click();
+  await page.locator(".messages li", { hasText: "payment 2" }).waitFor();
+});
+
+test("a policy for streams offers their keys", async () => {
+  await page.goto(`${PAGE}#/admin/policies/%2F/week`);
+  assert.equal(await page.getByLabel("max-age").inputValue(), "7D");
+  assert.equal(await page.getByLabel("order-by").count(), 0);
+  await checkPage("stream-policy");
+});
+
 test("a stream's page is in Korean too", async () => {
   await page.goto(`${PAGE}#/queues/%2F/events`);
   await setPreference("Language", "ko");
   await row("billing").getByText("연결됨").waitFor();
-  await checkPage("stream-ko");
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -39,7 +39,7 @@ export const PAGE_COUNT = 50;
 /** Bodies are truncated to this size. */
 export const SHOWN_BYTES_MAX = 65_536;
 const COUNTED_MAX = 500;
-export const FILTERS = ["state", "text", "header", "routing_key", "offset", "since_ms"] as const;
+export const FILTERS = ["state", "text", "header", "routing_key", "offset", "since_ms", "ids"] as const;
 
 export function browse(queue: QueueName, filters: Filters, from: string, signal: AbortSignal): Promise<MessagePage> {
   const query = { ...toQuery(filters), from, count: PAGE_COUNT, truncate: SHOWN_BYTES_MAX };

@@ -1,5 +1,6 @@
 /** Queues and their consumers. */
 import { request } from "./client";
+import type { Order } from "./keys";
 import { listOf } from "./lists";
 import type { Retained } from "./replay";
 import type { MessageStats } from "./stats";
@@ -36,6 +37,7 @@ export interface Queue {
   leader: string | null;
   online: string[];
   members: string[];
+  order?: Order;
   stream?: Stream;
   retained?: Retained;
 }

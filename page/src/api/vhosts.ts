@@ -7,7 +7,8 @@ export interface Vhost {
   description: string;
   queues: number;
   messages: number;
-  messages_in_streams: number;
+  /** Absent from a node of an older release. */
+  messages_in_streams?: number;
   /** Those whose messages are missing in `messages`. */
   unreachable_shards?: number[];
 }
@@ -33,5 +34,5 @@ export function deleteVhost(name: string): Promise<void> {
 
 /** Undefined if a part of them is out of reach. */
 export function messagesOf(vhost: Vhost): number | undefined {
-  return vhost.unreachable_shards ? undefined : vhost.messages + vhost.messages_in_streams;
+  return vhost.unreachable_shards ? undefined : vhost.messages + (vhost.messages_in_streams ?? 0);
 }

@@ -7,7 +7,7 @@ import { live } from "./live/en";
 import { log } from "./log/en";
 import { members } from "./members/en";
 import { mqtt } from "./mqtt/en";
-import { replay, streams } from "./streams/en";
+import { keys, replay, streams } from "./streams/en";
 
 export const en = {
   name: "English",
@@ -31,6 +31,7 @@ export const en = {
   mqtt,
   streams,
   replay,
+  keys,
   connection,
   select,
   copy: "Copy",

@@ -8,7 +8,7 @@ import { live } from "./live/ko";
 import { log } from "./log/ko";
 import { members } from "./members/ko";
 import { mqtt } from "./mqtt/ko";
-import { replay, streams } from "./streams/ko";
+import { keys, replay, streams } from "./streams/ko";
 
 export const ko: Texts = {
   name: "한국어",
@@ -30,6 +30,7 @@ export const ko: Texts = {
   mqtt,
   streams,
   replay,
+  keys,
   connection,
   select,
   copy: "복사",

@@ -111,7 +111,7 @@ export const admin = {
     },
     settings: {
       "max-length": "Maximum number of ready messages.",
-      "max-length-bytes": "Maximum size of all ready messages.",
+      "max-length-bytes": "Maximum size of all ready messages, or of all in a stream.",
       overflow: "What a full queue does.",
       "message-ttl": "Milliseconds until a message expires.",
       expires: "Milliseconds until an unused queue is deleted.",

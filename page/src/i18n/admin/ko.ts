@@ -113,7 +113,7 @@ export const admin: AdminTexts = {
     },
     settings: {
       "max-length": "대기 중인 메시지의 최대 개수.",
-      "max-length-bytes": "대기 중인 메시지의 최대 크기(바이트).",
+      "max-length-bytes": "대기 중인 메시지 또는 스트림에 저장된 메시지 전체의 최대 크기.",
       overflow: "큐가 가득 찼을 때의 동작.",
       "message-ttl": "메시지가 만료될 때까지의 시간(밀리초).",
       expires: "사용되지 않는 큐가 삭제될 때까지의 시간(밀리초).",

@@ -68,3 +68,19 @@ export const replay = {
   stop: "Stop replay",
   stopQuestion: (queue: string) => `Stop the replay of “${queue}”? What it has not delivered stays retained.`,
 };
+
+export const keys = {
+  title: "Order by key",
+  about: (busy: string, waiting: string) => `Busy keys: ${busy}. Messages that wait for them: ${waiting}.`,
+  longest: "These have been at one message for longest.",
+  rekeying: "Deliveries pause while the keys of the waiting messages are read.",
+  key: "Key",
+  noKey: "no key",
+  busy: "Busy for",
+  returns: "Requeues",
+  waiting: "Waiting",
+  message: "Its message",
+  heldBy: (holder: string) => `unacked at ${holder}`,
+  retry: (when: string) => `next attempt ${when}`,
+  showAll: "Show all messages",
+};

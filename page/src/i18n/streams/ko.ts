@@ -70,3 +70,19 @@ export const replay: typeof en.replay = {
   stop: "리플레이 중지",
   stopQuestion: (queue) => `“${queue}” 큐의 리플레이를 중지하시겠습니까? 전달하지 않은 메시지는 계속 보관됩니다.`,
 };
+
+export const keys: typeof en.keys = {
+  title: "키별 순서",
+  about: (busy, waiting) => `처리 중인 키: ${busy}. 이를 기다리는 메시지: ${waiting}.`,
+  longest: "한 메시지에 가장 오래 머문 키입니다.",
+  rekeying: "대기 중인 메시지의 키를 읽는 동안 전달이 일시 중지됩니다.",
+  key: "키",
+  noKey: "키 없음",
+  busy: "경과 시간",
+  returns: "반환 횟수",
+  waiting: "대기 중",
+  message: "해당 메시지",
+  heldBy: (holder) => `${holder}에서 미확인`,
+  retry: (when) => `다음 시도: ${when}`,
+  showAll: "모든 메시지 보기",
+};

@@ -7,7 +7,7 @@ import { Publish } from "../../components/publish";
 import { Search } from "../../components/search";
 import { t } from "../../i18n";
 import { useAccess } from "../../state/access";
-import { route } from "../../state/router";
+import { route, setQuery } from "../../state/router";
 import { MessageList } from "./message-list";
 import { StartFields } from "./start-fields";
 
@@ -55,6 +55,7 @@ export function Messages({ queue, onChange }: { queue: Queue; onChange: () => vo
                 values={[["", isStream ? t.value.streams.state : texts.states.all], ...states.map((state) => [state, texts.states[state]] as const)]}
               />
               <button type="button" onClick={changed}>{texts.reload}</button>
+              {query.ids && <button type="button" onClick={() => setQuery({ ids: "" })}>{t.value.keys.showAll}</button>}
             </div>
             {hasStart && <StartFields stream={queue.stream} />}
             <MessageList

@@ -4,6 +4,7 @@ import { MessageCharts } from "../../components/chart/message-charts";
 import type { History } from "../../state/history";
 import { Consumers } from "./consumers";
 import { DangerZone } from "./danger-zone";
+import { Keys } from "./keys";
 import { Pause } from "./pause";
 import { RetainedMessages } from "./retained";
 import { Settings } from "./settings-table";
@@ -14,6 +15,7 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
     <>
       {queue.stream && <Readers queue={queue} />}
       <MessageCharts history={history} isStream={queue.type === "stream"} />
+      {queue.order && <Keys queue={queue} order={queue.order} />}
       {queue.retained && <RetainedMessages queue={queue} retained={queue.retained} onChange={onChange} />}
       <div class="beside">
         <Consumers queue={queue}>{!queue.pause && <Pause queue={queue} onChange={onChange} />}</Consumers>
