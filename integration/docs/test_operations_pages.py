@@ -13,7 +13,7 @@ from integration.features.test_definitions import EXPORTED
 from integration.harness import HOST, Cluster
 
 DOCS = Path(__file__).parents[2] / "docs/operations"
-PAGES = ("policies", "definitions", "messages", "logs")
+PAGES = ("policies", "definitions", "messages", "streams", "logs")
 RUN_S_MAX = 60
 
 

@@ -166,6 +166,26 @@ def test_refusals_say_why_and_change_nothing(api: ApiDriver, monkeypatch: pytest
     assert api("GET", LOG).json["stream"] == before
 
 
+def test_stream_can_be_paused_and_purged(api: ApiDriver) -> None:
+    api("PUT", f"{LOG}/pause")
+    reader = _attach(api, "a")
+    assert len(reader.take()) == 1
+    api("DELETE", f"{LOG}/pause")
+    assert len(reader.take()) == 10
+    assert api("DELETE", f"{LOG}/contents").status == 204
+    assert _browse(api) == []
+
+
+def test_retained_messages_of_a_queue_are_browsed_like_a_stream(api: ApiDriver) -> None:
+    kept = "queues/%2F/kept"
+    api("PUT", kept, {"durable": True, "arguments": {"x-retain-acked": "1h"}})
+    api.connect().publish("kept", b"a", b"b", b"c")
+    api("POST", f"{kept}/get", {"count": 2, "ackmode": "ack_requeue_false", "encoding": "auto"})
+    messages = api("GET", f"{kept}/messages?state=retained").json["messages"]
+    assert [api("GET", f"{kept}/messages/{each['id']}/payload").body for each in messages] == [b"a", b"b"]
+    assert api("POST", f"{kept}/messages/delete", {"all": True, "state": "retained"}).status == 400
+
+
 def test_message_can_be_moved_into_a_stream(api: ApiDriver) -> None:
     assert api("POST", "queues/%2F/plain/messages/move", {"all": True, "to": "log"}).json["moved"] == 1
     assert api("GET", f"{LOG}/messages/10/payload").body == b"p"
