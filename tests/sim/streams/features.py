@@ -1,5 +1,6 @@
 """The features of ordinary queues that the workload `streams` runs beside its streams: one in each seed, in turns."""
 
 from tests.sim.features.base import Feature
+from tests.sim.features.replay import Replays
 
-FEATURES: tuple[type[Feature], ...] = ()
+FEATURES: tuple[type[Feature], ...] = (Replays,)

@@ -1,0 +1,144 @@
+"""A queue retains what is acked, and replays of random periods are started and cancelled through any node.
+
+Clients cannot know when an ack was applied. So a ledger follows the committed log, message by message.
+"""
+
+from functools import partial
+from typing import Any
+
+from cluster.replication.state_machine import Meta
+from cluster.types import METADATA_GROUP, Entry
+from node.broker.effects import Rejection, Reply
+from node.broker.queues.commands import CommandKind, framing
+from node.broker.queues.commands.replay import REPLAY, Period, cancel_replay, start_replay
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.runs import COUNT, FIRST, RETURNS
+from node.broker.version import Behaviour
+from node.message.field_types import Table
+from tests.sim.checks.history import require
+from tests.sim.checks.log_model import Place
+from tests.sim.checks.relay import Reference
+from tests.sim.clients.actors import Actor, Consumer
+from tests.sim.features.base import FeaturePublisher, Plain
+
+
+class Replays(Plain):
+    name = "replayed"
+
+    def arguments(self) -> Table:
+        self.age_s = self.rng.choice((2, 3600))
+        self.ledgers: dict[int, Ledger] = {}
+        self.run.model.on_commit.append(self._follow)
+        self.run.history.takes_back[self.name] = None
+        return {"x-retain-acked": f"{self.age_s}s"} | self.rng.choice(
+            ({}, {}, {"x-max-length-bytes": 1 << 40})
+        )
+
+    def _follow(self, group: int, entry: Entry) -> None:
+        if group != METADATA_GROUP:
+            if group not in self.ledgers:
+                assert entry.index == 1
+                self.ledgers[group] = Ledger(self, group)
+            self.ledgers[group].apply(entry)
+
+    def clients(self) -> list[Actor]:
+        consumers = [
+            Consumer(self.run, f"consumer{number}-replayed", self.name, mode=mode)
+            for number, mode in enumerate(("ack", "ack", "get"))
+        ]
+        return [FeaturePublisher(self), Replayer(self.run, "replayer"), *consumers]
+
+    def check(self) -> None:
+        for ledger in self.ledgers.values():
+            require(not ledger.owed, "not replayed", f"{sorted(ledger.owed)[:5]}")
+
+
+class Replayer(Actor):
+    def act(self) -> None:
+        assert self.client is not None
+        core, sim = self.run.cluster.cores[self.client.node], self.run.world.nodes[self.client.node]
+        record, roll = core.metadata.topology.queue("/", Replays.name), self.rng.random()
+        if (
+            sim.paused
+            or roll > 0.3
+            or record is None
+            or not core.has_version(record.group, Behaviour.RELEASE_0_5)
+        ):
+            return
+        since_ms = max(self.run.model.groups[record.group].ts - self.rng.randrange(3000), 0)
+        period = Period(since_ms, since_ms + self.rng.choice((1, 1000, 9000)))
+        command = cancel_replay if roll < 0.04 else partial(start_replay, period=period)
+        core.submit(record.group, command(core.next_id(), record.uid))
+        self.run.world.wake(sim)
+
+
+class Ledger(Reference):
+    """Applies a shard's commands one by one, and sees only the replies and what consumers hold.
+
+    Attributes:
+        acked: when each message was acked, unless it has been assigned again.
+        allowed: the messages of the running replay.
+        owed: those of them that cannot have aged before it began.
+    """
+
+    def __init__(self, feature: Replays, group: int) -> None:
+        super().__init__(feature.run.cluster.first_version_of(group))
+        self._machine.apply = self._apply_each
+        self._feature = feature
+        self._seen: set[Place] = set()
+        self._held: dict[Place, bool] = {}
+        self.acked: dict[Place, int] = {}
+        self.allowed: set[Place] = set()
+        self.owed: set[Place] = set()
+
+    def apply(self, entry: Entry) -> None:
+        super().apply(entry)
+        self._observe()
+
+    def _apply_each(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+        self._observe()
+        for kind, start, body, end in framing.frames(data, offset):
+            effects: Any = QueueMachine.apply(self._machine, meta, data[:end], start)
+            if kind == CommandKind.START_REPLAY:
+                reply = next(each for each in effects[-1].by_origin[meta.origin] if isinstance(each, Reply))
+                self._start(reply.value, Period(*REPLAY.unpack_from(data, body)[2:4]), meta.ts)
+            elif kind == CommandKind.CANCEL_REPLAY:
+                self._feature.run.changes["replays cancelled"] += bool(self.owed)
+                self.allowed, self.owed = set(), set()
+            released = self._observe()
+            if kind == CommandKind.SETTLE:
+                self.acked |= dict.fromkeys(released, meta.ts)
+        return []
+
+    def _start(self, count: int | Rejection, period: Period, now: int) -> None:
+        if isinstance(count, Rejection):
+            require(count is Rejection.NO_QUEUE or bool(self.allowed), "replay refused", "none runs")
+            return
+        require(not self.owed, "not replayed", "the next replay begins")
+        seconds = range(period.since_ms // 1000, (period.until_ms + 999) // 1000)
+        self.allowed = {place for place, ts in self.acked.items() if ts // 1000 in seconds}
+        self.owed = {place for place in self.allowed if now - self.acked[place] < 1000 * self._feature.age_s}
+        require(len(self.owed) <= count <= len(self.allowed), "replay miscounted", f"{count} in {period}")
+        self._feature.run.changes["replays"] += count > 0
+
+    def _observe(self) -> set[Place]:
+        """Check what consumers have got since the last call, and return what they no longer hold."""
+        before = self._held
+        self._held = {
+            (*run[:FIRST], record): run[RETURNS] > 0
+            for consumer, queue in self._machine._engine.consumers.by_key.values()
+            if queue.settings.retain_acked
+            for chunk in consumer.chunks.values()
+            for _, run in chunk
+            for record in range(run[FIRST], run[FIRST] + run[COUNT])
+        }
+        for place in self._held.keys() & self.acked.keys():
+            require(place in self.allowed, "replayed unasked", f"{place}")
+            require(self._held[place], "replayed without redelivered", f"{place}")
+            self._feature.run.changes["replayed"] += 1
+            self.allowed.remove(place)
+            self.owed.discard(place)
+            del self.acked[place]
+        require(not self.owed or self._seen.issuperset(self._held), "replay overtaken", "by a new message")
+        self._seen.update(self._held)
+        return before.keys() - self._held.keys()

@@ -1,0 +1,54 @@
+"""Planted bugs in replays; see `tests.sim.mutants.general`."""
+
+from typing import Any
+
+import pytest
+
+from node.broker.queues.checkpoint import histories
+from node.broker.queues.replay import feeding, retaining
+from node.broker.queues.state.history import History
+
+Patch = pytest.MonkeyPatch
+
+
+def replay_takes_what_is_acked_again(patch: Patch) -> None:
+    original = retaining.retain
+
+    def retain(queue: Any, runs: Any, now: int) -> None:
+        original(queue, runs, now)
+        if (replay := queue.replay) is not None:
+            replay.remaining += queue.history.end - replay.stop
+            replay.stop = queue.history.end
+
+    patch.setattr(retaining, "retain", retain)
+
+
+def replay_is_not_marked_redelivered(patch: Patch) -> None:
+    patch.setattr(retaining, "as_retained", lambda run: run)
+
+
+def replay_is_overtaken_by_basic_get(patch: Patch) -> None:
+    patch.setattr(feeding, "feed_get", lambda _queue, more: more)
+
+
+def replay_counts_the_gaps_of_earlier_ones(patch: Patch) -> None:
+    patch.setattr(History, "count_between", lambda _history, start, stop: max(stop - start, 0))
+
+
+def replay_ends_with_a_restart(patch: Patch) -> None:
+    original = histories.read
+
+    def read(queue: Any, *row: Any) -> None:
+        original(queue, *row)
+        queue.replay = None
+
+    patch.setattr(histories, "read", read)
+
+
+MUTANTS = [
+    (replay_takes_what_is_acked_again, 0),
+    (replay_is_not_marked_redelivered, 0),
+    (replay_is_overtaken_by_basic_get, 0),
+    (replay_counts_the_gaps_of_earlier_ones, 0),
+    (replay_ends_with_a_restart, 0),
+]
