@@ -1,5 +1,6 @@
 """The examples of the documentation, each taken from its page and run as it stands there, on one cluster for all."""
 
+import os
 import re
 import subprocess
 import sys
@@ -41,5 +42,7 @@ def test_example_runs(cluster: Cluster, page: Path) -> None:
     program, count = CONNECT.subn(rf'\1"{HOST}", port={port}', example)
     assert count
     command = [sys.executable, "-W", "error::DeprecationWarning", "-c", program]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=RUN_S_MAX, check=False)
+    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+    env = os.environ | {"PATH": path, "WARREN_URL": f"http://{HOST}:{nodes[0].http}"}
+    done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=RUN_S_MAX, check=False)
     assert done.returncode == 0, done.stderr
