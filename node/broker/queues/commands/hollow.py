@@ -77,6 +77,12 @@ def find_all(data: bytes, command_offset: int, first: int, count: int) -> Iterat
         first, count = first + found.messages, count - found.messages
 
 
+def kept_parts(data: bytes, command_offset: int) -> Iterator[tuple[int, Found]]:
+    """What an entry still has of an enqueue command, in the form of `find_all`."""
+    count = 1 << 32 if data[:3] == hollow.MARK else publishing.enqueue_layout(data, command_offset)[1]
+    return (part for part in find_all(data, command_offset, 0, count) if part[1].data)
+
+
 def read_traits(data: bytes, index: int, command_offset: int, ts: int, *, has_sizes: bool) -> EntryTraits:
     """Read the traits of an enqueue command's messages. `ts` is the time of the entry. Those taken out get zeros."""
     if data[:3] != hollow.MARK:

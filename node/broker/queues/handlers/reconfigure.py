@@ -14,7 +14,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
 from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
 from node.broker.queues.ordering import rekeying
-from node.broker.queues.ordering.keys import by_key, read_hashes
+from node.broker.queues.ordering.keys import by_key, read_all_hashes
 from node.broker.queues.replay.retaining import as_retained
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
@@ -62,11 +62,8 @@ class Backfill(NamedTuple):
     def read(self, data: bytes, index: int, command_offset: int, ts: int) -> EntryTraits:
         """Read one of the commands from its entry."""
         traits = read_traits(data, index, command_offset, ts, has_sizes=self.has_sizes)
-        return (
-            traits._replace(keys=read_hashes(self.order_by, data, command_offset))
-            if self.order_by
-            else traits
-        )
+        keys = read_all_hashes(self.order_by, data, command_offset) if self.order_by else ()
+        return traits._replace(keys=keys)
 
 
 def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None:

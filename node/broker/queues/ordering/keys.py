@@ -6,6 +6,7 @@ from zlib import crc32
 
 from node.broker.queue_arguments import BY_HEADER, BY_ROUTING_KEY
 from node.broker.queues.commands.framing import HEAD
+from node.broker.queues.commands.hollow import kept_parts
 from node.broker.queues.commands.publishing import enqueue_layout
 from node.broker.queues.state.runs import KEY_SHIFT, PRIORITY_MASK, Run
 from node.message import codec
@@ -15,17 +16,17 @@ from node.message.reference import RECORD_HEAD
 _TEXTS, _SIGNED, _UNSIGNED = b"Sx", b"bsIlL", b"Bui"
 
 
-def read_keys(order_by: str, data: bytes, command_offset: int, first: int = 0, count: int = 0) -> list[bytes]:
-    """The keys of `count` messages of an enqueue command; 0: of all. A missing key is the empty one."""
+def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count: int) -> list[bytes]:
+    """The keys of `count` messages of an enqueue command. A missing key is the empty one."""
     offset, total = enqueue_layout(data, command_offset)
     end = command_offset + HEAD.size + HEAD.unpack_from(data, command_offset)[1]
     if not codec.are_records(data, offset, total, end):  # `apply` must not raise
-        return [b""] * (count or total)
+        return [b""] * count
     name = order_by.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
     is_routing_key = order_by == BY_ROUTING_KEY
     offset = codec.skip(data, offset, first)
     keys = []
-    for _ in range(count or total):
+    for _ in range(count):
         head_bytes, body_bytes = RECORD_HEAD.unpack_from(data, offset)
         start = offset + RECORD_HEAD.size
         key_at = start + 1 + data[start]
@@ -47,8 +48,16 @@ def _as_key(tagged: bytes) -> bytes:
     return tagged[1:]
 
 
-def read_hashes(order_by: str, data: bytes, command_offset: int, first: int = 0, count: int = 0) -> list[int]:
+def read_hashes(order_by: str, data: bytes, command_offset: int, first: int, count: int) -> list[int]:
     return list(map(crc32, read_keys(order_by, data, command_offset, first, count)))
+
+
+def read_all_hashes(order_by: str, data: bytes, command_offset: int) -> list[int]:
+    """Of a stored command, by record. Messages that a hollow entry lacks get 0. It is never empty."""
+    hashes: list[int] = []
+    for first, found in kept_parts(data, command_offset):
+        hashes += [0] * (first - len(hashes)) + read_hashes(order_by, *found)
+    return hashes or [0]
 
 
 def by_key(runs: list[Run], hashes: Sequence[int], base: int) -> list[Run]:

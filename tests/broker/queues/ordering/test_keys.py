@@ -1,10 +1,13 @@
 """What counts as the key of a message, and which values x-order-by takes."""
 
+from zlib import crc32
+
 import pytest
 
 from node.broker.metadata.declare_checks import check_queue_arguments
 from node.broker.metadata.policies.definition import version_of_definition
-from node.broker.queues.ordering.keys import read_keys
+from node.broker.queues.commands.hollow import hollowed
+from node.broker.queues.ordering.keys import read_all_hashes, read_keys
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.message.field_types import Byte, Long, UnsignedByte
@@ -29,12 +32,18 @@ def test_key_in_a_header(headers, key):
         "shop", "route", BasicProperties(content_type="text/plain", headers=headers), b"body"
     )
     data = b"".join(enqueue([1], 3, record * 3))
-    assert read_keys("header:id", data, 0) == [key] * 3
+    assert read_keys("header:id", data, 0, 0, 3) == [key] * 3
     assert read_keys("routing-key", data, 0, 2, 1) == [b"route"]
 
 
+def test_keys_of_a_hollow_entry_keep_their_places():
+    records = [pack_record("", key, BasicProperties(), b"") for key in "abcde"]
+    data = hollowed(b"".join(enqueue([1], 5, b"".join(records))), [(0, 1, 1), (0, 3, 1)], as_of=9)
+    assert read_all_hashes("routing-key", data, 0) == [0, crc32(b"b"), 0, crc32(b"d")]
+
+
 def test_damaged_records_have_no_key():
-    assert read_keys("header:id", b"".join(enqueue([1], 2)), 0) == [b"", b""]
+    assert read_keys("header:id", b"".join(enqueue([1], 2)), 0, 0, 2) == [b"", b""]
 
 
 @pytest.mark.parametrize(
