@@ -5,6 +5,7 @@ from functools import partial
 
 from node.management import recovery
 from node.management.api.request import ManagedNode
+from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
 from node.management.links import ListLinks
 from node.management.metrics.endpoints import Scrape, Scrapes
@@ -16,6 +17,7 @@ def serve_queries(managed: ManagedNode, wake: Callable[[], None]) -> None:
     """`wake` makes the driver take a turn."""
     queries, core = managed.queries, managed.core
     queries.serve(MessageSearch, partial(answer_search, core))
+    queries.serve(ShardKeys, partial(answer_keys, core))
     queries.serve(ReadTap, partial(answer_tap, core))
     queries.serve(Scrape, Scrapes(managed.status, managed).answer)
     if (links := managed.links) is not None:

@@ -406,6 +406,21 @@ def test_place_in_a_stream_reaches_the_node(
     assert printed in capsys.readouterr().out
 
 
+def test_busy_keys_are_listed_with_and_without_a_holder(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str]
+) -> None:
+    keys = [
+        {"key": "a\x1b", "since_ms": 1, "holder": {"consumer_tag": "worker"}},
+        {"key": None, "since_ms": 2},
+    ]
+    peer.responses = [(200, json.dumps(keys))]
+    assert main(["queues", "keys", "jobs", "--count", "2"]) == 0
+    assert "jobs/keys?count=2" in peer.requests[0]
+    _, held, _ = capsys.readouterr().out.splitlines()
+    assert "worker" in held
+    assert held.isprintable()
+
+
 def test_queues_of_an_older_release_are_not_listed_as_streams(
     peer: type[Peer], capsys: pytest.CaptureFixture[str]
 ) -> None:

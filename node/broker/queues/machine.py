@@ -32,6 +32,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import admin, reconfigure
 from node.broker.queues.handlers.reconfigure import Backfill
 from node.broker.queues.hollowing.census import Census
+from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
 from node.broker.queues.replay.summary import Retained, summarize_retained
@@ -260,6 +261,15 @@ class QueueMachine:
     def retained(self, uid: int) -> Retained | None:
         queue = self._queues.get(uid)
         return summarize_retained(queue) if queue is not None and queue.history is not None else None
+
+    def order(self, uid: int) -> OrderSummary | None:
+        """None: there is no such ordered queue here."""
+        queue = self._queues.get(uid)
+        return summarize_order(queue.order) if queue is not None and queue.order is not None else None
+
+    def busy_keys(self, uid: int, count: int) -> list[BusyKey]:
+        queue = self._queues.get(uid)
+        return busy_keys(queue, queue.order, count) if queue is not None and queue.order is not None else []
 
     def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)

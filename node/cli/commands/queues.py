@@ -3,8 +3,9 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, complete
-from node.cli.output import print_line, show_item, show_json
+from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, complete, count
+from node.cli.output import print_line, show_item, show_json, show_list
+from node.cli.times import format_moment
 
 _COLUMNS = {
     "QUEUE": "name",
@@ -18,6 +19,16 @@ _COLUMNS = {
     "STATE": "state",
     "LEADER": "leader",
     "TYPE": "type",
+}
+_KEY_COLUMNS = {
+    "KEY": "key",
+    "SINCE": "since",
+    "STATE": "state",
+    "RETURNS": "returns",
+    "WAITING": "messages_waiting",
+    "CONSUMER": "holder.consumer_tag",
+    "CONNECTION": "holder.connection",
+    "MESSAGE": "message_id",
 }
 
 
@@ -42,6 +53,11 @@ def add_queues(commands: Commands) -> None:
     )
     _add_queue(show)
     add_json(show)
+    text = "list the busy keys of an ordered queue, the longest stuck first"
+    keys = add_command(group, "keys", _keys, text, "warren queues keys orders", has_vhost=True)
+    _add_queue(keys)
+    keys.add_argument("--count", type=count, default=50, help="how many, up to 500 (default: 50)")
+    add_json(keys)
     delete = add_command(
         group, "delete", _delete, "delete a queue with its messages", "warren queues delete orders --if-empty",
         has_vhost=True,
@@ -70,6 +86,16 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
     }
     is_new = api.put("queues", options.vhost or "/", options.queue, body=body)
     print_line(f"queue {options.queue} {'declared' if is_new else 'was there already'}")
+
+
+def _keys(api: ApiClient, options: argparse.Namespace) -> None:
+    keys = api.get("queues", options.vhost or "/", options.queue, "keys", count=str(options.count))
+    if options.json:
+        show_json(keys)
+    else:
+        show_list(
+            [key | {"since": format_moment(key["since_ms"])} for key in keys], _KEY_COLUMNS, of="busy keys"
+        )
 
 
 def _show(api: ApiClient, options: argparse.Namespace) -> None:

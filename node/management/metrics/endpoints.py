@@ -14,7 +14,7 @@ from cluster.types import Query
 from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
-from node.management.metrics import links, queues, retained, streams
+from node.management.metrics import links, ordered, queues, retained, streams
 from node.management.metrics.exposition import family_of, node_families, render
 from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX, identity
@@ -127,10 +127,9 @@ class Scrapes:
             yield part
         if self._managed is None:
             return
-        async for part in streams.lines(self._managed.core, vhosts):
-            yield part
-        async for part in retained.lines(self._managed.core, vhosts):
-            yield part
+        for lines in (streams.lines, retained.lines, ordered.lines):
+            async for part in lines(self._managed.core, vhosts):
+                yield part
         if self._managed.links is not None:
             async for part in links.lines(self._managed.links, vhosts):
                 yield part

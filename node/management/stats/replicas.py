@@ -28,6 +28,7 @@ class QueueStats(NamedTuple):
         sole_consumer: see `QueueMachine.sole_consumer`.
         stream: see `StreamStats`.
         retained: see `Retained`.
+        order: see `OrderSummary`.
     """
 
     ready: int = 0
@@ -44,6 +45,7 @@ class QueueStats(NamedTuple):
     sole_consumer: Sequence[int] | None = None
     stream: Sequence[int] | None = None
     retained: Sequence[Any] | None = None
+    order: Sequence[Any] | None = None
 
 
 IDLE: Final = QueueStats()
@@ -65,6 +67,7 @@ def read_queue_stats(
         machine.sole_consumer(uid),
         read_stream(machine, uid),
         machine.retained(uid),
+        machine.order(uid),
     )
 
 

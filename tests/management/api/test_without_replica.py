@@ -304,6 +304,22 @@ def test_a_node_that_lags_shows_what_another_has_confirmed(cluster: Cluster) -> 
     assert cluster.apis[slow]("GET", "vhosts/new").status == 200
 
 
+def test_busy_keys_are_read_from_afar(cluster: Cluster) -> None:
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    arguments = {"x-order-by": "routing-key"}
+    cluster.sim.cores[1].submit(
+        0,
+        changes.declare_queue(0, "/", "keyed", **flags, arguments=arguments, group=cluster.shard, session=1),
+    )
+    cluster.run(500)
+    cluster.client.amqp.consume(1, "keyed", "worker")
+    cluster.publish("keyed", b"1", b"2")
+    (busy,) = cluster.far("GET", "queues/%2F/keyed/keys").json
+    held, _ = cluster.near("GET", "queues/%2F/keyed/messages").json["messages"]
+    assert (busy["key"], busy["holder"], busy["message_id"]) == ("keyed", held["holder"], held["id"])
+    assert cluster.far("GET", "queues/%2F/keyed").json["order"]["messages_waiting"] == 1
+
+
 def test_stream_is_managed_from_afar(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(remote_search, "PART_BYTES_MAX", 100_000)
     flags = {"durable": True, "exclusive": False, "auto_delete": False}

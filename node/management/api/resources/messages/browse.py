@@ -58,7 +58,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                     break
                 messages.append(_show(each, now_ms, min(truncate, left_bytes)))
                 left_bytes -= size_bytes
-        await _name_holders(request, messages)
+        await name_holders(request, messages)
         return {"messages": messages, **continuation(search)}
 
 
@@ -187,7 +187,7 @@ def show_payload(payload: bytes, *, is_whole: bool) -> dict[str, str]:
     return {"payload": text, "payload_encoding": "string"}
 
 
-async def _name_holders(request: ApiRequest, messages: list[dict[str, Any]]) -> None:
+async def name_holders(request: ApiRequest, messages: list[dict[str, Any]]) -> None:
     """Add the consumer of each unacked message, where the caller may see it."""
     held = [message for message in messages if "holder" in message]
     consumers = await visible_consumers(request) if held else {}

@@ -20,6 +20,7 @@ FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream")
 FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
     "stream": lambda settings: settings.is_stream,
     "retains": lambda settings: settings.retain_acked,
+    "ordered": lambda settings: settings.order_by,
     "ttl": lambda settings: settings.ttl_ms >= 0,
     "expires": lambda settings: settings.expires_ms,
     "limit": lambda settings: settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES,

@@ -12,6 +12,7 @@ from pydantic import Field
 from cluster.roster import node_name_of
 from cluster.types import owner_of
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.ordering.summary import OrderSummary
 from node.broker.queues.replay.summary import ReplayProgress, Retained
 from node.management.api import errors
 from node.management.api.parsing.models import Arguments, Flag, Model, Object, takes
@@ -106,7 +107,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         queue_stats, placement = _queue_stats(reader, record, traffic), _placement(request.node, record.group)
         shown = _show(record, queue_stats, traffic, placement, clients)
         shown |= show_marks(request, record, reader, traffic) | _show_stream(record, queue_stats)
-        shown |= _show_retention(record, queue_stats)
+        shown |= _show_retention(record, queue_stats) | _show_order(record, queue_stats)
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [_lengths_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
@@ -276,6 +277,13 @@ def _show_retention(record: QueueRecord, queue_stats: QueueStats | None) -> dict
 def show_retained(queue_stats: QueueStats) -> dict[str, Any]:
     retained = Retained(*queue_stats.retained or ())
     return retained._asdict() | {"replay": retained.replay and ReplayProgress(*retained.replay)._asdict()}
+
+
+def _show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
+    if queue_stats is None or not record.settings.order_by:
+        return {}
+    summary = dict(zip(OrderSummary._fields, queue_stats.order or OrderSummary(), strict=False))
+    return {"order": {"by": record.settings.order_by, **summary}}
 
 
 def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
