@@ -73,7 +73,7 @@ def _checksum(queue: Queue) -> int:
         for extent in islice(history.extents(0), 1):
             _add_run(extent.run, numbers)
     if queue.replay is not None:
-        numbers += (queue.replay.position, queue.replay.stop, queue.replay.remaining)
+        numbers += (queue.replay.start, queue.replay.stop, queue.replay.remaining)
     if queue.stream is not None:
         numbers += (
             queue.stream.merged_end,

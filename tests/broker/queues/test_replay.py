@@ -139,6 +139,18 @@ def test_replay_leaves_unacked_and_rejected_messages_alone():
     assert scene.machine.counts(UID) == (0, 1, 1)
 
 
+def test_replay_goes_before_newer_messages_that_were_returned():
+    scene = Scene().handle(7)
+    scene.attach(8)
+    scene.publish()
+    scene.publish()
+    scene.do(commands.close_session(9, 8))
+    scene.held.clear()
+    scene.replay()
+    scene.attach(prefetch=0)
+    assert scene.drain() == list(range(9))
+
+
 def test_replay_starts_once_when_its_request_is_repeated():
     scene = Scene().handle(3)
     assert [scene.replay(token=5), scene.replay(token=5), scene.replay()] == [3, 3, Rejection.IN_USE]

@@ -31,9 +31,11 @@ def _serve_get(engine: Engine, meta: Meta, request: tuple[int, int, int, int, in
     queue.used_ts = meta.ts
     engine.dirty.touch(uid)
     engine.follow_up(queue)
-    if queue.replay:
+    if queue.replay and queue.order is None:
         more = feeding.feed_get(queue, more)
-    is_empty = not (queue.ready_count or any(other != key for other in queue.consumers.reading_ahead))
+    is_empty = not (
+        queue.ready_count or queue.replay or any(other != key for other in queue.consumers.reading_ahead)
+    )
     if is_empty or queue.consumers.pause is not None or queue.stream is not None:
         engine.effects.reply(meta, request_id)
         return

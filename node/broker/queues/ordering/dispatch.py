@@ -1,17 +1,18 @@
 """Serves the consumers of an ordered queue: the next message is the oldest one whose key is not busy.
 
 The ready messages of a key are, in their order: returned ones, parked ones, and the rest of the lanes. A message at the
-head of a lane whose key is busy is parked, so each is passed over only once.
+head of a lane whose key is busy is parked, so each is passed over only once. A replay goes before all of them.
 """
 
 from enum import Enum, auto
-from itertools import islice
+from itertools import islice, takewhile
 from operator import attrgetter
 from typing import Final
 
 from node.broker.effects import GetResult
 from node.broker.queues import basic_get
 from node.broker.queues.effect_buffer import EffectBuffer
+from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.dead_letter_outbox import DeathReason
@@ -34,7 +35,7 @@ from node.broker.queues.state.runs import (
 BUSY_KEYS_MAX: Final = 65_536
 """While so many keys of a queue are busy, no other begins."""
 LOOK_AHEAD_RUNS: Final = 1024
-"""If the keys of so many returned runs are busy, all behind them wait. Only a new order or a replay leads to that."""
+"""If the keys of so many returned or replayed runs are busy, all behind them wait."""
 MESSAGE_COST: Final = 4
 """Of the budget of an entry, in which parking a message costs 1."""
 _SCANNED_PER_COST: Final = 32
@@ -42,13 +43,14 @@ _unacked: Final = attrgetter("unacked")
 
 
 class _Source(Enum):
+    REPLAYED = auto()
     RETURNED = auto()
     PARKED = auto()
     NEW = auto()  # its key may be busy
 
 
 _Place = tuple[_Source, Lane, int]
-"""With the index among the lane's returned runs, or the position among the parked ones."""
+"""With the index among the lane's returned runs, or the position among the parked ones or in the history."""
 
 
 def is_unfinished(queue: Queue, order: KeyOrder) -> bool:
@@ -73,12 +75,17 @@ def serve(
             budget -= count
             continue
         budget -= MESSAGE_COST + min(len(lane.returned), LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
-        if source is _Source.PARKED:
-            run = order.parked.take_at(at)
+        if queue.replay:
+            budget -= LOOK_AHEAD_RUNS // _SCANNED_PER_COST
+        if source is _Source.REPLAYED:
+            (run,) = feeding.take(queue, at, at + 1)
         else:
-            run = lane.take_new(1) if source is _Source.NEW else lane.take_returned(at)
-        queue.ready_count -= 1
-        queue.ready_bytes -= run[TRAITS][SIZE]
+            if source is _Source.PARKED:
+                run = order.parked.take_at(at)
+            else:
+                run = lane.take_new(1) if source is _Source.NEW else lane.take_returned(at)
+            queue.ready_count -= 1
+            queue.ready_bytes -= run[TRAITS][SIZE]
         if 0 < run[TRAITS][EXPIRES_AT] < now + (run[RETURNS] > 0):  # as in `Queue.expire`
             queue.dead_letter([run], DeathReason.EXPIRED, now)
             continue
@@ -92,9 +99,16 @@ def serve(
 
 
 def _next_place(queue: Queue, order: KeyOrder) -> _Place | None:
-    if not queue.ready_count or order.is_rekeying or queue.consumers.pause is not None:
+    if not (queue.ready_count or queue.replay) or order.is_rekeying or queue.consumers.pause is not None:
         return None
     busy = order.busy
+    if queue.replay:
+        extents = feeding.pending(queue, LOOK_AHEAD_RUNS)
+        for extent in extents:
+            if extent.run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
+                return _place_in_replay(queue, order, extent.run, extent.start)
+        if len(extents) == LOOK_AHEAD_RUNS:  # any key may have a message further on
+            return None
     for lane in queue.in_order:
         for skipped, run in enumerate(islice(reversed(lane.returned), LOOK_AHEAD_RUNS)):
             if run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
@@ -107,6 +121,22 @@ def _next_place(queue: Queue, order: KeyOrder) -> _Place | None:
         if lane.ready or lane.packed:
             return _Source.NEW, lane, 0
     return None
+
+
+def _place_in_replay(queue: Queue, order: KeyOrder, run: Run, position: int) -> _Place | None:
+    """A replayed run is next, unless an older one of its key was returned.
+
+    Returned runs of other keys wait, for the replay may have older ones of theirs, but only while they are few.
+    """
+    for lane in queue.in_order:
+        older = list(takewhile(run.__gt__, islice(reversed(lane.returned), LOOK_AHEAD_RUNS)))
+        is_full = len(older) == LOOK_AHEAD_RUNS
+        for skipped, key in enumerate(map(key_of, older)):
+            if key not in order.busy if is_full else key == key_of(run):
+                return _Source.RETURNED, lane, len(lane.returned) - 1 - skipped
+        if is_full:
+            return None
+    return (_Source.REPLAYED, queue.base, position) if len(order.busy) < BUSY_KEYS_MAX else None
 
 
 def _park(order: KeyOrder, lane: Lane, count_max: int) -> int:

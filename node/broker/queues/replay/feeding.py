@@ -1,18 +1,19 @@
 """Takes the messages of a replay from the history, no faster than consumers have credit for them.
 
 So they pass through their lane within one `apply`. A replay of millions unpacks no more than its consumers hold, and no
-length limit sees it. Its messages go behind the returned ones of their priority, and before those never delivered.
+length limit sees it. Within a priority, only an older message that was returned goes before its messages.
 """
 
-from collections.abc import Iterator
-from itertools import chain, islice
+from itertools import chain
 from typing import Final
 
 from node.broker.queues import read_ahead
 from node.broker.queues.assignment import Assigned, assign
-from node.broker.queues.state.history import Extent
+from node.broker.queues.state.history import Extent, History
+from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, PRIORITY, TRAITS
+from node.broker.queues.state.replay import Replay
+from node.broker.queues.state.runs import COUNT, PRIORITY, PRIORITY_MASK, TRAITS, Run
 
 FED_RUNS_MAX: Final = 256
 """Most runs in one step. All of them are assigned, even beyond the budget of the entry."""
@@ -25,12 +26,13 @@ def serve(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow_
         reads_ahead = allow_read_ahead and read_ahead.is_worthwhile(queue)
         if not (credit := _credit(queue, reads_ahead=reads_ahead)):
             break
-        others = queue.ready_count
+        others, lane = queue.ready_count, queue.top() if queue.ready_count else queue.base
+        behind = len(lane.returned)
         work += feed(queue, credit)
         while True:
-            ahead = (
-                len(queue.top().returned) or 1
-            )  # with more slices, other messages could overtake the replay
+            top = queue.top()
+            # With more slices, other messages could overtake the replay.
+            ahead = max(len(top.returned) - (behind if top is lane else 0), 1)
             given = assign(queue, ahead, now, assigned, allow_read_ahead=reads_ahead, by_stretch=True)
             if not given:
                 return work
@@ -58,35 +60,42 @@ def feed_get(queue: Queue, more: int) -> int:
 
 def feed(queue: Queue, count_max: int) -> int:
     """Make up to `count_max` messages ready, as far as they go before all ready ones. Returns the number of runs."""
-    priority_min = queue.top().priority + bool(queue.top().returned) if queue.ready_count else 0
+    top, extents = queue.top() if queue.ready_count else None, pending(queue, FED_RUNS_MAX)
     stop = 0
-    for extent in _pending(queue):
-        if not count_max or extent.run[TRAITS][PRIORITY] < priority_min:
+    for extent in extents:
+        if not count_max or (top is not None and not _precedes(extent.run, top)):
             break
         count = min(extent.run[COUNT], count_max)
         stop, count_max = extent.start + count, count_max - count
-    return advance(queue, stop) if stop else 0
+    runs = take(queue, extents[0].start, stop) if stop else []
+    queue.make_ready_again(sorted(runs))
+    return len(runs)
 
 
-def _pending(queue: Queue) -> Iterator[Extent]:
-    history, replay = queue.history, queue.replay
-    assert history is not None
-    assert replay is not None
-    for extent in islice(history.extents(replay.position), FED_RUNS_MAX):
-        if extent.start >= replay.stop:
-            return
-        yield extent.split(replay.stop)[0] if extent.end > replay.stop else extent
+def _precedes(run: Run, lane: Lane) -> bool:
+    priority = run[TRAITS][PRIORITY] & PRIORITY_MASK
+    if priority != lane.priority:
+        return priority > lane.priority
+    return not lane.returned or run < lane.returned[-1]
 
 
-def advance(queue: Queue, stop: int) -> int:
-    """Make the replay's messages before a position ready. Returns the number of their runs."""
-    history, replay = queue.history, queue.replay
-    assert history is not None
-    assert replay is not None
-    runs = sorted([extent.run for extent in history.replace(replay.position, stop, [])])
-    queue.make_ready_again(runs)
-    replay.position = stop
+def pending(queue: Queue, count_max: int) -> list[Extent]:
+    """The next extents of the replay, at least one. A later ack may have extended the last beyond its end."""
+    history, replay = _running(queue)
+    return history.window(replay.start, replay.stop, count_max)
+
+
+def take(queue: Queue, start: int, stop: int) -> list[Run]:
+    """Remove the replay's messages at the positions [start, stop) from the history."""
+    history, replay = _running(queue)
+    runs = [extent.run for extent in history.replace(start, min(stop, replay.stop), [])]
     replay.remaining -= sum([run[COUNT] for run in runs])
     if not replay.remaining:
         queue.end_replay()
-    return len(runs)
+    return runs
+
+
+def _running(queue: Queue) -> tuple[History, Replay]:
+    assert queue.history is not None
+    assert queue.replay is not None
+    return queue.history, queue.replay

@@ -99,6 +99,16 @@ class History:
                 if extent.end > position:
                     yield extent
 
+    def window(self, start: int, stop: int, count_max: int) -> list[Extent]:
+        """The first extents that begin in [start, stop). Their blocks stay open, for one who looks again and again."""
+        found: list[Extent] = []
+        for number in range(max(bisect_right(self._starts, start) - 1, 0), bisect_left(self._starts, stop)):
+            block = self._open(number)
+            found += block[bisect_left(block, start, key=_start_of) : bisect_left(block, stop, key=_start_of)]
+            if len(found) >= count_max:
+                break
+        return found[:count_max]
+
     def position_at(self, ts: int) -> int:
         """The position of the first extent of this time or a later one, or `end`."""
         number = bisect_left(self._blocks, ts, key=_last_ts)
@@ -175,7 +185,7 @@ class History:
 
     def rewrite(self, recompute: Callable[[Run], list[Run]], first: int, last: int) -> None:
         """Replace runs by their recomputed parts. Only those of the entries from `first` to `last` may change."""
-        for number, block in enumerate(self._blocks):
+        for number, block in reversed(list(enumerate(self._blocks))):
             if isinstance(block, list) or packed.may_refer(block, first, last):
                 parts = []
                 for extent in self._open(number):
@@ -183,7 +193,9 @@ class History:
                     for run in recompute(extent.run):
                         part, rest = rest.split(rest.start + run[COUNT])
                         parts.append(part._replace(run=run))
-                self._blocks[number] = _packed(parts)
+                self._put(number, number + 1, parts)
+                for at in range(number, number - (-len(parts) // BLOCK_RUNS)):
+                    self._blocks[at] = _packed(self._blocks[at])
 
     def drop_before(self, position: int) -> tuple[list[Run], list[bytes]]:
         """Remove the messages before a position. Returns their runs, and blocks with more of them."""

@@ -148,7 +148,7 @@ class Queue:
 
     def end_replay(self) -> None:
         if self.replay is not None:
-            self.replay.stop = self.replay.position
+            self.replay.stop = self.replay.start
             self.replay = None
 
     def lane(self, priority: int) -> Lane:
@@ -481,7 +481,7 @@ class Queue:
     def ageing_end(self, history: History) -> int:
         """The position from which on messages stay in the history whatever their age."""
         if self.replay is not None:
-            return self.replay.position
+            return self.replay.start
         return history.end if self.settings.retention_ms or self.stream is None else 0
 
     def next_due(self) -> int:

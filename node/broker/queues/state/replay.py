@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 @dataclass(slots=True)
 class Replay:
-    """The messages at the positions [position, stop) of a queue's history wait for its consumers.
+    """The messages at the positions [start, stop) of a queue's history wait for its consumers.
 
     A message that is acknowledged again gets a position behind `stop`, so a replay always ends.
 
@@ -16,7 +16,7 @@ class Replay:
     """
 
     token: int
-    position: int
+    start: int
     stop: int
     total: int
     remaining: int
@@ -25,4 +25,4 @@ class Replay:
 
     @property
     def is_running(self) -> bool:
-        return self.position < self.stop
+        return self.start < self.stop
