@@ -72,10 +72,12 @@ class Lockstep:
         warren: tuple[str, int],
         *,
         explain: Callable[..., known_deviations.Known | None] | None = known_deviations.explain,
+        compares_counts: bool = True,
     ) -> None:
         """Args: reference: RabbitMQ, or a release; explain: None if no difference is known."""
         self.sides = (Side(*reference), Side(*warren))
         self._known = explain
+        self._compares_counts = compares_counts
         self._queues: dict[str, int] = {}
         """Queues that are or were, and a connection that may inspect them."""
         self._probes: dict[str, int] = {}
@@ -120,7 +122,7 @@ class Lockstep:
             side.send(step, side.tag_of(step, key))
         outcomes = self._gather(step)
         found = [Difference(number, *outcomes)] if outcomes[0] != outcomes[1] else []
-        counts = self._settled()
+        counts = self._settled() if self._compares_counts else ({}, {})
         if counts[0] != counts[1]:
             found.append(Difference(number, *counts))
         return found

@@ -2,6 +2,7 @@
 
 import contextlib
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -12,17 +13,20 @@ from integration.differential.known_deviations import RULES
 from integration.differential.lockstep import Lockstep
 from integration.differential.shrink import shrunk
 from integration.differential.steps import Step
+from integration.differential.streams import explain_counts, stream_sequences
 from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDelete, TxCommit
 
 SEEDS = 4 * len(THEMES)
 DEVIATIONS = Path(__file__).parents[2] / "docs/reference/compatibility.md"
 
 
-def unexplained(sequences: dict[str, list[Step]], brokers: tuple[Address, list[Address]]) -> str:
+def unexplained(
+    sequences: dict[str, list[Step]], brokers: tuple[Address, list[Address]], **options: Any
+) -> str:
     """Each sequence that differs without a row, up to that step."""
     rabbitmq, warren = brokers
     lines = []
-    with contextlib.closing(Lockstep(rabbitmq, warren[0])) as lockstep:
+    with contextlib.closing(Lockstep(rabbitmq, warren[0], **options)) as lockstep:
         for title, steps in sequences.items():
             difference = lockstep.run(steps).difference
             if difference is not None and difference.row is None:
@@ -45,6 +49,14 @@ def test_both_brokers_say_the_same(brokers: tuple[Address, list[Address]]) -> No
 @pytest.mark.timeout(900)
 def test_both_brokers_treat_odd_values_alike(brokers: tuple[Address, list[Address]]) -> None:
     assert unexplained(grid(), brokers) == ""
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+def test_both_brokers_serve_streams_alike(brokers: tuple[Address, list[Address]]) -> None:
+    assert (
+        unexplained(stream_sequences(range(10)), brokers, explain=explain_counts, compares_counts=False) == ""
+    )
 
 
 def test_every_known_difference_is_a_row_of_the_deviations() -> None:

@@ -38,6 +38,13 @@ def test_nservicebus_finds_its_requirements() -> None:
     ] == "enabled"
 
 
+def test_nservicebus_probes_for_streams_at_each_start() -> None:
+    """Versions 7 to 9 do so in place of reading the feature flags."""
+    api = ApiDriver()
+    for _ in range(2):
+        assert queue(api.connect(), "nsb.v2.verify-stream-flag-enabled", {"x-queue-type": "stream"}) == 0
+
+
 def test_nservicebus_finds_no_delivery_limit_to_lift() -> None:
     """It waits a minute for a policy definition that is null. With any `delivery_limit`, even "unlimited", it wants
     to set a policy, and stops because the version is below 4.
@@ -120,6 +127,13 @@ def test_nservicebus_builds_its_levels_of_delay() -> None:
             {**QUORUM, "x-delivery-limit": 5, "x-max-in-memory-length": 100, "x-max-in-memory-bytes": 10_000},
             {},
             id="oslo.messaging, quorum",
+        ),
+        pytest.param(
+            "fanout",
+            {},
+            {"x-queue-type": "stream", "x-max-age": "1800s"},
+            {"x-stream-offset": "last"},
+            id="oslo.messaging, stream fanout",
         ),
     ],
 )
