@@ -11,6 +11,7 @@ from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams import merging, readers, retention
+from node.message import codec
 
 Patch = pytest.MonkeyPatch
 
@@ -98,23 +99,35 @@ def retention_drops_one_more(patch: Patch) -> None:
     )
 
 
-def a_stream_counts_as_drained(patch: Patch) -> None:
+def an_empty_stream_counts_as_drained(patch: Patch) -> None:
     original = Queue.is_drained
-    patch.setattr(Queue, "is_drained", lambda queue: queue.stream is not None or original(queue))
+    patch.setattr(
+        Queue,
+        "is_drained",
+        lambda queue: original(queue) if queue.stream is None else not queue.waiting_count,
+    )
+
+
+def a_filter_judges_a_slice_by_its_first_message(patch: Patch) -> None:
+    original = codec.match_header
+    patch.setattr(
+        codec, "match_header", lambda data, at, count, **rest: original(data, at, 1, **rest) * count
+    )
 
 
 MUTANTS = [
-    (a_merge_reverses_its_copies, 0),
-    (a_merge_keeps_the_old_entries, 0),
+    (a_merge_reverses_its_copies, 3),
+    (a_merge_keeps_the_old_entries, 1),
     (a_merge_forgets_the_seconds, 0),
-    (nobody_merges, 0),
-    (a_rewind_leaves_the_cursor, 0),
-    (readers_are_not_woken, 0),
-    (the_cursor_is_stored_as_the_offset, 0),
-    (the_stored_offset_passes_a_returned_message, 0),
-    (a_standby_waits_for_ever, 0),
-    (stored_offsets_are_not_saved, 0),
-    (retention_drops_one_more, 0),
-    (a_stream_counts_as_drained, 0),
+    (nobody_merges, 3),
+    (a_rewind_leaves_the_cursor, 6),
+    (readers_are_not_woken, 1),
+    (the_cursor_is_stored_as_the_offset, 1),
+    (the_stored_offset_passes_a_returned_message, 3),
+    (a_standby_waits_for_ever, 1),
+    (stored_offsets_are_not_saved, 2),
+    (retention_drops_one_more, 3),
+    (an_empty_stream_counts_as_drained, 1),
+    (a_filter_judges_a_slice_by_its_first_message, 1),
 ]
 """Each with a seed that notices it."""

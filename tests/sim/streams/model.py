@@ -132,6 +132,16 @@ class StreamModel:
         for name, stored in stream.offsets.items():
             self.check_progress(name.decode(), stored.offset)
 
+    def check_times(self, stream: Stream, start: int) -> None:
+        """Each message keeps its second."""
+        for extent in stream.history.extents(start) if self.kind != "delayed" else ():
+            if (
+                not self.times[extent.start] // 1000
+                == self.times[extent.end - 1] // 1000
+                == extent.ts // 1000
+            ):
+                raise Violation("wrong time", f"{self.name} has {extent}")
+
     def check_confirmed(self) -> None:
         """All has been read."""
         history = self.run.history

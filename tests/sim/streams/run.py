@@ -46,6 +46,7 @@ CHANGE_EVERY = 5
 """Every so many seeds change their members, which costs most."""
 BACKUP_EVERY = 3
 OPERATOR_MS_MAX = 300
+LEAD_MS = 200
 CATCH_UP_MS = 30_000
 STREAM, QUEUE = "feed", "f0"
 """By their first letter, both are bound to the exchange `fan`."""
@@ -83,6 +84,8 @@ class StreamsRun(BackupRun):
         stream, record = self.stream, self.cluster.cores[1].metadata.topology.queue("/", STREAM)
         assert record is not None
         stream.uid = record.uid
+        # A run is short, so it begins just before a whole second: merges must keep the seconds apart.
+        self.world.run(until_ms=self.world.now_ms + (-self.model.groups[stream.group].ts - LEAD_MS) % 1000)
         self.history.may_lose[STREAM] = None  # its model checks that
         self.model.on_commit.append(self._learn)
         self.world.on_turn.append(self._count)
@@ -112,15 +115,10 @@ class StreamsRun(BackupRun):
         if not (running := self.cluster.running()):
             return
         core, roll = self.cluster.cores[rng.choice(running)], rng.random()
-        target = stream.group % core.host.roster.shard_count + 1
-        if not all(
-            core.has_group(gid) and core.has_version(gid, NEWEST)
-            for gid in (METADATA_GROUP, stream.group, target)
-        ):
+        if not (core.has_group(stream.group) and core.has_version(stream.group, NEWEST)):
             return
-        if roll < 0.1:  # the policy would never try
-            core.mover.begin(stream.uid, source=stream.group, target=target)
-            self.world.wake(self.world.nodes[core.node_id])
+        if roll < 0.1:
+            self._try_to_move(core)
         elif roll < 0.4:  # a pause rewinds the readers
             pause, resume = (pause_queue(0, stream.uid, is_paused=each, by="") for each in (True, False))
             self._submit(core, pause + resume)
@@ -128,6 +126,13 @@ class StreamsRun(BackupRun):
             offset = rng.randint(0, stream.end)
             stream.truncated = max(stream.truncated, offset)
             self._submit(core, truncate(0, stream.uid, Seek(Whence.OFFSET, offset)))
+
+    def _try_to_move(self, core: NodeCore) -> None:
+        """The policy would never do that."""
+        target = self.stream.group % core.host.roster.shard_count + 1
+        if all(core.has_group(gid) and core.has_version(gid, NEWEST) for gid in (METADATA_GROUP, target)):
+            core.mover.begin(self.stream.uid, source=self.stream.group, target=target)
+            self.world.wake(self.world.nodes[core.node_id])
 
     def _submit(self, core: NodeCore, command: Parts) -> None:
         core.submit(self.stream.group, command)
@@ -163,9 +168,13 @@ class StreamsRun(BackupRun):
         if machine is not None and (stream := machine.stream(self.stream.uid)) is not None:
             self.stream.check_replica(stream)
             consumers = machine._queues[self.stream.uid].consumers.by_key.values()
-            active = [each.name for each in consumers if each.name and not each.is_standby]
-            require(len(active) == len(set(active)), "two active readers", "of one name")
+            named = [each for each in consumers if each.name and each.attached]
+            active = sorted([each.name for each in named if not each.is_standby])
+            require(
+                active == sorted({each.name for each in named}), "standby", "a name needs one active reader"
+            )
             if stream.merged_end > self._merged_end:
+                self.stream.check_times(stream, self._merged_end)
                 self._count_merges(stream)
 
     def _count_merges(self, stream: Stream) -> None:
@@ -209,6 +218,9 @@ class StreamsRun(BackupRun):
         )
         self.stream.is_purged = True
         self._purge()
+        self._try_to_move(
+            self.cluster.cores[self.cluster.running()[0]]
+        )  # it is empty, and all nodes are well
         return super()._drain()
 
     def _replicas(self) -> Iterator[Queue]:
