@@ -22,6 +22,6 @@ def hollowing_misses_a_run(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Mutant, int]] = [
-    (hollowing_waits_for_no_checkpoint, 1),
-    (hollowing_misses_a_run, 1),
+    (hollowing_waits_for_no_checkpoint, 3),
+    (hollowing_misses_a_run, 3),
 ]
