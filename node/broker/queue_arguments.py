@@ -204,7 +204,17 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
     )
 }
 STREAM_SETTINGS = frozenset({"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout"})
-"""The arguments that have an effect on a stream. A policy may give it others."""
+"""The arguments that have an effect on a stream."""
+REFUSED_BY_STREAMS = frozenset(
+    {name for name, row in QUEUE_ARGUMENTS.items() if not row.streams_only}
+    - STREAM_SETTINGS
+    - {
+        "x-queue-leader-locator",
+        "x-quorum-target-group-size",
+        "x-consumer-disconnected-timeout",
+        "x-member-placement-tag",
+    }
+)
 
 
 def known_arguments(version: int) -> dict[str, QueueArgument]:

@@ -9,6 +9,7 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.queue_arguments import (
     QUEUE_ARGUMENTS,
+    REFUSED_BY_STREAMS,
     declares_stream,
     known_arguments,
     read_settings,
@@ -33,7 +34,6 @@ _COMPARED_IN_STREAMS = (
     "x-max-length-bytes", "x-max-age", "x-stream-max-segment-size-bytes", "x-initial-cluster-size",
     "x-queue-leader-locator",
 )  # fmt: skip
-_ALLOWED_IN_STREAMS = frozenset({*_COMPARED_IN_STREAMS, *_NOT_COMPARED_FROM, "x-stream-filter-size-bytes"})
 
 
 def describe_queue(vhost: str, name: str) -> str:
@@ -57,9 +57,7 @@ def check_queue_arguments(
         raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {subject}")
     given = [row for key, row in known_arguments(version).items() if key in arguments]
     if version >= Behaviour.RELEASE_0_5 and declares_stream(arguments):
-        _refuse_for_type(
-            "stream", subject, [row.name for row in given if row.name not in _ALLOWED_IN_STREAMS]
-        )
+        _refuse_for_type("stream", subject, [row.name for row in given if row.name in REFUSED_BY_STREAMS])
     for row in given:
         error = row.check(arguments[row.name], arguments)
         if version < Behaviour.RELEASE_0_4 and row.name == "x-queue-version" and arguments[row.name] == 1:

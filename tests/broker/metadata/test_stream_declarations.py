@@ -69,13 +69,22 @@ def test_max_age_of_a_policy_concerns_only_streams(apply_to: str, age: str) -> N
 def test_policy_extends_retention_and_an_operator_policy_caps_it() -> None:
     driver = MetadataDriver()
     stream = driver.queue("s", arguments={**STREAM, "x-max-age": "1s", "x-max-length-bytes": 10})
-    definition = {"max-age": "1h", "max-length-bytes": 30, "expires": 1}
+    definition = {"max-age": "1h", "max-length-bytes": 30}
     driver.run(changes.set_policy(1, "/", "p", pattern="", definition=definition))
-    assert (stream.settings.max_age, stream.settings.bytes_max, stream.settings.expires_ms) == ("1h", 30, 0)
+    assert (stream.settings.max_age, stream.settings.bytes_max) == ("1h", 30)
     driver.run(
         changes.set_policy(1, "/", "p", pattern="", definition={"max-length-bytes": 20}, is_operator=True)
     )
     assert stream.settings.bytes_max == 20
+
+
+def test_policy_for_work_queues_does_not_cut_a_stream() -> None:
+    driver = MetadataDriver()
+    stream = driver.queue("s", arguments=STREAM)
+    definition = {"max-length-bytes": 5, "overflow": "reject-publish"}
+    driver.run(changes.set_policy(1, "/", "work", pattern="", definition=definition, priority=1))
+    driver.run(changes.set_policy(1, "/", "age", pattern="", definition={"max-age": "1h"}))
+    assert (stream.settings.max_age, stream.settings.bytes_max) == ("1h", -1)
 
 
 def test_shared_subscription_does_not_adopt_a_stream() -> None:

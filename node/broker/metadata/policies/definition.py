@@ -9,7 +9,6 @@ from typing import Any
 from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table, term
 from node.broker.queue_arguments import (
     QUEUE_ARGUMENTS,
-    STREAM_SETTINGS,
     QueueArgument,
     declares_stream,
     version_to_set,
@@ -168,9 +167,7 @@ def _settings(definition: bytes, *, is_stream: bool) -> dict[str, Any]:
 
 def _has_effect(name: str, *, is_stream: bool) -> bool:
     row = QUEUE_ARGUMENTS.get(name)
-    if row is None or not (row.by_policy and row.setting):
-        return False
-    return name in STREAM_SETTINGS if is_stream else not row.streams_only
+    return row is not None and row.by_policy and bool(row.setting) and (is_stream or not row.streams_only)
 
 
 def _combine(own: Arguments, *, by_operator: Arguments, by_policy: Arguments) -> dict[str, Any]:
