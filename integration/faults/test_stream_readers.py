@@ -49,7 +49,8 @@ def test_standby_goes_on_at_the_stored_offset(tmp_path: Path) -> None:
         expect(unnamed, range(20))
         survivor.close()
         for node in cluster.members:
-            node.kill()
+            if node.is_running:
+                node.kill()
         for node in cluster.members:
             node.start()
         cluster.wait_ready()

@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 
 from cluster.interfaces import LostEntry, RepairPending
+from node.broker.metadata import changes
 from node.broker.queues.streams import readers
 from node.message.field_types import Timestamp
 from node.protocols.amqp091.wire import methods as m
+from node.session.queue_creation import arguments_command
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.remote_shards import RemoteShards
@@ -271,3 +273,22 @@ def test_named_reader_gets_each_match_once_through_rewinds_and_restarts(broker: 
         broker.tick(50)
         got += drain(broker, reading)
     assert got == [7 + at for at, value in enumerate(values) if not wanted or value in wanted]
+
+
+def test_exclusive_reader_and_if_empty_work_as_on_a_queue() -> None:
+    broker = Loopback()
+    writer(broker, 2).call(m.BasicConsume(queue="s", exclusive=True), m.BasicConsumeOk)
+    assert reader(broker).take_methods()[0].reply_code == 403
+    assert writer(broker).call(m.QueueDelete(queue="s", if_empty=True), m.ChannelClose).reply_code == 406
+    assert writer(broker).call(m.QueueDelete(queue="s"), m.QueueDeleteOk).message_count == 2
+
+
+def test_size_policy_cuts_a_stream_and_a_filtered_reader_gets_the_rest(broker: Loopback) -> None:
+    publish_values(writer(broker), "abbaba")
+    slow = reader(broker, 1, offset="first", filter="a")
+    broker.submit(0, changes.set_policy(0, "/", "p", pattern="", definition={"max-length-bytes": 3}))
+    broker.run()
+    (record,) = broker.metadata.topology.queues("/")
+    broker.submit(record.group, arguments_command(broker.metadata, record.uid, 0))
+    assert offsets(reader(broker, offset="first")) == [3, 4, 5]
+    assert drain(broker, slow) == [0, 3, 5]
