@@ -32,6 +32,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
 from node.relay.frames import FrameCodec
 from tests.broker.golden_commands import make_change, make_command
+from tests.broker.golden_order import make_order_commands
 from tests.broker.golden_streams import make_stream_commands
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
@@ -115,6 +116,9 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
             commands = [b"".join(make_command(rng, ts) if group else make_change(rng)) for _ in range(count)]
             if group and index > UPGRADE_INDEX and rng.random() < 0.12:
                 commands += make_stream_commands(rng, ts, index)
+            if group and (index == UPGRADE_INDEX - 1 or rng.random() < 0.06):
+                offset = HEADER.size + sum(map(len, commands))
+                commands += make_order_commands(rng, ts, index, offset, is_upgraded=index > UPGRADE_INDEX)
             kind, data = EntryKind.BATCH, HEADER.pack(node, epoch, seq) + b"".join(commands)
             streams[node][1] += 1
         log.append(Entry(index, 1, kind, ts, data))

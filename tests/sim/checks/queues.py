@@ -12,7 +12,7 @@ from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, Run, size_of
+from node.broker.queues.state.runs import COUNT, PRIORITY_MASK, RETURNS, Run, key_of, size_of
 from node.broker.queues.streams import readers
 from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes
@@ -126,7 +126,7 @@ def audit(who: str, machine: QueueMachine) -> None:
     references: Counter[int] = Counter()
     for uid, queue in machine._queues.items():
         seen: set[tuple[int, int, int]] = set()
-        ready = sum(_place(who, uid, [*lane.runs(), *lane.returned], seen) for lane in queue.lanes.values())
+        ready = _place(who, uid, _ready(queue), seen)
         delayed = _place(who, uid, [run for _, run in queue.delayed], seen)
         _place(who, uid, [dead_letter.run for _, dead_letter in queue.outbox], seen)
         if delayed != queue.delayed.count:
@@ -152,7 +152,7 @@ def audit(who: str, machine: QueueMachine) -> None:
         ):
             raise Violation("counts", f"{who} queue {uid}: {queue.consumers.attached_count} attached")
         everything = [run for _, run in queue.delayed] + [dead_letter.run for _, dead_letter in queue.outbox]
-        everything += [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
+        everything += _ready(queue)
         for consumer in queue.consumers.by_key.values():
             everything += [run for chunk in consumer.chunks.values() for _, run in chunk]
         everything += kept
@@ -161,11 +161,33 @@ def audit(who: str, machine: QueueMachine) -> None:
                 "counts", f"{who} queue {uid}: {size_of(everything)}, not {queue.stored_bytes} bytes"
             )
         _rules(f"{who} queue {uid}", queue)
+        _keys(f"{who} queue {uid}", machine, queue)
         _service(f"{who} queue {uid}", queue)
         _timer(f"{who} queue {uid}", machine, queue)
         references.update([index for index, _, _ in seen])
     if dict(references) != machine.live():
         raise Violation("live", f"{who}: {references}, not {dict(machine.live())}")
+
+
+def _ready(queue: Queue) -> list[Run]:
+    parked = [run for _, run in queue.order.parked.items()] if queue.order is not None else []
+    return parked + [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
+
+
+def _keys(who: str, machine: QueueMachine, queue: Queue) -> None:
+    """The busy keys are those that are out, and no consumer with credit waits beside a message with another key."""
+    if queue.order is None or queue.order.is_rekeying:
+        return
+    out = [run for _, run in queue.delayed if run[RETURNS]]
+    out += [
+        run for each in queue.consumers.by_key.values() for chunk in each.chunks.values() for _, run in chunk
+    ]
+    busy = Counter(key_of(run) for run in out for _ in range(run[COUNT]))
+    if dict(busy) != queue.order.busy:
+        raise Violation("busy keys", f"{who}: {queue.order.busy}, not {dict(busy)}")
+    is_idle = queue.consumers.with_credit and not (queue.base.returned or machine.leader_tasks().unfinished)
+    if is_idle and any(key_of(run) not in busy for run in _ready(queue)):
+        raise Violation("service", f"{who}: a free key waits")
 
 
 def _history(who: str, queue: Queue) -> list[Run]:
@@ -183,9 +205,9 @@ def _history(who: str, queue: Queue) -> list[Run]:
 def _rules(who: str, queue: Queue) -> None:
     """What the arguments of a queue allow."""
     settings = queue.settings
-    ready = [run for lane in queue.lanes.values() for run in (*lane.runs(), *lane.returned)]
+    ready = _ready(queue)
     for lane in queue.lanes.values():
-        if any(run[6][0] != lane.priority for run in (*lane.runs(), *lane.returned)):
+        if any(run[6][0] & PRIORITY_MASK != lane.priority for run in (*lane.runs(), *lane.returned)):
             raise Violation("lanes", f"{who}: lane {lane.priority}")
     if [lane.priority for lane in queue.in_order] != sorted(queue.lanes, reverse=True):
         raise Violation("lanes", f"{who}: {[lane.priority for lane in queue.in_order]}")

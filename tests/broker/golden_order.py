@@ -1,0 +1,53 @@
+"""The commands of ordered queues for golden logs."""
+
+import random
+
+from node.broker.argument_tables import encode_table
+from node.broker.queues import commands
+from node.broker.queues.commands import EntryTraits, Parts, QueueConfig
+from node.message.field_types import Table
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
+
+RULES: tuple[Table, ...] = (
+    {},
+    {"x-max-length": 4},
+    {"x-message-ttl": 500},
+    {"x-delayed-retry-type": "all", "x-delayed-retry-min": 500},
+)
+COUNT = 10
+
+
+def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *, is_upgraded: bool) -> Parts:
+    """The life of a new ordered queue, for this offset in the entry of this time and index."""
+    uid, rules = rng.randrange(3_000_000, 4_000_000, 4), rng.choice(RULES)
+    first, second = (
+        encode_table({"x-order-by": each, **rules}) for each in rng.sample(("routing-key", "header:id"), 2)
+    )
+    made = commands.create_queue(1, uid, QueueConfig(arguments=first).encode())
+    traits = EntryTraits(
+        index, offset + sum(map(len, made)), ts, -1, (), keys=rng.choices((1, 2, 3), k=COUNT)
+    )
+    records = [
+        pack_record(
+            "", rng.choice("aabc"), BasicProperties(headers={"id": rng.choice((1, "1", "b", None))}), b""
+        )
+        for _ in range(COUNT)
+    ]
+    made += commands.enqueue(1, commands.targets([uid]), COUNT, records)
+    for consumer in (uid, uid + 1):
+        made += commands.attach(
+            1, consumer, consumer, uid, prefetch=2, no_ack=False, exclusive=False, priority=0
+        )
+    steps = [
+        commands.settle(uid, [(1, 2)]),
+        commands.requeue(uid, [(2, 3)], failed=True),
+        commands.discard(uid + 1, [(1, 1)]),
+        commands.close_session(1, uid + 1),
+        commands.get_one(1, 1, uid + 2, uid),
+    ]
+    if is_upgraded:
+        steps.append(commands.change_queue(1, uid, 1, second) + commands.backfill(uid, 1, index, [traits]))
+    if rng.random() < 0.2:
+        steps.append(commands.change_queue(1, uid, 2, encode_table(rules)))
+    return made + tuple(part for step in rng.sample(steps, 5) for part in step)

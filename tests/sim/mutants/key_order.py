@@ -1,0 +1,79 @@
+"""Planted bugs in the order by key."""
+
+from typing import Any
+
+import pytest
+
+from node.broker.queues.checkpoint import key_orders
+from node.broker.queues.handlers import reconfigure
+from node.broker.queues.ordering import dispatch
+from node.broker.queues.state.key_order import KeyOrder
+from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.runs import RETURNS, Run
+
+Patch = pytest.MonkeyPatch
+
+
+def busy_keys_are_served(patch: Patch) -> None:
+    patch.setattr(dispatch, "_park", lambda *_: 0)
+
+
+def parked_messages_go_before_returned_ones(patch: Patch) -> None:
+    original = dispatch._next_place
+
+    def next_place(queue: Queue, order: KeyOrder) -> Any:
+        position = order.next_parked()
+        return (dispatch._Source.PARKED, queue.base, position) if position >= 0 else original(queue, order)
+
+    patch.setattr(dispatch, "_next_place", next_place)
+
+
+def a_retry_frees_its_key(patch: Patch) -> None:
+    original = Queue.delay
+
+    def delay(queue: Queue, run: Run, due: int) -> None:
+        original(queue, run, due)
+        if queue.order is not None and run[RETURNS]:
+            queue.order.unlock([run])
+
+    patch.setattr(Queue, "delay", delay)
+    patch.setattr(Queue, "mark_undelayed", lambda *_: None)
+
+
+def a_lost_consumer_keeps_its_keys(patch: Patch) -> None:
+    original = Queue.release
+
+    def release(queue: Queue, *values: Any) -> list[Run]:
+        order, queue.order = queue.order, None
+        runs = original(queue, *values)
+        queue.order = order
+        return runs
+
+    patch.setattr(Queue, "release", release)
+
+
+def parked_messages_are_not_saved(patch: Patch) -> None:
+    original = key_orders.values_of
+    patch.setattr(key_orders, "values_of", lambda order: original(order) | {key_orders.PARKED_RUNS: {}})
+
+
+def a_backlog_keeps_its_old_keys(patch: Patch) -> None:
+    patch.setattr(reconfigure, "by_key", lambda runs, *_: runs)
+
+
+def parked_messages_go_back_in_reverse(patch: Patch) -> None:
+    original = Lane.prepend
+    patch.setattr(Lane, "prepend", lambda lane, blocks: original(lane, blocks[::-1]))
+
+
+MUTANTS = [
+    (busy_keys_are_served, 0),
+    (parked_messages_go_before_returned_ones, 0),
+    (a_retry_frees_its_key, 0),
+    (a_lost_consumer_keeps_its_keys, 0),
+    (parked_messages_are_not_saved, 0),
+    (a_backlog_keeps_its_old_keys, 0),
+    (parked_messages_go_back_in_reverse, 0),
+]
+"""Each with a seed that notices it."""
