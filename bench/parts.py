@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from bench import comparison, curve, growth, large, links, perftest, report, scaling, streams
+from bench import comparison, curve, growth, key_order, large, links, perftest, report, scaling, streams
 from bench.clusters import SCRATCH, WARREN, Cluster, ClusterError, Remote, Warren
 from bench.comparison import Results
 from bench.counts import measure as counts
@@ -175,6 +175,7 @@ PARTS = {
     ),
     "links": Part(4.0, Plan(5, 1.5, 0.3), measure_links, links.table),
     "streams": Part(4.0, Plan(5, 1.5, 0.4), measure_streams, streams.table),
+    "order": Part(1.2, Plan(5, 1.5, 0.0), lambda run: key_order.measure(run.plan, run.log), key_order.table),
     "nodes": Part(
         3.0, Plan(5, 3.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table
     ),
