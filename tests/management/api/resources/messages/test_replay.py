@@ -1,11 +1,14 @@
 """Acknowledged messages are replayed over HTTP."""
 
+import asyncio
 import logging
 
 import pytest
 
+from node.management.metrics import retained as metrics
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
+from tests.management.api.test_without_replica import Cluster
 
 REPLAY = "queues/%2F/jobs/replay"
 ALL = {"since_ms": 0}
@@ -82,3 +85,23 @@ def test_replay_says_why_a_queue_has_none(api: ApiDriver, declared: dict, reason
     api.connect().call(m.QueueDeclare(queue="other", durable=True, **declared), m.QueueDeclareOk)
     assert reason in api("POST", "queues/%2F/other/replay", ALL).json["reason"]
     assert "retained" not in api("GET", "queues/%2F/other").json
+
+
+def test_metrics_name_only_queues_that_retain(api: ApiDriver) -> None:
+    async def scrape() -> list[str]:
+        return b"".join([part async for part in metrics.lines(api.core, None)]).decode().splitlines()
+
+    api.alone.declare("other")
+    api("POST", REPLAY, ALL)
+    get(api, 1)
+    values = [float(line.split()[-1]) for line in asyncio.run(scrape()) if not line.startswith("#")]
+    assert values == [2, api("GET", REPLAY).json["oldest_ms"] / 1000, 1]
+
+
+def test_node_without_a_replica_starts_and_shows_a_replay() -> None:
+    cluster, path = Cluster(), "queues/%2F/q/replay"
+    cluster.far("PATCH", "queues/%2F/q", {"arguments": {"x-retain-acked": "1h"}})
+    cluster.client.amqp.ack(1, 2, multiple=True)
+    cluster.run(300)
+    assert cluster.far("POST", path, ALL).json == {"messages": 2}
+    assert cluster.far("GET", path).json["replay"]["total"] == 2
