@@ -75,10 +75,10 @@ class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
     @takes(ReaderBody)
     async def put(self, request: ApiRequest) -> dict[str, Any]:
         """Store where it goes on: at an `offset`, or at the first message `since_ms`. Returns the offset."""
-        record = _stream(await open_queue(request))
+        record = await open_queue(request)
         name, body = _name(request), request.body(ReaderBody)
         place = _either(body.offset, body.since_ms, "offset or since_ms")
-        await _check_reached(request, record, place)
+        await _check_reached(request, _stream(record), place)
         offset = await _submit(
             request,
             record,
@@ -103,10 +103,10 @@ class TruncateStream(Resource, path="queues/{vhost}/{queue}/truncate"):
     @takes(TruncateBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Delete those `before_offset`, or those stored `before_ms`. Returns how many they were."""
-        record = _stream(await open_queue(request))
+        record = await open_queue(request)
         body = request.body(TruncateBody)
         place = _either(body.before_offset, body.before_ms, "before_offset or before_ms")
-        await _check_reached(request, record, place)
+        await _check_reached(request, _stream(record), place)
         deleted = await _submit(
             request,
             record,
