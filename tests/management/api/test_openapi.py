@@ -84,7 +84,7 @@ def large(schema: Any) -> Any:
         return large(schema["oneOf"][0])
     if "properties" in schema:
         return {name: large(each) for name, each in schema["properties"].items()}
-    return VALUES[schema.get("type", "object")]
+    return schema.get("maximum") or VALUES[schema.get("type", "object")]
 
 
 LARGE = [

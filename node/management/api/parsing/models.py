@@ -174,7 +174,11 @@ _STRINGS_OR_STRING: Final = WithJsonSchema(
 
 Flag = Annotated[bool, PlainValidator(_flag), WithJsonSchema({"enum": [True, False, "true", "false"]})]
 Count = Annotated[int, PlainValidator(_count), WithJsonSchema({"type": "integer", "minimum": 0})]
-LongCount = Annotated[int, PlainValidator(_long_count), WithJsonSchema({"type": "integer", "minimum": 0})]
+LongCount = Annotated[
+    int,
+    PlainValidator(_long_count),
+    WithJsonSchema({"type": "integer", "minimum": 0, "maximum": 10**LONG_DIGITS_MAX - 1}),
+]
 """An offset or a time, which a command can carry."""
 Object = Annotated[dict[str, Any], PlainValidator(_object), WithJsonSchema({"type": "object"})]
 Arguments = Annotated[Object, BeforeValidator(lambda value: value or {})]
