@@ -103,7 +103,9 @@ def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
     elif space.is_full:
         text += "; this node does not catch up until queues are emptied or its disk has space"
     text += "".join(f"; {directory} takes space, too" for directory in quarantined(environment.path))
-    return f"{text}; consume or purge the longest queues, delete other files, or grow the disk"
+    return (
+        f"{text}; consume or purge the longest queues, truncate streams, delete other files, or grow the disk"
+    )
 
 
 def reclaim_memory(store: LmdbStore, writer: Writer) -> None:

@@ -106,7 +106,7 @@ export const admin = {
     priorityHint: "The highest priority wins.",
     sets: "Definition",
     setsHint: {
-      policies: "An empty field sets nothing. If a queue has a limit of its own, the lower one applies.",
+      policies: "An empty field sets nothing. If a queue has a limit of its own, the lower one applies. On a stream, the policy wins.",
       "operator-policies": "An empty field sets nothing. Of several limits, the lowest one applies.",
     },
     settings: {

@@ -108,7 +108,7 @@ export const admin: AdminTexts = {
     priorityHint: "여러 정책 중 가장 높은 것이 적용됩니다.",
     sets: "설정 내용",
     setsHint: {
-      policies: "빈 칸은 아무것도 설정하지 않습니다. 큐에 자체 제한이 있으면 더 낮은 값이 적용됩니다.",
+      policies: "빈 칸은 아무것도 설정하지 않습니다. 큐에 자체 제한이 있으면 더 낮은 값이 적용됩니다. 스트림에서는 정책이 우선합니다.",
       "operator-policies": "빈 칸은 아무것도 설정하지 않습니다. 여러 제한 중 가장 낮은 값이 적용됩니다.",
     },
     settings: {
