@@ -64,7 +64,7 @@ class History:
         saved: the blocks in the last checkpoint, by their first position.
     """
 
-    __slots__ = ("_blocks", "_starts", "count", "end", "saved", "size_bytes")
+    __slots__ = ("_blocks", "_counts", "_starts", "count", "end", "saved", "size_bytes")
 
     def __init__(self, end: int = 0) -> None:
         self.end = end
@@ -72,6 +72,7 @@ class History:
         self.saved: dict[int, bytes] = {}
         self._blocks: list[_Block] = []
         self._starts: list[int] = []
+        self._counts: list[int] = []  # the messages of each block: a replay leaves gaps between positions
 
     # --- reading ---
 
@@ -125,7 +126,7 @@ class History:
         if excess <= 0:
             return self.start
         for block in self._blocks:
-            if isinstance(block, bytes) and (whole := sum(columns.column(block, BYTES))) < excess:
+            if isinstance(block, bytes) and (whole := _size_of(block)) < excess:
                 excess -= whole
                 continue
             for extent in _extents_from(block, 0):
@@ -137,16 +138,14 @@ class History:
 
     def count_between(self, start: int, stop: int) -> int:
         """The messages at the positions [start, stop). Both are results of `position_at`."""
-        if start >= stop or self.count == self.end - self.start:  # there is no gap
-            return max(stop - start, 0)
-        blocks = self._blocks[bisect_right(self._starts, start) - 1 : bisect_left(self._starts, stop)]
-        count = 0
-        for number, block in enumerate(blocks):
-            if isinstance(block, bytes) and 0 < number < len(blocks) - 1:
-                count += packed.message_count(block)
-            else:
-                count += sum([each.run[COUNT] for each in _extents_from(block, start) if each.start < stop])
-        return count
+        return max(self._count_before(stop) - self._count_before(start), 0)
+
+    def _count_before(self, position: int) -> int:
+        number = bisect_left(self._starts, position) - 1
+        if number < 0:
+            return 0
+        inside = [each.run[COUNT] for each in _extents_from(self._blocks[number], 0) if each.start < position]
+        return sum(self._counts[:number]) + sum(inside)
 
     def loose_runs(self) -> list[Run]:
         return [extent.run for block in self._blocks if isinstance(block, list) for extent in block]
@@ -166,6 +165,8 @@ class History:
                 blocks[-OPEN_BLOCKS] = _packed(blocks[-OPEN_BLOCKS])
             blocks.append([extent])
             self._starts.append(self.end)
+            self._counts.append(0)
+        self._counts[-1] += run[COUNT]
         self.end += run[COUNT]
         self.count += run[COUNT]
         self.size_bytes += size_bytes
@@ -178,6 +179,7 @@ class History:
             if follows(last.run, run) and last.end == self.end and last.ts // 1000 == now // 1000:
                 whole = first_part(last.run, last.run[COUNT] + run[COUNT])
                 block[-1] = Extent(whole, last.start, max(now, last.ts), 0, is_even=False)
+                self._counts[-1] += run[COUNT]
                 self.end += run[COUNT]
                 self.count += run[COUNT]
                 return
@@ -204,13 +206,13 @@ class History:
         whole = len(self._blocks) if position >= self.end else bisect_right(self._starts, position) - 1
         blocks = [block for block in self._blocks[:whole] if isinstance(block, bytes)]
         dropped = [extent for block in self._blocks[:whole] if isinstance(block, list) for extent in block]
-        del self._blocks[:whole], self._starts[:whole]
+        self.count -= sum([self._counts[at] for at in range(whole) if isinstance(self._blocks[at], bytes)])
+        self.size_bytes -= sum(map(_size_of, blocks)) if self.size_bytes else 0
+        del self._blocks[:whole], self._starts[:whole], self._counts[:whole]
         if self._blocks:
             front, rest = _split(self._open(0), position)
             dropped += front
             self._put(0, 1, rest)
-        for block in blocks:
-            self._count_block(block, -1)
         self._count(dropped, -1)
         return [extent.run for extent in dropped], blocks
 
@@ -239,15 +241,14 @@ class History:
         cuts = range(0, len(extents), BLOCK_RUNS)
         self._blocks[low:high] = [extents[at : at + BLOCK_RUNS] for at in cuts]
         self._starts[low:high] = [extents[at].start for at in cuts]
+        self._counts[low:high] = [
+            sum([each.run[COUNT] for each in extents[at : at + BLOCK_RUNS]]) for at in cuts
+        ]
 
     def _count(self, extents: Iterable[Extent], sign: int) -> None:
         for extent in extents:
             self.count += sign * extent.run[COUNT]
             self.size_bytes += sign * extent.size_bytes
-
-    def _count_block(self, block: bytes, sign: int) -> None:
-        self.count += sign * packed.message_count(block)
-        self.size_bytes += sign * sum(columns.column(block, BYTES))
 
     # --- checkpoints ---
 
@@ -261,11 +262,17 @@ class History:
         """Add the next block of a checkpoint."""
         self._blocks.append(block)
         self._starts.append(start)
-        self._count_block(block, 1)
+        self._counts.append(packed.message_count(block))
+        self.count += self._counts[-1]
+        self.size_bytes += _size_of(block)
 
 
 def _length(block: _Block) -> int:
     return len(block) if isinstance(block, list) else columns.length(block)
+
+
+def _size_of(block: bytes) -> int:
+    return sum(columns.column(block, BYTES))
 
 
 def _last_ts(block: _Block) -> int:
