@@ -9,8 +9,8 @@ MOMENT_HELP: Final = (
     "an age such as 90m or 2d, or a time such as 09:30, 'yesterday 22:00' or 2026-03-01T09:30Z"
 )
 
-_UNITS_S: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "D": 86_400, "w": 7 * 86_400}
-_AGE_PART: Final = re.compile(f"([0-9]{{1,12}})([{''.join(_UNITS_S)}]) ?")
+_UNITS_S: Final = {"s": 1, "min": 60, "m": 60, "h": 3_600, "d": 86_400, "D": 86_400, "w": 7 * 86_400}
+_AGE_PART: Final = re.compile(f"([0-9]{{1,12}})({'|'.join(_UNITS_S)}) ?")
 _AGE: Final = re.compile(f"({_AGE_PART.pattern})+(ago)?")
 _TIME: Final = re.compile(
     r"(?P<day>\d{4}-\d\d-\d\d|today|yesterday)?[T ]?"
