@@ -142,7 +142,9 @@ def metrics(scrapes: Mapping[str, str]) -> Iterator[str]:
                 labels = {"alarm"}
             elif name.startswith("warren_link_"):  # and one without links has none of these
                 labels = {*LINK_LABELS, *["state"] * name.endswith("_state")}
-            elif name.startswith("warren_stream_"):
+            elif name.startswith("warren_stream_") or (
+                name.startswith("warren_queue_") and not family.samples
+            ):
                 labels = {"vhost", "queue", *["reader"] * name.startswith("warren_stream_reader_")}
             rows[name] = _row(f"`{name}`", family.type, _names(sorted(labels)), family.documentation)
         yield from ("", f"## {path}", "", *_header("metric", "type", "labels", "meaning"))
