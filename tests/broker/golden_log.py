@@ -33,6 +33,7 @@ from node.broker.version import NEWEST
 from node.relay.frames import FrameCodec
 from tests.broker.golden_commands import make_change, make_command
 from tests.broker.golden_order import make_order_commands
+from tests.broker.golden_replay import make_replay_commands
 from tests.broker.golden_streams import make_stream_commands
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
@@ -119,6 +120,8 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
             if group and (index == UPGRADE_INDEX - 1 or rng.random() < 0.06):
                 offset = HEADER.size + sum(map(len, commands))
                 commands += make_order_commands(rng, ts, index, offset, is_upgraded=index > UPGRADE_INDEX)
+            if group and index > UPGRADE_INDEX and rng.random() < 0.08:
+                commands += make_replay_commands(rng, ts)
             kind, data = EntryKind.BATCH, HEADER.pack(node, epoch, seq) + b"".join(commands)
             streams[node][1] += 1
         log.append(Entry(index, 1, kind, ts, data))

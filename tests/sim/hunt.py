@@ -36,6 +36,7 @@ from tests.sim.mutants import (
     read_ahead,
     recovery,
     relay,
+    replay,
     stalls,
     streams,
 )
@@ -66,7 +67,7 @@ MUTANTS = {
     "drain": members.DRAIN_MUTANTS,
     "relay": relay.MUTANTS,
     "moves": moves.MUTANTS,
-    "streams": [*streams.MUTANTS, *key_order.MUTANTS],
+    "streams": [*streams.MUTANTS, *key_order.MUTANTS, *replay.MUTANTS],
     "hollowing": hollowing.MUTANTS,
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
