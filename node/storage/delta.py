@@ -136,13 +136,10 @@ class UnflushedDeltas:
                     delta.groups[group].skip_trimmed(changes.trims)
         self._deltas.appendleft(delta)
 
-    def trims(self) -> list[tuple[int, int]]:
-        """(group, index) of the rows that the waiting deltas will delete from LMDB."""
+    def trims(self) -> list[tuple[int, list[int]]]:
+        """(group, indexes) of the rows that the waiting deltas will delete from LMDB."""
         return [
-            (group, index)
-            for delta in self._deltas
-            for group, changes in delta.groups.items()
-            for index in changes.trims
+            (group, changes.trims[:]) for delta in self._deltas for group, changes in delta.groups.items()
         ]
 
     def _replace(self, newest: GroupDelta, group: int, indexes: Sequence[int]) -> None:

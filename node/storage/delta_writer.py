@@ -2,18 +2,22 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from itertools import islice
+from itertools import accumulate, takewhile
 from typing import Any, Protocol
 
 from cluster.types import Configuration
 from node.storage.checksum import Buffer
 from node.storage.delta import Delta, GroupDelta, UnflushedDeltas
+from node.storage.errors import lacks_space
 from node.storage.journal.record import RowLocation
 from node.storage.lmdb import schema
+from node.storage.trims import Trims, batched
 
 TRIMS_MAX = 512
 """Rows deleted in one transaction; the others wait for the next one. LMDB lists the pages that a transaction has freed.
 It becomes slow when such a list needs thousands of contiguous pages."""
+FINAL_BATCHES_MAX = 4
+"""A stop or a start does about so many transactions of trims. The groups find the other rows again."""
 TRANSACTION_BYTES_MAX = 1 << 20
 """LMDB syncs a transaction at its end, and meanwhile an append to the journal waits at the disk. With 8 MiB it waited
 5 to 7 ms, on a disk that writes 1 GiB a second."""
@@ -64,8 +68,7 @@ class DeltaWriter:
         self._is_retry = False  # LMDB has a part of the delta already
         self._read = read
         self._tables = environment.tables
-        # (whether the row is beside the log, group, index).
-        self._trims: deque[tuple[bool, int, int]] = deque()
+        self._trims: deque[Trims] = deque()
         self._deleted = environment.deleted  # as of the open transaction
 
     @property
@@ -73,18 +76,41 @@ class DeltaWriter:
         return bool(self._trims or self._environment.deleted)
 
     def flush_all(self, unflushed: UnflushedDeltas) -> None:
-        """Flush all deltas into LMDB, and do all trims."""
-        self.trim_early(unflushed.trims())
-        while unflushed or self.has_trims:
-            self.flush(unflushed.take() if unflushed else None)
+        """Flush all deltas into LMDB, and do some trims. If space is short, all trims go first."""
+        while unflushed:
+            delta = unflushed.take()
+            try:
+                self.flush(delta)
+            except Exception as error:
+                if not lacks_space(error):
+                    raise
+                unflushed.put_back(delta)
+                self.trim_early(unflushed.trims())
+                self.flush(unflushed.take())
+        self.shed_trims()
+        while self.has_trims:
+            self.flush(None)
 
-    def trim_early(self, trims: Iterable[tuple[int, int]]) -> None:
-        """Delete rows, by (group, index), before the deltas that trim them: earlier deltas may need their space.
+    def shed_trims(self) -> None:
+        """Forget the trims that would delay a stop or a start."""
+        self._trims = deque(self._first_trims(FINAL_BATCHES_MAX * TRIMS_MAX))
+
+    def _first_trims(self, count_max: int) -> list[Trims]:
+        totals = accumulate(len(each.indexes) for each in self._trims)
+        return [each for each, _ in zip(self._trims, takewhile(count_max.__ge__, totals), strict=False)]
+
+    def trim_early(self, trims: Iterable[tuple[int, list[int]]]) -> None:
+        """Delete rows, by (group, indexes), before the deltas that trim them: earlier deltas may need their space.
 
         The records of these trims are durable, so no start needs the rows any more.
         """
         stored = (trim for trim in trims if self._environment.has_log(trim[0]))
-        early = ((live, group, index) for group, index in stored for live in (False, True))
+        early = (
+            each
+            for trim in stored
+            for live in (False, True)
+            for each in batched(*trim, TRIMS_MAX, is_live=live)
+        )
         # An attempt that failed has left the same ones.
         self._trims = deque(dict.fromkeys((*self._trims, *early)))
         if not self.has_trims:
@@ -109,7 +135,7 @@ class DeltaWriter:
         if delta is not None and (deleted := {gid for gid, each in delta.groups.items() if each.is_deleted}):
             self._form_added(delta)
             # These trims would hit the rows of the next replica.
-            self._trims = deque([trim for trim in self._trims if trim[1] not in deleted])
+            self._trims = deque([trim for trim in self._trims if trim.group not in deleted])
         waiting = len(self._trims)
         self._txn = self._environment.lmdb.begin(write=True)
         try:
@@ -117,9 +143,10 @@ class DeltaWriter:
                 for group, changes in delta.groups.items():
                     self._write_group(group, changes)
                 self._environment.put_flushed(self._txn, delta.sequence)
-            for live, group, index in islice(self._trims, TRIMS_MAX):
-                table = self._tables[b"live"] if live else self._environment.log(group)
-                self._delete_entry(table, group, index, live=live)
+            for each in (done := self._first_trims(TRIMS_MAX)):
+                table = self._tables[b"live"] if each.is_live else self._environment.log(each.group)
+                for index in each.indexes:
+                    self._delete_entry(table, each.group, index, live=each.is_live)
             if self._deleted:
                 self._purge(min(self._deleted))
             self._commit()
@@ -128,7 +155,7 @@ class DeltaWriter:
             while len(self._trims) > waiting:
                 self._trims.pop()
             raise
-        for _ in range(min(TRIMS_MAX, len(self._trims))):
+        for _ in done:
             self._trims.popleft()
 
     def _form_added(self, delta: Delta) -> None:
@@ -179,13 +206,13 @@ class DeltaWriter:
                 self._count_bytes(len(value))
         if changes.compacted is not None:
             self._put_group(group, schema.COMPACTED, schema.encode_compacted(group, *changes.compacted))
-        self._trims.extend((False, group, index) for index in changes.trims)
+        self._trims += batched(group, changes.trims, TRIMS_MAX, is_live=False)
         if self._txn.stat(self._tables[b"live"])["entries"]:
-            self._trims.extend((True, group, index) for index in (*changes.trims, *changes.skipped))
+            self._trims += batched(group, changes.trims + changes.skipped, TRIMS_MAX, is_live=True)
         for index, location in changes.live_rows.items():
             self._put_live_entry(group, index, self._read(location))
             self._count_bytes(location.length)
-        self._trims.extend((False, group, index) for index in changes.replaced)
+        self._trims += batched(group, changes.replaced, TRIMS_MAX, is_live=False)
 
     def _purge(self, group: int) -> None:
         """Delete some entries of a deleted replica."""

@@ -12,7 +12,7 @@ from node.storage.delta import Delta, UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
 from node.storage.errors import described, lacks_space
-from node.storage.journal.journal import SEGMENTS
+from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
 from node.storage.journal.record import Journaled
 
 UNFLUSHED_MAX = SEGMENTS - 2
@@ -35,7 +35,12 @@ def replay_wal(environment: Environment) -> None:
         unflushed.add(segment, sequence, writes)
         last = sequence
     try:
-        DeltaWriter(environment, journal.read).flush_all(unflushed)
+        writer = DeltaWriter(environment, journal.read)
+        if (
+            environment.free_bytes() < 2 * SEGMENTS * SEGMENT_BYTES
+        ):  # the records may need the pages of dead rows
+            writer.trim_early(unflushed.trims())
+        writer.flush_all(unflushed)
         # Each start skips one sequence. A torn record may have had it, and must never count.
         with environment.lmdb.begin(write=True) as txn:
             environment.put_flushed(txn, last + 1)
@@ -113,6 +118,8 @@ class Flusher:
         try:
             while not self._is_aborted:
                 delta = self._take()
+                if delta is None and self._is_closing:
+                    self._delta_writer.shed_trims()
                 if delta is None and not self._delta_writer.has_trims:
                     if self._is_closing:
                         return

@@ -188,6 +188,22 @@ def test_compaction_hides_entries_from_raft_but_keeps_their_rows(harness: Harnes
     current.close()
 
 
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_stop_and_start_leave_the_most_of_many_trims_to_the_sweep(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch, is_killed: bool
+) -> None:
+    monkeypatch.setattr("node.storage.delta_writer.TRIMS_MAX", 10)
+    harness.write(GroupWrite(1, entries=entries(1, 501), hard_state=HardState(1, 0, 500)))
+    again = harness.reopen()
+    again.write(
+        GroupWrite(1, checkpoint=snapshot(500), compact_to=499, compact_term=1, trims=[*range(1, 500)])
+    )
+    (again.crash if is_killed else again.close)()
+    again = Harness(harness.path)
+    assert 400 < len(list(again.store.stored_below(1, 499))) < 499
+    again.close()
+
+
 def test_trims_go_in_bounded_steps_until_all_are_done(harness: Harness) -> None:
     """More trims than one transaction takes: the rest follows without another turn."""
     harness.write(GroupWrite(1, entries=entries(1, 3001), hard_state=HardState(1, 0, 3000)))

@@ -217,6 +217,8 @@ class Journal:
         located = record.locate(writes, segment, rows_at)
         for write in writes:
             self._entries += len(write.entries) + len(write.live_rows)
+            if write.trims:  # each takes a tenth of the memory
+                self._entries += len(write.trims) // 10
         return located
 
     def release(self, segment: int) -> None:
