@@ -3,6 +3,7 @@
 from bisect import bisect_left
 from collections.abc import AsyncGenerator, Iterator
 
+from cluster.interfaces import ReadPending
 from cluster.types import Entry
 from node.broker.queues.browse import BrowsedRun, MessageState, cursor_after
 from node.broker.queues.state.history import Extent, History
@@ -32,7 +33,11 @@ class HistorySearch(Search):
             position = (0, 0, extent.start, *extent.run[:3])
             run = BrowsedRun(position, MessageState.RETAINED, extent.end - extent.start, 0, 0)
             if entry is None or entry.index != extent.run[LOG_INDEX]:
-                entry = self._entry(run, 0)
+                try:
+                    entry = self._entry(run, 0)
+                except ReadPending:
+                    await self._prefetched()
+                    continue
             if entry is None:
                 self.left -= 1
                 self._move_to(extent.end)
