@@ -24,6 +24,7 @@ LIMIT_BYTES = 512 * MIB
 GB = 10**9
 QUICK_DIVISOR = 100
 JOURNAL_BYTES = 80 * MIB
+REPLAY_BYTES_MAX = 2 * GB
 SEEKS = 9
 WAIT_S_MAX = 60
 IDLE_CORES = 0.05
@@ -43,7 +44,7 @@ class Case(NamedTuple):
 CASES = {
     "stream2": Case("stream, 2 GB", "stream", 2 * GB // 1024, 1024, 1000),
     "stream20": Case("stream, 20 GB", "stream", 20 * GB // 1024, 1024, 1000),
-    "singly2": Case("stream, 2 GB, one by one", "stream", 2 * GB // 8192, 8192, 1),
+    "singly2": Case("stream, 2 GB, one by one", "stream", 2 * GB // 16_384, 16_384, 1),
     "deep": Case("queue of 250,000, one by one", "quorum", 250_000, 1024, 1),
 }
 FIGURES = {
@@ -118,7 +119,9 @@ def _read_and_delete(cluster: Warren, case: Case, quiet_s: float) -> Figures:
         figures["seek_ms"] = 1000 * statistics.median([_seek_s(host, offset) for offset in offsets])
         reader: Settings = {"kind": case.kind, "size": case.size_bytes}
         with longest_confirm(host) as replay:
-            rate = drain(cluster, NAME, case.messages, **reader)["consume_rate"]
+            rate = drain(cluster, NAME, min(case.messages, REPLAY_BYTES_MAX // case.size_bytes), **reader)[
+                "consume_rate"
+            ]
         figures |= {"replay_mb_s": rate * case.size_bytes / 1e6, "replay_wait_ms": 1000 * replay.result()}
     with longest_confirm(host) as deletion, _channel(host) as channel:
         if (count := channel.queue_delete(QUEUE).method.message_count) != case.messages:
