@@ -29,7 +29,7 @@ class Counter:
     """A state machine that only counts entries."""
 
     version = 1
-    is_save_due = False
+    is_save_due = is_counting = False
 
     def __init__(self) -> None:
         self.applied = 0
@@ -54,6 +54,9 @@ class Counter:
 
     def serves(self) -> bool:
         return False
+
+    def count_more(self) -> None:
+        pass
 
     def take_dead(self) -> list[int]:
         dead, self._dead = self._dead, []

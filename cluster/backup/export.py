@@ -117,6 +117,7 @@ class Export:
         positions: list[Position] = []
         fits = True
         for cut in self.cuts:
+            yield from (Pause.YIELD for _ in cut.live.prepare())
             live = old = newest_old = messages = 0
             for indexes in _chunks(cut.live.indexes()):
                 kept = [index for index in indexes if index <= since[cut.group.id]]

@@ -7,7 +7,8 @@ no live message either.
 
 from array import array
 from bisect import bisect_right
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from itertools import islice
 
 from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft.core import Raft
@@ -24,6 +25,8 @@ IDLE_BYTES = 256 * 1024
 """An idle group gets a checkpoint only if this much was applied since the last one: less is replayed in no time."""
 TRIMS_MAX = 512
 """Rows that one group trims in one turn, which keeps the turn short."""
+SWEPT_ROWS_MAX = 64
+"""Stored rows that one step of a sweep compares with the live entries. Their keys may have to come from the disk."""
 
 
 class Compactor:
@@ -60,18 +63,22 @@ class Compactor:
         self._is_requested = self._is_checkpoint_requested = self._is_idle = False
         self._applied_before = 0  # at the last `check_idle`
         self._trims: list[int] = []
+        self._is_sweeping = False
+        self._unswept: Iterator[int] | None = None  # None: the sweep has not begun
+        self._swept: list[int] = []  # dead now, but maybe live in the newest checkpoint
         self._gathered: dict[bytes, bytes | None] = {}  # changed rows that the state has handed over already
         # Each backup reads entries up to an index, so their trims wait in `_pinned_trims`.
         self._pinned_indexes: dict[object, int] = {}
         self._pinned_trims = array("Q")
 
     def restore(self, meta: SnapshotMeta) -> None:
-        """Load the state from the checkpoint in the store, and find the rows that were not trimmed yet."""
+        """Load the state from the checkpoint in the store, and begin a sweep."""
         checkpoint.restore(self._store.rows(self._group), meta.index, self._state)
         self.checkpoint = self._compactable = meta
-        live = self._machine.live()
-        stored = self._store.stored_below(self._group, self._first_index() - 1)
-        self._trims = [index for index in stored if index not in live]
+        self._trims, self._swept, self._unswept, self._is_sweeping = [], [], None, True
+        if self._machine.is_counting:
+            self._machine.count_more()
+        self._sweep(meta.index)
         self._gathered, self._pinned_trims = {}, array("Q")
         self._machine.take_dead()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
@@ -131,8 +138,12 @@ class Compactor:
 
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
+        if self._machine.is_counting:
+            self._count_more()
         if self.checkpoint_pins or self.is_writing:
             return
+        if self._is_sweeping and not self._trims:
+            self._sweep(applied)
         if (
             self._is_requested
             or self.applied_bytes - self._compacted_at_bytes >= CHECKPOINT_BYTES
@@ -157,6 +168,26 @@ class Compactor:
     def _first_index(self) -> int:
         return self._store.view(self._group).first_index()
 
+    def _count_more(self) -> None:
+        self._machine.count_more()
+        if self._machine.is_counting:
+            self._touch()
+
+    def _sweep(self, applied: int) -> None:
+        """Look for more rows whose trims were lost with a process, or with the state that a snapshot has replaced."""
+        if self._unswept is None:
+            if self._machine.is_counting:
+                return
+            self._unswept = self._store.stored_below(self._group, self._first_index() - 1)
+        stored, live = list(islice(self._unswept, SWEPT_ROWS_MAX)), self._machine.live()
+        dead = self._trims if applied == self.checkpoint.index else self._swept
+        dead += [index for index in stored if index not in live]
+        self._is_sweeping = len(stored) == SWEPT_ROWS_MAX
+        if self._is_sweeping:
+            self._touch()
+        if len(self._swept) >= (CHECKPOINT_ENTRIES if self._is_sweeping else 1):
+            self.request_checkpoint()
+
     def _trim(self, output: GroupOutput) -> None:
         if not self._trims:  # a few at a time: a backup may have pinned millions
             self._trims = sorted(set(self._pinned_trims[-TRIMS_MAX:]))
@@ -166,7 +197,7 @@ class Compactor:
         if trims := self._trims[pinned : pinned + TRIMS_MAX]:
             output.open_write(self._group).trims = trims
         del self._trims[: pinned + TRIMS_MAX]
-        if self._trims or self._pinned_trims:
+        if self._trims or self._pinned_trims or self._is_sweeping or self._machine.is_save_due:
             self._touch()
 
     def _write_checkpoint(self, applied: int, term: int, ts: int, output: GroupOutput) -> GroupWrite:
@@ -200,4 +231,4 @@ class Compactor:
         live = self._machine.live()
         dead = {index for index in range(self._first_index(), compact_to + 1) if index not in live}
         dead.update(index for index in self._machine.take_dead() if index <= compact_to)
-        self._trims = sorted(dead.union(self._trims))
+        self._trims, self._swept = sorted(dead.union(self._trims, self._swept)), []

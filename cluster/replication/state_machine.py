@@ -45,6 +45,10 @@ Row = tuple[bytes, bytes | None]
 class LiveEntries:
     """The live entries of a machine at one moment. This base class has none."""
 
+    def prepare(self) -> Iterator[None]:
+        """Do in short steps what the first call of another method would do at once."""
+        return iter(())
+
     def indexes(self) -> Iterator[int]:
         """Ascending."""
         return iter(())
@@ -61,6 +65,8 @@ class StateMachine(Protocol):
     """The version by which the machine behaves. Its group sets it (version.py); without a log it is the newest one."""
     is_save_due: bool
     """Much has changed with hardly any log, as when many timers run out. The group should make a checkpoint soon."""
+    is_counting: bool
+    """`in live()` may be true of dead entries, and other uses of `live()` are slow. Call `count_more` in each turn."""
     relayed: Container[int]
     """The other nodes whose effects the machine must return, as one `Relayed`. Its group sets this and changes it."""
 
@@ -84,6 +90,9 @@ class StateMachine(Protocol):
 
     def live_snapshot(self) -> LiveEntries:
         """`live()` as of now. It does not change when the machine goes on."""
+
+    def count_more(self) -> None:
+        """Do a short step of the work that `is_counting` stands for. It changes no replicated state."""
 
     def take_dead(self) -> list[int]:
         """Indexes that left `live()`. If some are kept for the next call, `is_save_due` is true."""

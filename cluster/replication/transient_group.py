@@ -141,6 +141,8 @@ class TransientGroup:
         """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
         if not self._fresh:
             return
+        while self.machine.is_counting:  # memory bounds these entries, and waits for their release
+            self.machine.count_more()
         live = self.machine.live()
         for index in (*self._fresh, *self.machine.take_dead()):
             if index not in live:

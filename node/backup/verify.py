@@ -48,6 +48,8 @@ def _verify_group(reader: PartReader, number: int, group: Group) -> Contents:
         restore(rows, group.index, GroupState(machine))
     except Exception as error:  # malformed rows may raise anything
         raise Damaged(f"the state of group {number} does not load ({error!r})") from error
+    while machine.is_counting:
+        machine.count_more()
     live = machine.live()
     found = sum(entry.index in live for entry in live_entries(reader, group))
     if missing := len(live) - found - sum(index in live for index in group.lost):

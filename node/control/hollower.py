@@ -124,6 +124,8 @@ class Hollower:
         )
 
     def _begin(self, replica: _Replica) -> _Round | None:
+        if replica.machine.is_counting:
+            return None
         uses = replica.candidates.choose(replica.machine.live())
         return (
             _Round(replica.group.applied, uses, replica.machine.census(uses), deque(uses)) if uses else None

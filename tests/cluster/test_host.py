@@ -32,7 +32,7 @@ class ListMachine:
     """Appends u64 commands to one list; the command is (origin, number)."""
 
     version = 1
-    is_save_due = False
+    is_save_due = is_counting = False
 
     def __init__(self, node: int) -> None:
         self.node = node

@@ -29,7 +29,7 @@ class CountingMachine:
     """Counts what it is told, and replies with the index."""
 
     version = 1
-    is_save_due = False
+    is_save_due = is_counting = False
 
     def __init__(self) -> None:
         self.applied = 0

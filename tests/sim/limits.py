@@ -104,6 +104,12 @@ RELAY: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 )
 """Small ones make gateways fetch, and lose their place."""
 
+BUDGETS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (cluster.replication.compactor, "SWEPT_ROWS_MAX", (2, 64, 64)),
+    (cluster.repair.snapshot, "PART_INDEXES_MAX", (3, 1_024, 1_024)),
+)
+"""Of work that grows with the stored entries."""
+
 MEMBERSHIP: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.membership.manager, "IDLE_TICKS", (1, 1, 3, 10)),
     (cluster.membership.reconfiguration, "TRANSFER_BACKOFF_MS", (200, 1_000)),
@@ -193,6 +199,7 @@ class Limits:
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in RELAY]
         limits.relay_trouble = apart.choice((0, 10, 40))
         limits.constants.append((cluster.replication.intake, "QUEUED_BYTES_MAX", apart.choice((1, 16 << 20))))
+        limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in BUDGETS]
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))
         limits.election_ticks = rng.choice((3, 5, 10))

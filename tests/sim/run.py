@@ -43,6 +43,7 @@ from tests.sim.faults.clocks import Clocks
 from tests.sim.faults.injector import BadTopology, Faults
 from tests.sim.features import chosen
 from tests.sim.limits import Limits
+from tests.sim.page_cache import ColdDisks
 from tests.sim.trace import Line
 from tests.sim.world import SimNode
 
@@ -57,6 +58,8 @@ UNPLACED_EVERY = 3
 """Every so many seeds begin their faults while the founders still have replicas of all shards."""
 IDLE_EVERY = 8
 """Every so many seeds stay idle in the end until the relay has dropped all that it keeps."""
+COLD_EVERY = 4
+"""Every so many seeds read their entries from cold disks."""
 CALM_EVERY = 7
 """Every so many seeds change their members, and have no faults."""
 CHANGE_MS_PER_EVENT = 1.5
@@ -160,6 +163,8 @@ class Run:
                 is_upgraded=self.is_upgraded,
             )
             self.world = self.cluster.world
+            if self.seed % COLD_EVERY == 0:
+                ColdDisks(self.world, random.Random(f"page cache of {self.seed}"))
             if self._keep_trace:
                 self.world.trace = deque(self.world.trace)
             try:

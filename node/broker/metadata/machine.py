@@ -45,7 +45,7 @@ class MetadataMachine(MetadataParts):
     """
 
     version: int = NEWEST
-    is_save_due = False  # only commands change the state
+    is_save_due = is_counting = False  # only commands change the state
     relayed: Container[int] = ()  # every node has a replica
 
     def __init__(self, local_node: int) -> None:
@@ -136,6 +136,9 @@ class MetadataMachine(MetadataParts):
 
     def live_snapshot(self) -> LiveEntries:
         return LiveEntries()
+
+    def count_more(self) -> None:
+        """It refers to no entry."""
 
     def take_dead(self) -> list[int]:
         return []

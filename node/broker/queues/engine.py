@@ -19,7 +19,7 @@ from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.inbox import Inbox
 from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.refcounts import live_counts
+from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.stream import Stream
 from node.broker.queues.state.timer_heap import TimerHeap
@@ -77,7 +77,7 @@ class Engine:
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
         self.rearm()
-        self.refcounts = live_counts(queues.values())
+        self.refcounts = EntryRefCounts(queues.values())
         self.unfinished = {uid: None for uid, queue in queues.items() if _is_unfinished(queue)}
         self.to_merge = {
             uid: None for uid, queue in queues.items() if queue.stream and queue.stream.is_merge_due
@@ -342,6 +342,7 @@ class Engine:
 
     def drop(self, queue: Queue) -> None:
         """Remove a queue with its messages and consumers."""
+        queue.stored_bytes = 0  # so that no block is weighed
         self.refcounts.release(queue, queue.gone + queue.loose_runs())
         self._release_blocks(queue, chain(queue.gone_blocks, queue.blocks()))
         for _, consumer in sorted(queue.consumers.by_key.items()):

@@ -40,7 +40,7 @@ from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX
-from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot, live_counts
+from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.state.stream import Stream
 from node.broker.version import NEWEST, Behaviour
@@ -156,6 +156,7 @@ class QueueMachine:
             engine.rearm()
         if engine.unsaved_runs >= UNSAVED_RUNS_MAX:
             self.is_save_due = True
+        self.is_counting = engine.refcounts.is_counting
         self.has_leader_tasks = bool(
             engine.expired or engine.unfinished or engine.with_dead_letters or engine.to_merge
         )
@@ -224,12 +225,18 @@ class QueueMachine:
     def census(self, uses: Mapping[int, int]) -> Census:
         return Census(self._queues.values(), uses)
 
+    def count_more(self) -> None:
+        refcounts = self._engine.refcounts
+        refcounts.count_more()
+        self.is_counting = refcounts.is_counting
+        self.is_save_due = self.is_save_due or refcounts.is_take_due
+
     def take_dead(self) -> list[int]:
         refcounts = self._engine.refcounts
-        if not refcounts.dead:
+        if not (refcounts.dead or refcounts.is_counting):
             return []
         dead = refcounts.take_dead()
-        self.is_save_due = self.is_save_due or bool(refcounts.dead)
+        self.is_save_due = self.is_save_due or (bool(refcounts.dead) and refcounts.is_take_due)
         return dead
 
     # --- queries ---
@@ -333,7 +340,7 @@ class QueueMachine:
         log_indexes = list(indexes)
         counts = {}
         for uid, queue in self._queues.items():
-            live = live_counts([queue])
+            live = EntryRefCounts([queue])
             for reader in queue.consumers.by_key.values() if queue.stream is not None else ():
                 for chunk in reader.chunks.values():  # its references stand for no further messages
                     live.add([(run[LOG_INDEX], -run[COUNT]) for _, run in chunk])

@@ -42,7 +42,7 @@ def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, "BLOCK_RUNS", 3)
     monkeypatch.setattr(dead_letter_outbox, "BLOCK_DEAD_LETTERS", 2)
     monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)
-    monkeypatch.setattr(refcounts, "PAGE_ENTRIES_MIN", 2)
+    monkeypatch.setattr(refcounts, "COUNTED_RUNS_MAX", 2)
     monkeypatch.setattr(reconfigure, "COMMANDS_MAX", 4)
     monkeypatch.setattr(browse, "DELAYED_AT_ONCE", 4)
 
@@ -243,6 +243,8 @@ def test_dead_entries_are_handed_over_in_parts(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(refcounts, "DEAD_MAX", MANY // 2)
     driver = filled("plain", 1)
     driver.run(commands.purge(0, Q))
+    while driver.machine.is_counting:
+        driver.machine.count_more()
     first = driver.machine.take_dead()
     assert (len(first), driver.machine.is_save_due) == (MANY // 2, True)
     assert sorted(first + driver.machine.take_dead()) == list(range(2, MANY + 2))

@@ -1,6 +1,6 @@
 """Chooses the entries to examine: those that never were, or whose reference count has changed since.
 
-Entries are handled in the pages of `refcounts`. What is known of a page takes a few bytes for each entry, and is not
+Entries are handled in pages, by their indexes. What is known of a page takes a few bytes for each entry, and is not
 stored: a new process examines everything again.
 """
 
@@ -8,8 +8,9 @@ import heapq
 from collections.abc import Mapping
 
 from node.broker.queues.state import columns
-from node.broker.queues.state.refcounts import PAGE_SHIFT, EntryRefCounts
+from node.broker.queues.state.refcounts import EntryRefCounts
 
+PAGE_SHIFT = 8
 PAGES_MAX = 64
 """One choice looks at so many open pages, and at as many others."""
 ENTRIES_MAX = 4096
@@ -66,13 +67,15 @@ class Candidates:
     def _open_pages(self, live: EntryRefCounts) -> None:
         if self._stop > self._opened_stop:
             pages = range(self._opened_stop >> PAGE_SHIFT, (self._stop >> PAGE_SHIFT) + 1)
-            self._open.update([page for page in live.page_numbers() if page in pages])
+            self._open.update(
+                [page for page in live.sections(PAGE_SHIFT, self._opened_stop) if page in pages]
+            )
             self._opened_stop = self._stop
         self._open.update([page for page in self._rotation[-PAGES_MAX:] if self._changed(live, page)])
         del self._rotation[-PAGES_MAX:]
 
     def _changed(self, live: EntryRefCounts, page: int) -> dict[int, int]:
-        counts, known = live.of_page(page), self._known(page)
+        counts, known = live.of_section(PAGE_SHIFT, page), self._known(page)
         if not counts:
             self._examined.pop(page, None)
         return {index: count for index, count in counts.items() - known.items() if index < self._stop}

@@ -1,111 +1,155 @@
 """How many messages of each log entry the queues of a group still need.
 
 A publisher that waits for each confirm makes an entry for each message, and an entry in a dict takes some 100 bytes.
-So only the entries that changed since the last checkpoint are sure to be in a dict. The others are packed into pages
-of consecutive indexes, with 4 bytes for each.
+So only the entries that changed since the last checkpoint are sure to be in a dict. The others are packed into pages:
+sorted arrays with 4 bytes for each live entry, however far apart these are.
+
+A restore or a deletion may bring millions of packed runs. Their blocks are counted later, a few in each turn. That is
+local to a replica, and in no checkpoint: counts follow from the queues, and nothing replicated depends on them.
 """
 
 import heapq
 from array import array
-from collections import Counter
+from bisect import bisect_left, insort
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from itertools import chain, compress
 
 from cluster.replication.state_machine import LiveEntries
-from node.broker.queues.state import packed
+from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run, size_of
 
-PAGE_SHIFT = 8
-"""A page has the counts of 2 ** PAGE_SHIFT entries."""
-PAGE_ENTRIES_MIN = 16
-"""Fewer live entries than this take less memory in a dict than in a page."""
+PAGE_SHIFT = 13
+"""A page covers 2 ** PAGE_SHIFT indexes. An item has the rest of its index in the high bits, and then the count."""
 PACK_ENTRIES_MIN = 4096
 """A smaller dict is not worth packing."""
-DEAD_MAX = 65_536
+COUNTED_RUNS_MAX = 512
+"""One call of `count_more` begins no block after so many runs, which take about a millisecond."""
+DEAD_MAX = 32_768
 """Most indexes that one call of `take_dead` returns."""
 
 _SLOT_MASK = (1 << PAGE_SHIFT) - 1
-_EMPTY_PAGE = array("I", [0]) * (1 << PAGE_SHIFT)
-_COUNT_MAX = (1 << 32) - 1
+_COUNT_BITS = 32 - PAGE_SHIFT
+_COUNT_MAX = (1 << _COUNT_BITS) - 1
 
 
 class Recent(dict[int, int]):
-    """The counts that are not packed. `recent[index]` moves a packed count here; `get` and `in` do not."""
+    """The counts that are not packed. `recent[index]` moves a packed count here; `get` and `in` do not.
 
-    __slots__ = ("pages",)
+    Attributes:
+        partial_until: up to this index, references may be uncounted. So a count may be missing, or negative.
+    """
+
+    __slots__ = ("pages", "partial_until")
 
     def __init__(self) -> None:
         super().__init__()
         self.pages: dict[int, array[int]] = {}
+        self.partial_until = 0
 
     def __missing__(self, index: int) -> int:
         number, slot = index >> PAGE_SHIFT, index & _SLOT_MASK
-        page = self.pages.get(number)
-        if page is None or not page[slot]:
+        page, count = self.pages.get(number), 0
+        if page and page[-1] >> _COUNT_BITS >= slot:
+            at = bisect_left(page, slot << _COUNT_BITS)
+            if page[at] >> _COUNT_BITS == slot:
+                count = page.pop(at) & _COUNT_MAX
+                if not page:
+                    del self.pages[number]
+        if not count and index > self.partial_until:
             raise KeyError(index)
-        count = self[index] = page[slot]
-        page[slot] = 0
-        if page == _EMPTY_PAGE:
-            del self.pages[number]
+        self[index] = count
         return count
 
 
 class EntryRefCounts(Mapping[int, int]):
     """Log index -> number of live messages, which is never 0. An index is in `recent` or in a page, not in both.
 
+    While it `is_counting`, `in` may be true of a dead entry, and any other query first counts all that is left.
+
     Attributes:
         recent: the machine changes counts here, without a call.
         dead: indexes whose count has dropped to 0, until `take_dead` returns them.
     """
 
-    __slots__ = ("_pack_at", "dead", "recent")
+    __slots__ = ("_is_take_owed", "_pack_at", "_uncounted", "_unreleased", "dead", "is_counting", "recent")
 
-    def __init__(self) -> None:
-        self.recent = Recent()
+    def __init__(self, queues: Iterable[Queue] = ()) -> None:
+        recent = self.recent = Recent()
         self.dead = array("Q")
         self._pack_at = PACK_ENTRIES_MIN
+        self._uncounted: deque[bytes] = deque()
+        self._unreleased: deque[bytes] = deque()
+        self._is_take_owed = False  # the last `take_dead` could not return all
+        for queue in queues:
+            self._uncounted += queue.blocks()
+            for run in queue.loose_runs():
+                recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
+        recent.partial_until = max(
+            [columns.bounds(each, LOG_INDEX)[1] for each in self._uncounted], default=0
+        )
+        self.is_counting = bool(self._uncounted)
 
     def __getitem__(self, index: int) -> int:
-        count = self._count(index)
+        self.count_all()
+        count = self.recent.get(index) or self._packed_count(index)
         if not count:
             raise KeyError(index)
         return count
 
-    def __contains__(self, index: object) -> bool:
-        return index in self.recent or (
-            bool(self.recent.pages) and isinstance(index, int) and self._count(index) > 0
-        )
+    def __contains__(self, index: int) -> bool:  # type: ignore[override]  # a check of the type is a call
+        recent = self.recent
+        if index in recent or index <= recent.partial_until:
+            return True
+        return index >> PAGE_SHIFT in recent.pages and self._packed_count(index) > 0
 
     def __iter__(self) -> Iterator[int]:
-        yield from self.recent
-        for number, page in self.recent.pages.items():
-            yield from [index for index, count in enumerate(page, number << PAGE_SHIFT) if count]
+        """Ascending."""
+        self.count_all()
+        pages = sorted(self.recent.pages.items())
+        in_pages = (number << PAGE_SHIFT | item >> _COUNT_BITS for number, page in pages for item in page)
+        return iter(heapq.merge(sorted(self.recent), in_pages))
 
     def __len__(self) -> int:
-        return len(self.recent) + sum([len(page) - page.count(0) for page in self.recent.pages.values()])
+        self.count_all()
+        return len(self.recent) + sum(map(len, self.recent.pages.values()))
 
-    def page_numbers(self) -> set[int]:
-        """The pages that have live entries, packed or not."""
-        return {index >> PAGE_SHIFT for index in self.recent}.union(self.recent.pages)
+    def sections(self, shift: int, start: int) -> set[int]:
+        """The values of `index >> shift` for the live entries from `start` on, and maybe some others."""
+        found = {index >> shift for index in self.recent}
+        for number, page in self.recent.pages.items():
+            first = number << PAGE_SHIFT
+            if number < start >> PAGE_SHIFT:
+                continue
+            if len(page) << shift > _SLOT_MASK:
+                low, high = first | page[0] >> _COUNT_BITS, first | page[-1] >> _COUNT_BITS
+                found.update(range(low >> shift, (high >> shift) + 1))
+            else:
+                found.update([(first | item >> _COUNT_BITS) >> shift for item in page])
+        return found
 
-    def of_page(self, number: int) -> dict[int, int]:
-        """The counts of a page's live entries, packed or not."""
-        indexes, page = (
-            range(number << PAGE_SHIFT, number + 1 << PAGE_SHIFT),
-            self.recent.pages.get(number, ()),
+    def of_section(self, shift: int, section: int) -> dict[int, int]:
+        """The counts of the entries with `index >> shift == section`. A section is no larger than a page."""
+        self.count_all()
+        recent, start = self.recent, section << shift
+        page, slot = recent.pages.get(start >> PAGE_SHIFT, ()), start & _SLOT_MASK
+        low, high = (
+            bisect_left(page, slot << _COUNT_BITS),
+            bisect_left(page, slot + (1 << shift) << _COUNT_BITS),
         )
-        counts = dict(compress(zip(indexes, page, strict=False), page))
-        return counts | {index: self.recent[index] for index in indexes if index in self.recent}
+        counts = {start - slot | item >> _COUNT_BITS: item & _COUNT_MAX for item in page[low:high]}
+        return counts | {
+            index: recent[index] for index in range(start, start + (1 << shift)) if index in recent
+        }
 
-    def add(self, references: Iterable[tuple[int, int]]) -> None:
-        """Count more messages, of entries that may be packed already."""
-        recent = self.recent
-        for index, count in references:
-            page = recent.pages.get(index >> PAGE_SHIFT)
-            is_packed = page is not None and page[index & _SLOT_MASK]
-            recent[index] = (recent[index] if is_packed else recent.get(index, 0)) + count
-        self.pack()
+    def copy(self) -> "EntryRefCounts":
+        """It copies whole pages, and looks at no packed entry."""
+        other = EntryRefCounts()
+        other.recent.update(self.recent)
+        other.recent.pages = {number: page[:] for number, page in self.recent.pages.items()}
+        other.recent.partial_until, other.is_counting = self.recent.partial_until, self.is_counting
+        other._uncounted, other._unreleased = self._uncounted.copy(), self._unreleased.copy()
+        return other
 
     def release(self, queue: Queue, runs: list[Run]) -> None:
         """Drop a queue's references to these messages, and their share of its `stored_bytes`."""
@@ -122,21 +166,46 @@ class EntryRefCounts(Mapping[int, int]):
                 self.dead.append(index)
 
     def release_block(self, queue: Queue, block: bytes) -> None:
-        """Like `release`, for packed runs."""
+        """Like `release`, for packed runs. Their entries stay live until `count_more` gets to them."""
         queue.stored_bytes -= packed.size_of(block) if queue.stored_bytes else 0
-        recent = self.recent
-        for index, count in packed.references(block):
-            recent[index] -= count
-            if not recent[index]:
-                del recent[index]
-                self.dead.append(index)
+        self._unreleased.append(block)
+        self.is_counting = True
+
+    def count_more(self) -> None:
+        """Count some of the blocks that wait. Not while an entry is applied."""
+        recent, left = self.recent, COUNTED_RUNS_MAX
+        while left > 0 and (blocks := self._uncounted or self._unreleased):
+            sign, block = 1 if self._uncounted else -1, blocks.popleft()
+            left -= columns.length(block)
+            for index, count in packed.references(block):
+                recent[index] += sign * count
+                if not recent[index]:
+                    del recent[index]
+                    self.dead.append(index)
+        if not self._uncounted:
+            recent.partial_until = 0
+        self.is_counting = bool(self._uncounted or self._unreleased)
+        self.pack()
+
+    def count_all(self) -> None:
+        while self.is_counting:
+            self.count_more()
+
+    @property
+    def is_take_due(self) -> bool:
+        """Whether `take_dead` should be called soon, even if no entry is applied."""
+        if self.is_counting:
+            return len(self.dead) >= DEAD_MAX and not self._uncounted
+        return self._is_take_owed and bool(self.dead)
 
     def take_dead(self) -> list[int]:
         """Return up to `DEAD_MAX` indexes that have no live message any more, in the order of their release."""
-        # Within its own entry, an index may leave and come back (enqueue, purge, enqueue). Later it cannot.
+        count = 0 if self._uncounted else DEAD_MAX
+        # An index may leave and come back: within its own entry (enqueue, purge, enqueue), or by being counted late.
         live = self if self.recent.pages else self.recent
-        dead = [index for index in dict.fromkeys(self.dead[:DEAD_MAX]) if index not in live]
-        self.dead = self.dead[DEAD_MAX:]
+        dead = [index for index in dict.fromkeys(self.dead[:count]) if index not in live]
+        self.dead = self.dead[count:]
+        self._is_take_owed = self.is_counting or bool(self.dead)
         return dead
 
     def pack(self) -> None:
@@ -144,51 +213,48 @@ class EntryRefCounts(Mapping[int, int]):
         recent, pages = self.recent, self.recent.pages
         if len(recent) < self._pack_at:
             return
-        entries = Counter([index >> PAGE_SHIFT for index in recent])
-        sparse = {}
+        unfit = {}
         for index, count in recent.items():
-            number = index >> PAGE_SHIFT
-            if count > _COUNT_MAX or (number not in pages and entries[number] < PAGE_ENTRIES_MIN):
-                sparse[index] = count
-                continue
-            if number not in pages:
-                pages[number] = _EMPTY_PAGE[:]
-            pages[number][index & _SLOT_MASK] = count
+            number, item = index >> PAGE_SHIFT, (index & _SLOT_MASK) << _COUNT_BITS | count
+            if not 0 < count <= _COUNT_MAX:
+                unfit[index] = count
+            elif (page := pages.get(number)) is None:
+                pages[number] = array("I", [item])
+            elif item > page[-1]:
+                page.append(item)
+            else:
+                insort(page, item)
         recent.clear()  # a dict never shrinks otherwise
-        recent.update(sparse)
-        self._pack_at = max(PACK_ENTRIES_MIN, 2 * len(sparse))
+        recent.update(unfit)
+        self._pack_at = max(PACK_ENTRIES_MIN, 2 * len(unfit))
 
-    def _count(self, index: int) -> int:
-        page = self.recent.pages.get(index >> PAGE_SHIFT)
-        return self.recent.get(index) or (page[index & _SLOT_MASK] if page is not None else 0)
+    def _packed_count(self, index: int) -> int:
+        page, slot = self.recent.pages.get(index >> PAGE_SHIFT), index & _SLOT_MASK
+        if page is None or page[-1] >> _COUNT_BITS < slot:
+            return 0
+        item = page[bisect_left(page, slot << _COUNT_BITS)]
+        return item & _COUNT_MAX if item >> _COUNT_BITS == slot else 0
 
 
 class LiveSnapshot(LiveEntries):
-    """The counts at one moment. Making it copies whole pages, and looks at no packed entry."""
+    """The counts at one moment."""
 
     def __init__(self, counts: EntryRefCounts, surplus: int = 0) -> None:
         """`surplus`: so many references stand for no message of their own."""
-        self._loose = array("Q", sorted(counts.recent))
-        self._loose_uses = sum(counts.recent.values()) - surplus
-        self._pages = {number: page[:] for number, page in counts.recent.pages.items()}
+        self._surplus = surplus
+        self._counts = counts.copy()
+
+    def prepare(self) -> Iterator[None]:
+        while self._counts.is_counting:
+            self._counts.count_more()
+            del self._counts.dead[:]
+            yield
 
     def indexes(self) -> Iterator[int]:
-        return heapq.merge(self._loose, self._packed())
+        return iter(self._counts)
 
     def uses(self) -> Iterator[int]:
-        return chain([self._loose_uses], *self._pages.values())
-
-    def _packed(self) -> Iterator[int]:
-        for number in sorted(self._pages):
-            first = number << PAGE_SHIFT
-            yield from compress(range(first, first + len(_EMPTY_PAGE)), self._pages[number])
-
-
-def live_counts(queues: Iterable[Queue]) -> EntryRefCounts:
-    """Count the messages of queues: log index -> number of live messages."""
-    live = EntryRefCounts()
-    for queue in queues:
-        live.add([(run[LOG_INDEX], run[COUNT]) for run in queue.loose_runs()])
-        for block in queue.blocks():
-            live.add(packed.references(block))
-    return live
+        self._counts.count_all()
+        recent = self._counts.recent
+        yield sum(recent.values()) - self._surplus
+        yield from (item & _COUNT_MAX for page in recent.pages.values() for item in page)
