@@ -27,7 +27,7 @@ GONE = struct.Struct(">HQ")
 _ROW = struct.Struct(">QQ")
 
 BATCH_BYTES_MAX = 256 * 1024
-"""A batch closes before it exceeds this. One live message keeps the row of its whole batch, so rows must stay small.
+"""A batch closes before it exceeds this. A whole row is read for any of its messages, so rows must stay small.
 A single command may be larger, and then gets a batch of its own."""
 TURNS_IN_FLIGHT_MAX = 3
 """Turns with batches that are not applied yet. More turns at once would only make batches smaller."""

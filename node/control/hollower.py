@@ -96,10 +96,13 @@ class Hollower:
             return
         if replica.round is None:
             replica.round = self._begin(replica)
-        if replica.round is not None and self._step(replica, replica.round):
-            self._active.append(replica)
-        else:
+        read_bytes = self.read_bytes
+        if replica.round is None or not self._step(replica, replica.round):
             replica.round = None
+        elif self.read_bytes > read_bytes and replica.round.made:
+            self._active.appendleft(replica)  # or its pace would fall with the number of shards
+        else:
+            self._active.append(replica)
 
     def _list_replicas(self) -> None:
         self._listed_ms = self._clock.now_ms

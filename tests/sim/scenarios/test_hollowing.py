@@ -12,6 +12,8 @@ from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_backups import begin, finish
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.workloads import Case
+from tests.sweeps import sweep
 
 SHARD = 1
 SLOW = [b"%100d" % number for number in range(5)]
@@ -93,6 +95,11 @@ def test_unacked_survivors_of_one_command_become_dead_letters():
     client.amqp.nack(1, 0, multiple=True, requeue=False)
     step(cluster, client, 300)
     assert consume(cluster, 1) == SLOW
+
+
+@pytest.mark.parametrize("seed", sweep([3, 4], sample=[3]))
+def test_hollowing_loses_nothing_whatever_fails(seed: int):
+    assert Case("hollowing", "safety", seed).run().failure == ""
 
 
 def test_full_entries_are_read_once():
