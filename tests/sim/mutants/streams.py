@@ -118,7 +118,7 @@ def a_filter_judges_a_slice_by_its_first_message(patch: Patch) -> None:
 MUTANTS = [
     (a_merge_reverses_its_copies, 3),
     (a_merge_keeps_the_old_entries, 1),
-    (a_merge_forgets_the_seconds, 0),
+    (a_merge_forgets_the_seconds, 3),
     (nobody_merges, 3),
     (a_rewind_leaves_the_cursor, 6),
     (readers_are_not_woken, 1),
