@@ -240,6 +240,8 @@ class Engine:
         """Answer the basic.gets that wait for the read-ahead of others, if a message came back or none is left."""
         consumers = queue.consumers
         for key, holder in sorted(consumers.pending_gets.items()):
+            if queue.replay:
+                feeding.feed_get(queue, 0)
             if consumers.pause is not None:
                 value = None
             elif queue.ready_count:

@@ -235,6 +235,18 @@ def test_rest_stays_retained_when_a_replay_is_ended(end):
     assert not scene.machine.live()
 
 
+def test_replay_serves_a_basic_get_that_waits_for_a_recall():
+    scene = Scene().handle(1)
+    scene.attach(prefetch=1)
+    scene.do(commands.set_read_ahead(1, 1))
+    scene.publish(2)
+    scene.do(commands.get_some(9, 9, 9, UID, 0))
+    assert len(scene.held) == 2
+    scene.replay(0, 1000)
+    scene.publish()
+    assert scene.held[2:] == [(9, 1, 0)]
+
+
 def test_replay_serves_basic_get_unless_paused():
     scene = Scene().handle(2)
     scene.publish()
