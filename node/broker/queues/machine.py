@@ -337,14 +337,15 @@ class QueueMachine:
 
     def holding(self, indexes: Iterable[int]) -> dict[int, int]:
         """Return uid -> number of messages in these log entries. This is slow, as it scans all messages."""
-        log_indexes = list(indexes)
+        log_indexes = set(indexes)
         counts = {}
         for uid, queue in self._queues.items():
             live = EntryRefCounts([queue])
+            count = sum([live.get(index, 0) for index in log_indexes])
             for reader in queue.consumers.by_key.values() if queue.stream is not None else ():
                 for chunk in reader.chunks.values():  # its references stand for no further messages
-                    live.add([(run[LOG_INDEX], -run[COUNT]) for _, run in chunk])
-            if count := sum([live.get(index, 0) for index in log_indexes]):
+                    count -= sum([run[COUNT] for _, run in chunk if run[LOG_INDEX] in log_indexes])
+            if count:
                 counts[uid] = count
         return counts
 
