@@ -537,13 +537,16 @@ class Run:
             self.world.run(until_ms=self.world.now_ms + 50)
         raise Violation("lost", f"exclusive queues: {missing()[:5]}")
 
+    def _to_drain(self) -> list[str]:
+        return list(self.groups)
+
     def _drain(self) -> dict[str, int]:
         """Consume from every node until every queue is empty everywhere; returns what was found of each."""
         before = set(self.history.acked)
         drains = [
             Consumer(self, f"drain{node}-{queue}", queue, mode="drain", nodes=(node,))
             for node in self.world.nodes
-            for queue in self.groups
+            for queue in self._to_drain()
         ]
 
         def is_empty() -> bool:

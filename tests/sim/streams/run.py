@@ -223,6 +223,9 @@ class StreamsRun(BackupRun):
         )  # it is empty, and all nodes are well
         return super()._drain()
 
+    def _to_drain(self) -> list[str]:
+        return [name for name in self.groups if name != STREAM]
+
     def _replicas(self) -> Iterator[Queue]:
         for core in self.cluster.cores.values():
             machine = core.shards.get(self.stream.group)
