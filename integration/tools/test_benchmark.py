@@ -5,7 +5,7 @@ import zlib
 import pika
 import pytest
 
-from bench import comparison, generator
+from bench import comparison, generator, streams
 from bench.clusters import Remote
 from bench.counts import workloads as counts
 from bench.generator import Figures, Settings
@@ -113,3 +113,8 @@ def test_each_message_of_a_waiting_publisher_costs_calls_envelopes_and_writes() 
     assert found.error is None
     assert min(found.values("envelopes") + found.values("wal_writes")) >= 1.9
     assert found.values("calls")[0] > found.values("envelopes")[0]
+
+
+def test_a_stream_is_replayed_whole(clients: Remote) -> None:
+    """A round fails unless each replay brings all that was confirmed."""
+    assert streams.write_and_replay(clients, {"size": 128}, Plan(1, 0.05, 0.2))["replaying"] > 0

@@ -9,7 +9,7 @@ from cluster.types import Entry
 from node.broker.effects import Deliver, Rejection, Reply
 from node.broker.merger import Merger
 from node.broker.queues import commands, engine
-from node.broker.queues.commands import streams
+from node.broker.queues.commands import links, streams
 from node.broker.queues.commands.streams import Seek, Whence
 from node.broker.queues.state import history
 from node.broker.queues.streams import merging, readers
@@ -215,3 +215,8 @@ def test_random_commands_keep_offsets_and_references_right(seed, monkeypatch):
     assert scene.got[999] == list(range(scene.stream.history.start, len(scene.published)))
     scene.do(commands.delete_queue(0, UID, if_unused=False, if_empty=False))
     assert not scene.machine.live()
+
+
+def test_stream_reserves_nothing_for_a_link():
+    attach = links.attach_link(1, 1, 1, UID, prefetch=3, priority=0, link=7, sequence=1)
+    assert Scene().do(attach) is Rejection.NO_QUEUE
