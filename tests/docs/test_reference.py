@@ -72,7 +72,7 @@ def test_metrics(request: pytest.FixtureRequest, cluster: Cluster) -> None:
 
 
 def test_page_of_queue_arguments_names_each_and_says_what_sets_it() -> None:
-    page = (REFERENCE / "queue-arguments.md").read_text().split("\n## ")[0]
+    page = (REFERENCE / "queue-arguments.md").read_text().split("\n## Consumers")[0]
     rows = [line.split("|") for line in page.splitlines() if line.startswith("| ")]
     documented = {name: cells[4].strip() for cells in rows for name in re.findall(r"`(x-[\w-]+)`", cells[1])}
     expected = {}
