@@ -15,6 +15,7 @@ from aiohttp.test_utils import TestClient, TestServer
 from yarl import URL
 
 from node.broker.metadata import changes
+from node.broker.queues.commands.streams import Seek, store_offset
 from node.management.api.resource import Resource
 from node.management.http.server import build
 from node.management.stats import cluster
@@ -30,6 +31,8 @@ NAMES = {
     "vhost": "%2F", "queue": "q7", "exchange": "x", "user": "guest", "kind": "q", "destination": "q7",
     "connection": "client%200", "component": "operator_policy", "node": "n1",
 }  # fmt: skip
+QUEUES = {"readers": "log", "keys": "ordered"}
+"""By the end of a path that needs a special one."""
 OTHERS = {"watch", "news", "aliveness-test/{vhost}"}
 """A stream, and a test that sends a message. The node of this test does all that comes of a message at once."""
 ANSWERS = (200, 404, 503)
@@ -42,7 +45,9 @@ def _paths() -> Iterator[str]:
         names = {part[1:-1] for part in resource.parts if part.startswith("{")}
         path = "/".join(resource.parts)
         if "GET" in resource.allowed and names <= NAMES.keys() and path not in OTHERS:
-            yield f"api/{path.format(**NAMES)}"
+            queue = QUEUES.get(resource.parts[-1], NAMES["queue"])
+            yield "api/" + path.format(**NAMES | {"queue": queue})
+    yield from ("api/queues/%2F/log/messages?text=nowhere", "api/queues/%2F/log/readers?page=1&sort=lag")
     for query in (
         "sort=messages",
         "sort=leader&sort_reverse=true",
@@ -75,6 +80,14 @@ def large() -> ApiDriver:
     api.connect().send(1, *[BasicConsume(queue=name, consumer_tag=name) for name in names])
     for _ in range(THINGS):
         api.connect()
+    for name, arguments in (("log", {"x-queue-type": "stream"}), ("ordered", {"x-order-by": "routing-key"})):
+        api("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
+        api.connect().publish(name, *[b"m"] * THINGS)
+    log = core.metadata.topology.queue("/", "log")
+    assert log is not None
+    for name in names:
+        core.submit(log.group, store_offset(0, log.uid, name.encode(), Seek()))
+    api.alone.turn()
     api.use_real_status()
     return api
 

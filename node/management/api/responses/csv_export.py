@@ -22,7 +22,7 @@ async def make_csv(items: Iterable[Mapping[str, Any]], columns: str) -> bytes:
     """A header line and one line per row. `columns` is comma-separated; empty: all keys of all rows."""
     names = columns.split(",")
     if not columns:
-        rows = await map_cooperatively(lambda row: row, items)
+        rows = await map_cooperatively(lambda row: row, items, at_once=1)  # taking one renders it
         keys: dict[str, None] = {}
         await map_cooperatively(lambda row: keys.update(dict.fromkeys(row)), rows)
         names, items = list(keys), drain(rows)
