@@ -46,7 +46,7 @@ class Replays(Plain):
             Consumer(self.run, f"consumer{number}-replayed", self.name, mode=mode)
             for number, mode in enumerate(("ack", "ack", "get"))
         ]
-        return [FeaturePublisher(self), Replayer(self.run, "replayer"), *consumers]
+        return [FeaturePublisher(self), Replayer(self), *consumers]
 
     def check(self) -> None:
         for ledger in self.ledgers.values():
@@ -54,22 +54,38 @@ class Replays(Plain):
 
 
 class Replayer(Actor):
+    """Needs no connection, so that a replay is running when most faults come."""
+
+    def __init__(self, feature: Replays) -> None:
+        super().__init__(feature.run, "replayer")
+        self._feature, self._is_asking = feature, True
+        self._ask()
+
     def act(self) -> None:
-        assert self.client is not None
-        core, sim = self.run.cluster.cores[self.client.node], self.run.world.nodes[self.client.node]
-        record, roll = core.metadata.topology.queue("/", Replays.name), self.rng.random()
-        if (
-            sim.paused
-            or roll > 0.3
-            or record is None
-            or not core.has_version(record.group, Behaviour.RELEASE_0_5)
-        ):
+        pass
+
+    def stop(self) -> None:
+        super().stop()
+        self._is_asking = False
+
+    def _ask(self) -> None:
+        if not self._is_asking:
             return
-        since_ms = max(self.run.model.groups[record.group].ts - self.rng.randrange(3000), 0)
-        period = Period(since_ms, since_ms + self.rng.choice((1, 1000, 9000)))
-        command = cancel_replay if roll < 0.04 else partial(start_replay, period=period)
+        run, rng = self.run, self.rng
+        run.world.after(rng.randint(20, 200), self._ask)
+        times = [ts for ledger in self._feature.ledgers.values() for ts in ledger.acked.values()]
+        cores = [core for node, core in run.cluster.cores.items() if not run.world.nodes[node].paused]
+        if not (times and cores):
+            return
+        core = rng.choice(cores)
+        record = core.metadata.topology.queue("/", Replays.name)
+        if record is None or not core.has_version(record.group, Behaviour.RELEASE_0_5):
+            return
+        since_ms = rng.choice(times)
+        period = rng.choice((Period(), Period(since_ms), Period(since_ms, since_ms + 1)))
+        command = cancel_replay if rng.random() < 0.2 else partial(start_replay, period=period)
         core.submit(record.group, command(core.next_id(), record.uid))
-        self.run.world.wake(sim)
+        run.world.wake(run.world.nodes[core.node_id])
 
 
 class Ledger(Reference):
