@@ -7,7 +7,7 @@ and entries that no message needs any more are released.
 from collections.abc import Iterable
 from itertools import chain
 
-from node.broker.queues import basic_get, read_ahead
+from node.broker.queues import basic_get, read_ahead, retention
 from node.broker.queues.assignment import assign, hand_over
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.effect_buffer import EffectBuffer
@@ -23,7 +23,7 @@ from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.stream import Stream
 from node.broker.queues.state.timer_heap import TimerHeap
-from node.broker.queues.streams import appending, merging, readers, retention
+from node.broker.queues.streams import appending, merging, readers
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192

@@ -5,12 +5,13 @@ from typing import Any
 import pytest
 
 from node.broker import merger
+from node.broker.queues import retention
 from node.broker.queues.checkpoint import histories
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.stream import Stream
-from node.broker.queues.streams import merging, readers, retention
+from node.broker.queues.streams import merging, readers
 from node.message import codec
 
 Patch = pytest.MonkeyPatch

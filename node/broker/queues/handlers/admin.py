@@ -2,6 +2,7 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import QueueState, Rejection
+from node.broker.queues import retention
 from node.broker.queues.commands.admin import (
     decode_backfill,
     decode_change_queue,
@@ -16,7 +17,6 @@ from node.broker.queues.handlers import message_ops, reconfigure
 from node.broker.queues.ordering import rekeying
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.streams import retention
 from node.broker.version import Behaviour
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 
+from node.broker.queues.retention import uneven_bytes_max
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -16,7 +17,6 @@ from node.broker.queues.state.runs import (
 )
 from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams import merging, readers
-from node.broker.queues.streams.retention import uneven_bytes_max
 
 
 def append(queue: Queue, stream: Stream, run: Run, sizes: Sequence[int], now: int) -> None:

@@ -2,6 +2,7 @@
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Rejection
+from node.broker.queues import retention
 from node.broker.queues.commands.consuming import ATTACH
 from node.broker.queues.commands.framing import MalformedCommand, decode_exact, decode_head
 from node.broker.queues.commands.publishing import KIND_ENQUEUE, enqueue_layout
@@ -10,7 +11,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import consuming
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.stream import Stream
-from node.broker.queues.streams import merging, readers, retention
+from node.broker.queues.streams import merging, readers
 
 
 def attach_reader(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

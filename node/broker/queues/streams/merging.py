@@ -8,11 +8,11 @@ Extents of different seconds stay apart, in the same entry. So times stay exact 
 
 from typing import Final
 
+from node.broker.queues.retention import uneven_bytes_max
 from node.broker.queues.state.history import Extent
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, OFFSET, PLAIN, first_part
 from node.broker.queues.state.stream import Stream
-from node.broker.queues.streams.retention import uneven_bytes_max
 
 WINDOW_WEIGHT = 512 << 10
 """Extents of this weight are merged together."""
