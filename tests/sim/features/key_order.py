@@ -11,6 +11,7 @@ from node.broker.queues.state import parked
 from node.broker.version import NEWEST
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
+from node.session.queue_creation import arguments_command
 from tests.amqp_client import Received
 from tests.sim.checks.history import Message
 from tests.sim.clients.actors import Actor, Consumer
@@ -93,19 +94,22 @@ class KeyOrder(Plain):
 
 
 class Rekeyer(Actor):
-    """Changes the header of the key. The shard's leader brings the change to the queue."""
+    """Changes the header of the key, at moments when messages are parked."""
 
     def act(self) -> None:
         assert self.client is not None
         run, node = self.run, self.run.world.nodes[self.client.node]
         core, count = run.cluster.cores[node.id], run.changes["changes of a key"]
-        if (
-            count < CHANGES_MAX
-            and not node.paused
-            and self.rng.random() < 0.1
-            and core.has_version(METADATA_GROUP, NEWEST)
-        ):
+        record = core.metadata.topology.queue("/", KeyOrder.name)
+        if node.paused or record is None or record.group not in core.shards:
+            return
+        queue = core.shards[record.group]._queues.get(record.uid)
+        if queue is None or queue.order is None or not core.has_version(METADATA_GROUP, NEWEST):
+            return
+        if queue.settings.order_by != record.settings.order_by:
+            core.submit(record.group, arguments_command(core.metadata, record.uid, 0))
+        elif count < CHANGES_MAX and queue.order.parked.count and self.rng.random() < 0.3:
             run.changes["changes of a key"] += 1
             arguments = {"x-order-by": f"header:{HEADERS[(count + 1) % 2]}"}
             core.submit(METADATA_GROUP, changes.change_queue(0, "/", KeyOrder.name, arguments))
-            run.world.wake(node)
+        run.world.wake(node)

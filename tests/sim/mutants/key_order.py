@@ -7,26 +7,27 @@ import pytest
 from node.broker.queues.checkpoint import key_orders
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import dispatch
-from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import RETURNS, Run
+from node.broker.queues.state.runs import RETURNS, Run, key_of
 
 Patch = pytest.MonkeyPatch
 
 
 def busy_keys_are_served(patch: Patch) -> None:
-    patch.setattr(dispatch, "_park", lambda *_: 0)
+    patch.setattr(dispatch, "key_of", lambda _run: -1)
 
 
 def parked_messages_go_before_returned_ones(patch: Patch) -> None:
-    original = dispatch._next_place
+    original = Lane.requeue
 
-    def next_place(queue: Queue, order: KeyOrder) -> Any:
-        position = order.next_parked()
-        return (dispatch._Source.PARKED, queue.base, position) if position >= 0 else original(queue, order)
+    def requeue(lane: Lane, runs: list[Run]) -> None:
+        if key_of(runs[0]):
+            lane.tail.extend(runs)
+        else:
+            original(lane, runs)
 
-    patch.setattr(dispatch, "_next_place", next_place)
+    patch.setattr(Lane, "requeue", requeue)
 
 
 def a_retry_frees_its_key(patch: Patch) -> None:
@@ -68,12 +69,12 @@ def parked_messages_go_back_in_reverse(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (busy_keys_are_served, 0),
-    (parked_messages_go_before_returned_ones, 0),
-    (a_retry_frees_its_key, 0),
-    (a_lost_consumer_keeps_its_keys, 0),
-    (parked_messages_are_not_saved, 0),
-    (a_backlog_keeps_its_old_keys, 0),
-    (parked_messages_go_back_in_reverse, 0),
+    (busy_keys_are_served, 3),
+    (parked_messages_go_before_returned_ones, 3),
+    (a_retry_frees_its_key, 11),
+    (a_lost_consumer_keeps_its_keys, 2),
+    (parked_messages_are_not_saved, 3),
+    (a_backlog_keeps_its_old_keys, 3),
+    (parked_messages_go_back_in_reverse, 3),
 ]
 """Each with a seed that notices it."""
