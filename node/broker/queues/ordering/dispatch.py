@@ -165,5 +165,8 @@ def _assign(queue: Queue, run: Run, effects: EffectBuffer) -> None:
 
 def _answer_get(queue: Queue, run: Run | None, effects: EffectBuffer, registry: ConsumerRegistry) -> None:
     holder = queue.consumers.pending_gets[min(queue.consumers.pending_gets)]
+    queue.consumers.drop_read_ahead(
+        holder
+    )  # from before the order was set: its node asks when that is used up
     result = GetResult(basic_get.hold(queue, holder, run), queue.waiting_count) if run is not None else None
     basic_get.answer(queue, holder, result, effects, registry)

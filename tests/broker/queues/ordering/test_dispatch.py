@@ -53,6 +53,11 @@ def test_key_waits_for_a_retry_until_the_delivery_limit():
     assert scene.machine.waiting(UID) == (0, 1)
 
 
+def test_key_is_served_again_after_its_only_message_was_dead_lettered():
+    scene = started("a1", x_delivery_limit=0, x_dead_letter_exchange="dead")
+    assert [scene.nack("a1"), scene.publish("a2")] == ["", "a2"]
+
+
 def test_deleting_a_retry_frees_its_key():
     scene = started("a1 a2", **RETRY)
     scene.nack("a1")

@@ -81,3 +81,12 @@ def test_argument_that_an_older_release_stored_begins_with_the_upgrade(monkeypat
     assert scene.attach(1, 2) == "a1 a2"
     monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
     assert [scene.attach(2), scene.read_keys(), scene.ack("a1"), scene.ack("a2")] == ["", "b1", "", "a3"]
+
+
+def test_getter_that_has_read_ahead_before_is_counted_right():
+    scene = Scene("")
+    scene.publish("a1 a2")
+    assert scene.get() == "a1 a2"
+    scene.change(x_order_by="routing-key")
+    assert [scene.read_keys(), scene.publish("b1"), scene.get()] == ["", "", "b1"]
+    assert scene.machine.counts(UID) == (0, 3, 0)
