@@ -7,7 +7,6 @@ from cluster.interfaces import ReadPending
 from cluster.types import Entry
 from node.broker.queues.browse import BrowsedRun, MessageState, cursor_after
 from node.broker.queues.state.history import Extent, History
-from node.broker.queues.state.runs import LOG_INDEX
 from node.core import NodeCore
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, kept_messages
 from node.system.cooperative import yield_if_due
@@ -32,7 +31,7 @@ class HistorySearch(Search):
                 return
             position = (0, 0, extent.start, *extent.run[:3])
             run = BrowsedRun(position, MessageState.RETAINED, extent.end - extent.start, 0, 0)
-            if entry is None or entry.index != extent.run[LOG_INDEX]:
+            if entry is None or entry.index != run.position[3]:
                 try:
                     entry = self._entry(run, 0)
                 except ReadPending:
