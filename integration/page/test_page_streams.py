@@ -6,24 +6,18 @@ from urllib.parse import quote
 import pika
 import pytest
 
-from integration.harness import HOST, Cluster, Node
+from integration.harness import Cluster
+from integration.nothing_lost import connected
 from integration.page.browser import needs_browser, run_scenario
 
 ODD = "<img src=x onerror=alert(1)> 주문/#?%" + "long" * 10
-
-
-def _connect(node: Node) -> pika.BlockingConnection:
-    """Without heartbeats: its consumers must stay while the scenario blocks this thread."""
-    return pika.BlockingConnection(pika.ConnectionParameters(HOST, node.amqp, heartbeat=0))
 
 
 @pytest.mark.timeout(300)
 @needs_browser
 @pytest.mark.long
 def test_streams(tmp_path: Path) -> None:
-    with Cluster(tmp_path, nodes=1) as cluster, _connect(node := cluster.nodes[0]) as connection:
-        channel = connection.channel()
-        channel.confirm_delivery()
+    with Cluster(tmp_path, nodes=1) as cluster, connected(node := cluster.nodes[0]) as channel:
         channel.queue_declare("events", durable=True, arguments={"x-queue-type": "stream", "x-max-age": "7D"})
         channel.queue_declare("orders", durable=True, arguments={"x-retain-acked": "24h"})
         for number in range(1200):
