@@ -28,7 +28,9 @@ def summarize_retained(queue: Queue) -> Retained | None:
     history, replay = queue.history, queue.last_replay
     if history is None or queue.stream is not None or not (history.count or queue.retains_acked):
         return None
-    progress = replay and ReplayProgress(
+    if replay is None:
+        return Retained(history.count, history.first_ts or None)
+    progress = ReplayProgress(
         "running" if replay.is_running else "cancelled" if replay.remaining else "done",
         replay.total,
         replay.remaining,
