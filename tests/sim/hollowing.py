@@ -33,4 +33,6 @@ def eager() -> Iterator[None]:
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Limits, "drawn", drawn)
+        for module, name, values in EAGER:  # for workloads that draw none
+            patch.setattr(module, name, values[0])
         yield
