@@ -242,7 +242,7 @@ def test_replay_serves_a_basic_get_that_waits_for_a_recall():
     scene.publish(2)
     scene.do(commands.get_some(9, 9, 9, UID, 0))
     assert len(scene.held) == 2
-    scene.replay(0, 1000)
+    scene.do(start_replay(0, UID, Period(START_MS, START_MS + 1000)))  # the only reply is that to the get
     scene.publish()
     assert scene.held[2:] == [(9, 1, 0)]
 
