@@ -94,7 +94,10 @@ class PageReader:
             for pages in self._coalesced([range(number, number + 1) for number in batch]):
                 data = self._read(pages)
                 found |= {n: data[at * size : (at + 1) * size] for at, n in enumerate(pages) if n in batch}
-            yield from [found[number] for number in batch]
+            for number in batch:
+                if int.from_bytes(found[number][:8], "little") != number:  # garbage can look like a vast tree
+                    raise ValueError(f"page {number} has another number")
+                yield found[number]
             numbers, count = numbers[count:], min(2 * count, SIBLINGS_MAX)
 
     def _nodes(self, page: bytes, *, is_leaf: bool) -> list[_Node]:
