@@ -12,20 +12,25 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property, partial
 from itertools import groupby, islice, takewhile
+from time import perf_counter
 from typing import Any, TypeVar
+
+import lmdb
 
 from cluster.interfaces import Compacted, GroupWrite, Unavailable
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 from node.storage.checksum import Buffer
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
-from node.storage.errors import CorruptRow, damaged
+from node.storage.errors import CorruptRow, damaged, described
 from node.storage.journal.record import Journaled, RowLocation
 from node.storage.lmdb import schema
 from node.storage.prefetcher import Prefetcher
 
 PAGE_BYTES = 1 << 20
 """A node that starts has no room for all rows of a group beside the state that it makes of them."""
+FAULT_S_MIN = 30e-6
+"""A quicker read has not waited for a disk. To ask the kernel takes longer than to read the clock."""
 PAGE_KEYS = 64
 """Keys that are listed at once. With small rows, every few of them are on another page of the disk."""
 
@@ -424,17 +429,20 @@ class GroupLog:
     ) -> Entry | None:
         if self._is_deleted:
             return None
-        with self._environment.reading() as txn:
-            pieces: list[Buffer] = []
-            while (
-                piece := txn.get(key(len(pieces)), db=table)
-            ) is not None:  # it touches all pages of the piece
-                pieces.append(piece)
-                if prefetcher is not None:
-                    prefetcher.check(self._group, index)
-                if len(piece) < schema.PIECE_BYTES_MAX:
-                    break
-            return schema.decode_entry(self._group, index, pieces) if pieces else None
+        try:  # without `Environment.reading`, which takes a tenth of a small read
+            with self._environment.lmdb.begin(buffers=True) as txn:
+                pieces: list[Buffer] = []
+                while not pieces or len(pieces[-1]) == schema.PIECE_BYTES_MAX:
+                    began_s = perf_counter()
+                    piece = txn.get(key(len(pieces)), db=table)  # it touches all pages of the piece
+                    if perf_counter() - began_s >= FAULT_S_MIN and prefetcher is not None:
+                        prefetcher.check(self._group, index)
+                    if piece is None:
+                        break
+                    pieces.append(piece)
+                return schema.decode_entry(self._group, index, pieces) if pieces else None
+        except lmdb.Error as error:
+            raise described(error, self._environment.path) from error
 
     def _read_rows(self, after: bytes | None, bytes_max: int) -> tuple[dict[bytes, bytes], bytes | None]:
         """The rows in LMDB after a key, and the last key of this page; None if the page reaches the end."""

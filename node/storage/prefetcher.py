@@ -118,7 +118,7 @@ class Prefetcher:
                 self._request((group, window.stop), 2 * window.size_bytes)
 
     def check(self, group: int, index: int) -> None:
-        """Call this after each piece that was read. Raises ReadPending if that has needed the disk."""
+        """Call this after each slow read of a piece. Raises ReadPending if that has needed the disk."""
         faults = major_faults()
         if faults == self._faults or self._thread is None:
             return

@@ -47,7 +47,8 @@ class Reader:
 
 
 @pytest.fixture
-def reader(harness: Harness) -> Iterator[Reader]:
+def reader(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> Iterator[Reader]:
+    monkeypatch.setattr("node.storage.group_log.FAULT_S_MIN", 0)
     harness.store.form(BESIDE_LOG, FIRST)
     harness.write(GroupWrite(IN_LOG, entries=ENTRIES), GroupWrite(BESIDE_LOG, live_rows=ENTRIES))
     again = harness.reopen()

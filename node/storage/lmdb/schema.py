@@ -71,10 +71,6 @@ def split_log_key(key: Buffer) -> tuple[int, int]:
     return _LOG_KEY.unpack(key)
 
 
-def split_live_key(key: Buffer) -> tuple[int, int, int]:
-    return _LIVE_KEY.unpack(key)
-
-
 def group_key(group: int, kind: int) -> bytes:
     """Key in the table of groups; kind is HARD, SNAPSHOT or COMPACTED."""
     return _GROUP_KEY.pack(group, kind)
@@ -110,11 +106,6 @@ def pieces_of(length: int, head: int) -> int:
     """Number of pieces of a value of `length` bytes whose first piece also holds `head` bytes."""
     rest = length - (PIECE_BYTES_MAX - head)
     return 1 if rest <= 0 else 1 + -(-rest // PIECE_BYTES_MAX)
-
-
-def entry_pieces(length: int) -> int:
-    """Number of pieces of an entry with `length` bytes of data."""
-    return pieces_of(length, ENTRY_HEAD_BYTES)
 
 
 def row_pieces(length: int) -> int:
