@@ -6,7 +6,7 @@ from typing import NamedTuple
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import Run, key_of
+from node.broker.queues.state.runs import COUNT, RETURNS, Run, key_of
 
 
 class OrderSummary(NamedTuple):
@@ -19,9 +19,10 @@ class OrderSummary(NamedTuple):
 
 
 class BusyKey(NamedTuple):
-    """A key, by the message that keeps it busy: the first of `run`. That has a `holder`, or else a `retry_at_ms`."""
+    """A key, by the message that keeps it busy. That has a `holder`, or else a `retry_at_ms`."""
 
-    run: Run
+    message: tuple[int, int, int]  # log index, command offset, record
+    returns: int
     since_ms: int
     messages_waiting: int
     holder: ConsumerKey | None
@@ -42,7 +43,9 @@ def busy_keys(queue: Queue, order: KeyOrder, count: int) -> list[BusyKey]:
     def note(run: Run, holder: ConsumerKey | None, retry_at_ms: int | None) -> None:
         key = key_of(run)
         if key in chosen and key not in found:
-            found[key] = BusyKey(run, since[key], order.parked.count_of(key), holder, retry_at_ms)
+            found[key] = BusyKey(
+                run[:COUNT], run[RETURNS], since[key], order.parked.count_of(key), holder, retry_at_ms
+            )
 
     for consumer in queue.consumers.by_key.values():
         for chunk in consumer.chunks.values():
@@ -52,4 +55,4 @@ def busy_keys(queue: Queue, order: KeyOrder, count: int) -> list[BusyKey]:
         if len(found) == len(chosen):
             break
         note(run, None, due)
-    return sorted(found.values(), key=lambda each: (each.since_ms, each.run))
+    return sorted(found.values(), key=lambda each: (each.since_ms, each.message))

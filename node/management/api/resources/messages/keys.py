@@ -9,7 +9,6 @@ from node.broker.queue_arguments import settings_of
 from node.broker.queues.commands import find
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.ordering.summary import BusyKey
-from node.broker.queues.state.runs import COUNT, RETURNS, Run
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.management.api import errors
@@ -65,14 +64,14 @@ async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[An
     order_by, now_ms = settings_of(arguments).order_by, core.host.directory.log_time(group)
     rows: list[Any] = [[group]]
     for busy in machine.busy_keys(query.uid, query.count):
-        rows.append({"key": await _read_key(core, group, order_by, busy.run), **_show(busy, now_ms)})
+        rows.append({"key": await _read_key(core, group, order_by, busy), **_show(busy, now_ms)})
         await yield_if_due()
     yield rows
 
 
-async def _read_key(core: NodeCore, group: int, order_by: str, run: Run) -> str | None:
+async def _read_key(core: NodeCore, group: int, order_by: str, busy: BusyKey) -> str | None:
     """None: its message has just left the queue, or is under repair."""
-    index, command_offset, record = run[:COUNT]
+    index, command_offset, record = busy.message
     while group in core.shards:
         try:
             found = find(core.host.repair.entry(group, index).data, command_offset, record, 1)
@@ -94,8 +93,8 @@ def _show(busy: BusyKey, now_ms: int) -> dict[str, Any]:
         "state": "unacked" if busy.holder else "delayed",
         "since_ms": busy.since_ms,
         "busy_ms": max(now_ms - busy.since_ms, 0),
-        "returns": busy.run[RETURNS],
+        "returns": busy.returns,
         "messages_waiting": busy.messages_waiting,
-        "message_id": "-".join(map(str, busy.run[:COUNT])),
+        "message_id": "-".join(map(str, busy.message)),
         **({"holder": busy.holder} if busy.holder else {"retry_at_ms": busy.retry_at_ms}),
     }
