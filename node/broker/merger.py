@@ -14,7 +14,6 @@ from node.broker.queues import commands
 from node.broker.queues.commands.streams import merge, skip_merge
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.history import Extent
-from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.streams.merging import next_window
 
 IN_FLIGHT_MAX: Final = 4
@@ -82,20 +81,20 @@ class Merger:
         for extent in copy.extents[len(copy.records) :]:
             if copy.size_bytes >= COPY_BYTES_MAX:
                 break
-            if entry is None or entry.index != extent.run[LOG_INDEX]:
+            if entry is None or entry.index != extent.log_index:
                 if left_bytes <= 0:
                     return ()
                 try:
-                    entry = self._read(group, extent.run[LOG_INDEX])
+                    entry = self._read(group, extent.log_index)
                 except RepairPending:
                     return ()
                 except KeyError:  # it is lost, or retention has dropped it meanwhile
                     return skip_merge(copy.uid, copy.extents[0].start, extent.end)
                 left_bytes -= len(entry.data)
             found = commands.find(entry.data, *extent.run[1:4])
-            if not found.data or found.messages < extent.run[COUNT]:  # retention again
+            if not found.data or found.messages < extent.end - extent.start:  # retention again
                 return skip_merge(copy.uid, copy.extents[0].start, extent.end)
             copy.records.append(found.records)
             copy.size_bytes += len(copy.records[-1])
         last = copy.extents[len(copy.records) - 1]
-        return merge(copy.uid, copy.extents[0].start, last.end, last.run[LOG_INDEX], copy.records)
+        return merge(copy.uid, copy.extents[0].start, last.end, last.log_index, copy.records)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.lane import BLOCK_RUNS
-from node.broker.queues.state.runs import COUNT, Run, first_part, follows, last_part
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run, first_part, follows, last_part
 
 START, TS, BYTES, IS_EVEN, FIELDS = range(packed.FIELDS, packed.FIELDS + 5)
 """The columns of a block behind those of the runs."""
@@ -38,6 +38,10 @@ class Extent(NamedTuple):
     @property
     def end(self) -> int:
         return self.start + self.run[COUNT]
+
+    @property
+    def log_index(self) -> int:
+        return self.run[LOG_INDEX]
 
     def split(self, position: int) -> "tuple[Extent, Extent]":
         """Cut it before a position inside. Unless it `is_even`, the bytes of each part are an estimate."""
