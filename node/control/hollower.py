@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from cluster.cluster_time import TICK_MS, Clock
 from cluster.interfaces import DamagedRow, GroupWrite, LogStore, ReadPending
 from cluster.replication.group import Group
+from cluster.replication.origin import BATCH_BYTES_MAX
 from cluster.replication.turn import GroupOutput
 from cluster.types import Entry, EntryKind
 from node.broker.queues.commands.hollow import hollowed
@@ -152,19 +153,23 @@ class Hollower:
     def _read_more(self, replica: _Replica, work: _Round) -> None:
         live, until_bytes = replica.machine.live(), self.read_bytes + STEP_BYTES_MAX
         examined: dict[int, int] = {}
+        pending: list[int] = []  # requested together, or a cold store would give one entry a tick
         for _ in range(min(STEP_ENTRIES_MAX, len(work.unread))):
-            if replica.credit_bytes <= 0 or self.read_bytes >= until_bytes:
+            pending_bytes = len(pending) * BATCH_BYTES_MAX
+            if pending_bytes >= min(replica.credit_bytes, STEP_BYTES_MAX) or self.read_bytes >= until_bytes:
                 break
-            index = work.unread[0]
+            index = work.unread.popleft()
             try:
                 entry = self._store.entry_nowait(replica.group.id, index) if index in live else None
             except ReadPending:
-                break
+                pending.append(index)
+                continue
             except (KeyError, DamagedRow):
                 entry = None  # whoever needs its messages has it repaired
             if entry is not None:
                 self._examine(replica, work, entry)
-            examined[work.unread.popleft()] = work.uses[index]
+            examined[index] = work.uses[index]
+        work.unread.extendleft(reversed(pending))
         replica.candidates.mark_examined(examined)
 
     def _examine(self, replica: _Replica, work: _Round, entry: Entry) -> None:

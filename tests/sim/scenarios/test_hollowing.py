@@ -102,6 +102,15 @@ def test_hollowing_loses_nothing_whatever_fails(seed: int):
     assert Case("hollowing", "safety", seed).run().failure == ""
 
 
+def test_a_cold_entry_does_not_hold_up_the_next_ones():
+    cluster = started(1, 1)
+    client = fill(cluster)
+    first = min(cluster.cores[1].shards[SHARD].live())
+    cluster.world.nodes[1].disk.is_cold = lambda _, index: index == first
+    purge(cluster, client)
+    assert stored_bytes(cluster, 1) < WHOLE_BYTES / 2
+
+
 def test_full_entries_are_read_once():
     cluster = started(1, 1)
     client = fill(cluster)
