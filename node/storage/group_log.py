@@ -209,7 +209,7 @@ class GroupLog:
 
     def _flushed_indexes(self, after: int, index: int) -> Iterator[int]:
         """There may be millions, so each page has its own transaction. It spans both tables: rows move between them."""
-        while not self._is_deleted:
+        while after < index and not self._is_deleted:
             found: list[tuple[int, int]] = []
             with self._environment.reading() as txn:
                 for is_log in (True, False):

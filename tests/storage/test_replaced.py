@@ -42,3 +42,8 @@ def test_raft_never_gets_the_hollow_copy_of_a_damaged_row(harness: Harness) -> N
     with pytest.raises(CorruptRow):
         again.store.view(1).entries(1, 4, 1 << 20)
     again.close()
+
+
+def test_no_row_follows_the_highest_index_that_a_peer_can_name(harness: Harness) -> None:
+    harness.write(GroupWrite(1, entries=entries(1, 4)))
+    assert not list(harness.store.stored_below(1, 3, (1 << 64) - 1))
