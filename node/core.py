@@ -322,8 +322,9 @@ class NodeCore:
 
     def _run_control_loops(self, ticks: int) -> None:
         self._flows.tick()
+        freed_bytes = self.hollower.freed_bytes
         self.hollower.tick()
-        has_tasks = self._leader_tasks.tick()
+        has_tasks = self._leader_tasks.tick() or self.hollower.freed_bytes > freed_bytes
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.set_full(self._quotas.check())
         if ticks % RECONCILE_TICKS == 0:
