@@ -64,6 +64,23 @@ class Slice(NamedTuple):
         """The first and the last delivery id."""
         return self.first_id, self.first_id + self.count - 1
 
+    def split(self, count: int) -> "tuple[Slice, Slice]":
+        """Its first `count` messages, and the others."""
+        return self._replace(count=count), self._replace(
+            first_record=self.first_record + count, count=self.count - count, first_id=self.first_id + count
+        )
+
+
+class PartlyLost(Exception):
+    """A hollow entry lacks some messages of a slice. Read its `parts` instead.
+
+    This lasts if the state has gone back behind the entry: by a recovery, or by a rollback between two backups.
+    """
+
+    def __init__(self, piece: Slice, count: int) -> None:
+        super().__init__()
+        self.parts = piece.split(count)
+
 
 class Reply(NamedTuple):
     """The answer to the command that carried `request_id` (never 0).

@@ -16,7 +16,7 @@ from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import PeerProtocolError, RecordsReply, RecordsRequest
 from cluster.replication.messenger import Messenger
 from cluster.replication.relay import ReadEntry
-from node.broker.effects import Slice
+from node.broker.effects import PartlyLost, Slice
 from node.limits import NEVER_MS
 from node.relay import payload
 from node.relay.frames import MALFORMED, FrameCodec, read_excerpts
@@ -122,6 +122,8 @@ class RelayEndpoint:
         """See `NodeInterface.relayed_records`."""
         found = self.cache.locate(group, piece[:4])  # type: ignore[arg-type]  # a plain tuple is faster
         if found is None:
+            if count := self.cache.first_part(group, Span._make(piece[:4])):
+                raise PartlyLost(piece, count)
             raise RepairPending
         return found
 

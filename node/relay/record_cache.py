@@ -71,6 +71,15 @@ class RecordCache:
             excerpt.at = record
         return excerpt.payload, excerpt.at_offset
 
+    def first_part(self, group: int, span: Span) -> int:
+        """Of a span that `locate` misses: after how many records lost ones begin or end. 0: that is not known."""
+        front = self._find(group, span._replace(count=1))
+        if front is None:
+            return 0
+        back = self._find(group, span._replace(first_record=front.end, count=1))
+        is_edge = not front.offset or (back is not None and not back.offset)
+        return front.end - span.first_record if is_edge else 0
+
     def expire(self, now_ms: int) -> None:
         while self._payloads and now_ms - self._payloads[0][0] > AGE_MS_MAX:
             self._evict()

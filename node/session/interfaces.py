@@ -119,6 +119,7 @@ class NodeInterface(Protocol):
         Raises:
             RepairPending: they are not here. Call `fetch_records`.
             LostEntry: as in `entry_data`.
+            PartlyLost: the leader lacks some of them.
         """
 
     def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:

@@ -62,3 +62,12 @@ def test_expire_drops_old_payloads_only() -> None:
     add(cache, 6, first=0, count=1, now_ms=1)
     cache.expire(record_cache.AGE_MS_MAX + 1)
     assert [cache.has(GROUP, Span(index, 18, 0, 1)) for index in (5, 6)] == [False, True]
+
+
+def test_span_is_split_only_where_lost_records_begin_or_end() -> None:
+    cache = RecordCache()
+    add(cache, 5, first=0, count=3)
+    add(cache, 5, first=5, count=2)
+    data = payload.pack([], [(Span(5, 18, 3, 2), memoryview(b""))])
+    cache.add(GROUP, data, payload.unpack(data)[1], 0)
+    assert [cache.first_part(GROUP, Span(5, 18, first, 9)) for first in (0, 3, 5, 7)] == [3, 2, 0, 0]

@@ -16,7 +16,7 @@ from enum import Enum, auto
 from typing import ClassVar, Final, Literal, Protocol
 
 from cluster.interfaces import LostEntry, RepairPending
-from node.broker.effects import Recall, Slice
+from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.connection import ClientConnection, Flushable
@@ -97,6 +97,7 @@ class DeliveryWriter(Protocol):
         Raises:
             RepairPending: the entry must come from another node. Try again after a tick.
             LostEntry: no node has the entry.
+            PartlyLost: nothing was written.
         """
 
     def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
@@ -281,6 +282,10 @@ class ClientConsumer:
                 writer.write(self, piece)
             except LostEntry:  # settle these messages, so that those behind them go on
                 self._consumers.node.submit(self.group, commands.settle(self.id, [piece.ids]))
+                continue
+            except PartlyLost as lost:
+                for part in reversed(lost.parts):
+                    buffer.put_back(part)
                 continue
             except RepairPending:
                 buffer.put_back(piece)

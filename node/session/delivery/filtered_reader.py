@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from cluster.interfaces import LostEntry, RepairPending
-from node.broker.effects import Slice
+from node.broker.effects import PartlyLost, Slice
 from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.errors import InternalError
 from node.message import codec
@@ -78,6 +78,8 @@ class FilteredReader(StreamReader):
             data, offset = session.context.locator.locate(self.group, piece)
         except LostEntry:
             self._verdicts = bytes(piece.count)
+        except PartlyLost as lost:
+            return self._test(lost.parts[0])
         except RepairPending:
             self._consumers.awaiting[self.id] = self
             session.node.fetch_records(self.group, self.read_ahead.peek(READ_AHEAD_MAX))

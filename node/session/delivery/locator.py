@@ -8,7 +8,7 @@ from collections.abc import Container
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.replication.hollow import MARK
-from node.broker.effects import Slice
+from node.broker.effects import PartlyLost, Slice
 from node.broker.queues import commands
 from node.errors import InternalError
 from node.message import codec
@@ -46,6 +46,7 @@ class Locator:
         Raises:
             RepairPending: the lease has lapsed, or the entry must come from another node. Try again after a tick.
             LostEntry: see `NodeInterface.entry_data`.
+            PartlyLost: never for a single message.
             InternalError: this node is damaged. End the connection: another node can deliver the messages.
         """
         if group in self.lapsed:
@@ -64,7 +65,7 @@ class Locator:
                 raise InternalError(f"entry {index} of group {group} is missing") from missing
             self._entry = (group, index, data)
         if data[:3] == MARK:
-            return _in_hollow_entry(data, group, piece)
+            return _in_hollow_entry(data, piece)
         key = (group, index, command_offset)
         position = self._runs.get(key)
         if position is None:
@@ -84,11 +85,11 @@ class Locator:
         return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
 
 
-def _in_hollow_entry(data: bytes, group: int, piece: Slice) -> tuple[bytes, int]:
-    index, command_offset, record, count, _, _, attempts = piece
+def _in_hollow_entry(data: bytes, piece: Slice) -> tuple[bytes, int]:
+    _, command_offset, record, count, _, _, attempts = piece
     found = commands.find(data, command_offset, record, count)
     if found.messages < count:  # `LostEntry` would settle those that are still here
-        raise InternalError(f"some messages of entry {index} of group {group} are gone")
+        raise PartlyLost(piece, found.messages)
     if not found.data:
         raise LostEntry
     return (

@@ -52,6 +52,16 @@ def purge(cluster: SimCluster, client: SimClient, nodes: tuple[int, ...] = ()) -
     compact(cluster, nodes)
 
 
+def ack_busy(cluster: SimCluster, client: SimClient) -> None:
+    client.amqp.consume(1, "busy")
+    step(cluster, client, 300)
+    for event in client.events:
+        if isinstance(event, Received) and event.body in BUSY:
+            client.amqp.ack(1, event.method.delivery_tag)
+    step(cluster, client, 200)
+    compact(cluster)
+
+
 def stored_bytes(cluster: SimCluster, node: int) -> int:
     disk = cluster.world.nodes[node].disk
     return sum(len(disk.data(SHARD, index)) for index in disk.stored_below(SHARD, 1 << 40))
@@ -84,13 +94,7 @@ def test_a_slow_queue_keeps_only_its_own_messages():
 def test_unacked_survivors_of_one_command_become_dead_letters():
     cluster = started(1, 1)
     client = fill(cluster, "busy", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "slow"})
-    client.amqp.consume(1, "busy")
-    step(cluster, client, 300)
-    for event in client.events:
-        if isinstance(event, Received) and event.body in BUSY:
-            client.amqp.ack(1, event.method.delivery_tag)
-    step(cluster, client, 200)
-    compact(cluster)
+    ack_busy(cluster, client)
     assert stored_bytes(cluster, 1) < 1_500
     client.amqp.nack(1, 0, multiple=True, requeue=False)
     step(cluster, client, 300)
@@ -109,6 +113,15 @@ def test_a_cold_entry_does_not_hold_up_the_next_ones():
     cluster.world.nodes[1].disk.is_cold = lambda _, index: index == first
     purge(cluster, client)
     assert stored_bytes(cluster, 1) < WHOLE_BYTES / 2
+
+
+def test_an_idle_node_does_not_rest_while_it_frees_space(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(hollower, "STEP_ENTRIES_MAX", 1)
+    cluster = started(1, 1)
+    clients = [fill(cluster) for _ in range(30)]
+    purge(cluster, clients[-1])
+    wait(cluster, 7_500)
+    assert stored_bytes(cluster, 1) < len(clients) * 1_500
 
 
 def test_full_entries_are_read_once():
@@ -162,6 +175,18 @@ def test_a_backup_of_hollow_entries_is_restored():
     restored = RestoredCluster(taken)
     wait(restored, 2_000)
     assert consume(restored, 1) == SLOW
+
+
+def test_a_state_that_went_back_delivers_what_its_hollow_entries_have():
+    cluster = started(1, 1)
+    client = fill(cluster, "busy")
+    older = finish(cluster, 1, begin(cluster, 1))
+    ack_busy(cluster, client)
+    older.entries.update(finish(cluster, 1, begin(cluster, 1)).entries)
+    restored = RestoredCluster(older)
+    wait(restored, 2_000)
+    assert consume(restored, 1, "busy") == SLOW
+    assert not restored.cores[1].shards[SHARD].live()
 
 
 def test_a_running_backup_keeps_the_messages_of_its_cut():

@@ -10,7 +10,7 @@ from bisect import bisect_left
 from collections.abc import Callable
 
 from cluster.interfaces import LostEntry, RepairPending
-from node.broker.effects import Slice
+from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import QueueRecord
 from node.broker.topics.filter_trie import FilterTrie
@@ -87,6 +87,9 @@ class SessionConsumer(QueueConsumer):
             try:
                 headers = [header for header, payloads in self._read(piece) for _ in payloads]
             except LostEntry:
+                continue
+            except PartlyLost as lost:
+                inherited[position + 1 : position + 1] = lost.parts
                 continue
             except RepairPending:
                 self.session.node.fetch_records(self.group, inherited[position:])
