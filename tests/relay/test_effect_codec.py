@@ -32,7 +32,7 @@ EFFECTS = [
     Reply(6, GetResult(FIRST, 9, (SECOND,))),
     *[Reply(7, rejection) for rejection in Rejection],
     Deliver(8, [FIRST, SECOND], is_late=True),
-    Deliver(8, [], is_ordered=True),
+    Deliver(8, [FIRST], is_ordered=True),
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),
@@ -61,7 +61,7 @@ def test_decode_leaves_out_the_entries_up_to_the_cursor() -> None:
 
 
 def test_encode_names_the_messages_of_gets_and_deliveries() -> None:
-    assert effect_codec.encode([(7, EFFECTS)])[1] == [FIRST, SECOND, FIRST, SECOND]
+    assert effect_codec.encode([(7, EFFECTS)])[1] == [FIRST, SECOND, FIRST, SECOND, FIRST]
 
 
 def test_rejections_keep_their_numbers_between_releases() -> None:
