@@ -6,7 +6,7 @@ from cluster.repair.entry_repair import EntryRepair
 from cluster.replica_set import ReplicaSet
 from cluster.replication.version import RELEASE_0_4
 from cluster.transients import Transients
-from cluster.types import METADATA_GROUP, owner_of
+from cluster.types import METADATA_GROUP, Entry, EntryKind, owner_of
 
 
 class GroupDirectory(dict[int, AnyGroup]):
@@ -42,6 +42,12 @@ class GroupDirectory(dict[int, AnyGroup]):
         if group == self._transient.id:
             return self._transient.time.now()
         return self.groups[METADATA_GROUP if group in self.gateways else group].raft.time.now()
+
+    def entry(self, group: int, index: int) -> Entry:
+        """Like `entry_data`. An entry of a transient group has neither a term nor a time."""
+        if group == self._transient.id:
+            return Entry(index, 0, EntryKind.BATCH, 0, self._transient.entries[index])
+        return self._repair.entry(group, index)
 
     def entry_data(self, group: int, index: int) -> bytes:
         """Data of a live entry. Raises KeyError if it is gone, RepairPending while it is repaired or prefetched."""

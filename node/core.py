@@ -144,7 +144,7 @@ class NodeCore:
             frontend.dead_lettering,
             self._services,
             active=host.open.active,
-            backfiller=Backfiller(host.repair.entry, host.submit),
+            backfiller=Backfiller(directory.entry, host.submit),
             merger=Merger(host.repair.entry, host.submit),
         )
         self.mover = MoveCoordinator(directory, membership, metadata, shards, frontend)

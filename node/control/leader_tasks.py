@@ -63,7 +63,7 @@ class LeaderTaskRunner:
             self.run()
         has_work = self._fire_queue_timers() or bool(self._dead_lettering.groups) or self._merger.is_busy
         for group, machine in self._queues.items():
-            if machine.backfill_pending and group in self._directory.groups and self._directory[group].leads:
+            if machine.backfill_pending and self._directory[group].leads:
                 self._backfiller.step(group, machine)
                 has_work = True
             else:

@@ -22,6 +22,7 @@ from node.broker.queues.state.lane import BLOCK_RUNS, Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
+    EXPIRES_AT,
     FAILURES,
     FIRST,
     LOG_INDEX,
@@ -146,6 +147,8 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
     is_rekeying = queue.order is not None and queue.order.is_rekeying
     if any(bool(one.keys) != is_rekeying for one in entry_traits):
         return  # it was read before an upgrade gave the queue its order, or another leader has done the work
+    if is_rekeying and last < queue.backfill_pending[0]:
+        return  # a former leader's. The present one would not submit the same range twice
     if last >= queue.backfill_pending[1]:
         queue.backfill_pending = (0, 0)
     else:
@@ -189,7 +192,9 @@ def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]
     has_sizes = queue.counts_bytes and len(entry.sizes) >= run[FIRST] + run[COUNT]
     parts = by_size(run, entry.sizes) if has_sizes else [run]
     end = run[FIRST] + run[COUNT]
-    if entry.times is not None and len(entry.times[0]) >= end:
+    if queue.config.exclusive:  # the entries of a transient group have no times
+        expires_at = run[TRAITS][EXPIRES_AT]
+    elif entry.times is not None and len(entry.times[0]) >= end:
         begins, ttls = (column[run[FIRST] : end] for column in entry.times)
         expiries = [min(each, TIME_MAX) for each in expiries_of(begins, ttls, queue.settings.ttl_ms)]
         return by_times(parts, own_priority, begins, expiries, run[FIRST])

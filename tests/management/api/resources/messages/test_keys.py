@@ -63,3 +63,15 @@ def test_next_message_of_a_key_waits_for_no_tick(api: ApiDriver, is_exclusive: b
     if not no_ack:
         client.send(1, methods.BasicAck(delivery_tag=1))
     assert b"".join([each.body for each in client.take()]) == (b"123" if no_ack else b"12")
+
+
+def test_policy_orders_the_backlog_of_an_exclusive_queue(api: ApiDriver) -> None:
+    client = api.connect()
+    client.send(1, methods.QueueDeclare(queue="q", exclusive=True, arguments={"x-message-ttl": 60_000}))
+    for user in ("a", "a", "b"):
+        client.publish("q", user.encode(), headers={"user": user})
+    api("PUT", "policies/%2F/all", {"pattern": ".*", "definition": {"order-by": "header:user"}})
+    api.alone.wait(25)
+    client.take()
+    client.send(1, methods.BasicConsume(queue="q"))
+    assert b"".join([each.body or b"" for each in client.take()]) == b"ab"
