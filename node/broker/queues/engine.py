@@ -173,6 +173,15 @@ class Engine:
         if queue.outbox.run_count:
             self.with_dead_letters[uid] = None
 
+    def defer_follow_up(self, queue: Queue) -> None:
+        """Leave the consumers of a changed queue to the next entry."""
+        if queue.is_timed:
+            self.retimed[queue.uid] = None
+        if _is_unfinished(queue):
+            self.unfinished[queue.uid] = None
+        else:
+            self.unfinished.pop(queue.uid, None)
+
     def _follow_up_ordered(self, queue: Queue, order: KeyOrder) -> None:
         now, uid = self._now, queue.uid
         self.dirty.touched[uid] = None

@@ -76,6 +76,7 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
         del engine.expired[uid]
         engine.dirty.expire(uid)
     engine.queues[uid] = queue
+    engine.awaits_upgrade |= queue.config.awaits_upgrade
     for source in queue.sources:
         engine.targets.setdefault(source, {})[uid] = None
     nodes = tuple(sorted({origin for origin, _ in queue.consumers.by_key}))

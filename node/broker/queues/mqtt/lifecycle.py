@@ -36,12 +36,8 @@ def origin_gone(state: MqttState, node: int, now: int) -> bool:
         session = owned[uid]
         queue = _leave(state, session, now, 0)
         # Other consumers of the queue may be of the same node, and must not get a message before they end.
-        if queue is not None and queue.is_timed:
-            state.engine.retimed[queue.uid] = None
-        if queue is not None and queue.ready_count and queue.consumers.with_credit:
-            state.engine.unfinished[queue.uid] = None
-        elif queue is not None:
-            state.engine.unfinished.pop(queue.uid, None)
+        if queue is not None:
+            state.engine.defer_follow_up(queue)
         state.sessions.touch(session)
     return True
 
