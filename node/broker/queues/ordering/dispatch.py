@@ -79,6 +79,7 @@ def serve(
             budget -= LOOK_AHEAD_RUNS // _SCANNED_PER_COST
         if source is _Source.REPLAYED:
             (run,) = feeding.take(queue, at, at + 1)
+            order.since[key_of(run)] = now
         else:
             if source is _Source.PARKED:
                 run = order.parked.take_at(at)
@@ -124,10 +125,18 @@ def _next_place(queue: Queue, order: KeyOrder) -> _Place | None:
 
 
 def _place_in_replay(queue: Queue, order: KeyOrder, run: Run, position: int) -> _Place | None:
-    """A replayed run is next, unless an older one of its key was returned.
+    """A replayed run is next, unless one of its key was returned that is older, or was replayed before it.
 
     Returned runs of other keys wait, for the replay may have older ones of theirs, but only while they are few.
     """
+    assert queue.replay is not None
+    if (
+        order.since.get(key_of(run), 0) >= queue.replay.started_ts
+    ):  # acks need not be in the order of publishing
+        for lane in queue.in_order:
+            for skipped, key in enumerate(map(key_of, reversed(lane.returned))):
+                if key == key_of(run):
+                    return _Source.RETURNED, lane, len(lane.returned) - 1 - skipped
     for lane in queue.in_order:
         older = list(takewhile(run.__gt__, islice(reversed(lane.returned), LOOK_AHEAD_RUNS)))
         is_full = len(older) == LOOK_AHEAD_RUNS

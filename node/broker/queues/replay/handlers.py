@@ -28,6 +28,8 @@ def start_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         if count and not is_dry_run:
             replay = Replay(token, start, stop, count, count, meta.ts, by[:USER_BYTES_MAX])
             queue.replay = queue.last_replay = replay
+            if queue.order is not None:
+                queue.order.begin_replay(meta.ts)
             queue.used_ts = meta.ts
             engine.dirty.touch(uid)
             engine.follow_up(queue)

@@ -42,6 +42,10 @@ class KeyOrder:
         if not run[RETURNS] or key_of(run) not in self.since:
             self.since[key_of(run)] = now
 
+    def begin_replay(self, now: int) -> None:
+        """Make `since` tell the deliveries of a replay from earlier ones, even of the same millisecond."""
+        self.since.update({key: now - 1 for key, ts in self.since.items() if ts >= now})
+
     def lock(self, run: Run) -> None:
         if not self.is_rekeying:
             key = key_of(run)
