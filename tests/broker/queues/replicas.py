@@ -63,13 +63,16 @@ class Replicas:
         """Run the pending backfill of a queue to its end, as a leader does."""
         effects: Effects = []
         while uid in self.machine.backfill_pending:
-            request = self.machine.to_backfill(uid, ENTRIES_MAX)
-            entry_traits = [
-                request.read(self._log[index], index, offset, self._times[index])
-                for index, offset in request.commands
-            ]
-            effects += self.submit(commands.backfill(uid, request.revision, request.last, entry_traits))
+            effects += self.submit(self.next_backfill(uid, ENTRIES_MAX))
         return effects
+
+    def next_backfill(self, uid: int, entries_max: int) -> Parts:
+        request = self.machine.to_backfill(uid, entries_max)
+        entry_traits = [
+            request.read(self._log[index], index, offset, self._times[index])
+            for index, offset in request.commands
+        ]
+        return commands.backfill(uid, request.revision, request.last, entry_traits)
 
     def bodies(self, run: Run | Slice) -> Iterator[bytes]:
         """The bodies of messages, from the log."""

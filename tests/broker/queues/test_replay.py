@@ -269,6 +269,38 @@ def test_backfill_gives_retained_messages_sizes_and_no_expiry():
     assert scene.machine.stored_bytes(UID) == 0
 
 
+@pytest.mark.parametrize("gap", [(0, 3), (2, 7), (5, 9)])
+def test_period_is_found_across_the_gap_that_a_replay_has_left(gap):
+    scene = Scene().handle(9, apart_ms=1000)
+    scene.attach(prefetch=0)
+    scene.replay(gap[0] * 1000, gap[1] * 1000)
+    scene.held.clear()
+    left = [each for each in range(9) if each not in range(*gap)]
+    for second in range(10):
+        assert scene.replay(second * 1000, is_dry_run=True) == sum(each >= second for each in left)
+    scene.replay(4000)
+    assert scene.drain() == [each for each in left if each >= 4]
+
+
+def test_replay_begins_inside_a_batch_and_behind_an_unacked_message():
+    scene = Scene()
+    scene.publish(5)
+    scene.attach(prefetch=0)
+    del scene.held[0]
+    scene.ack()
+    scene.wait(1000)
+    scene.drain()
+    assert (scene.replay(1000), scene.drain()) == (3, [2, 3, 4])
+
+
+def test_replay_brings_back_nothing_that_was_purged():
+    scene = Scene().handle(1)
+    scene.publish(2)
+    scene.do(commands.purge(9, UID))
+    scene.attach()
+    assert (scene.replay(), scene.drain()) == (1, [0])
+
+
 def test_exclusive_queue_retains_nothing():
     assert not Scene(exclusive=True).handle(1).machine.live()
 
