@@ -14,10 +14,11 @@ from node.storage.lmdb import schema
 from node.storage.trims import Trims, batched
 
 TRIMS_MAX = 512
-"""Rows deleted in one transaction; the others wait for the next one. LMDB lists the pages that a transaction has freed.
-It becomes slow when such a list needs thousands of contiguous pages."""
+"""About so many rows are deleted in one transaction; each piece of a large entry counts. Deleting a cold one reads the
+disk, while the journal may be waiting. And LMDB becomes slow when its list of freed pages needs thousands of pages."""
+BATCH_TRIMS_MAX = 32
 FINAL_BATCHES_MAX = 4
-"""A stop or a start does about so many transactions of trims. The groups find the other rows again."""
+"""A stop or a start trims so many times `TRIMS_MAX` entries. The groups find the other rows again."""
 TRANSACTION_BYTES_MAX = 1 << 20
 """LMDB syncs a transaction at its end, and meanwhile an append to the journal waits at the disk. With 8 MiB it waited
 5 to 7 ms, on a disk that writes 1 GiB a second."""
@@ -109,7 +110,7 @@ class DeltaWriter:
             each
             for trim in stored
             for live in (False, True)
-            for each in batched(*trim, TRIMS_MAX, is_live=live)
+            for each in batched(*trim, BATCH_TRIMS_MAX, is_live=live)
         )
         # An attempt that failed has left the same ones.
         self._trims = deque(dict.fromkeys((*self._trims, *early)))
@@ -143,10 +144,7 @@ class DeltaWriter:
                 for group, changes in delta.groups.items():
                     self._write_group(group, changes)
                 self._environment.put_flushed(self._txn, delta.sequence)
-            for each in (done := self._first_trims(TRIMS_MAX)):
-                table = self._tables[b"live"] if each.is_live else self._environment.log(each.group)
-                for index in each.indexes:
-                    self._delete_entry(table, each.group, index, live=each.is_live)
+            done = self._trim()
             if self._deleted:
                 self._purge(min(self._deleted))
             self._commit()
@@ -155,8 +153,20 @@ class DeltaWriter:
             while len(self._trims) > waiting:
                 self._trims.pop()
             raise
-        for _ in done:
+        for _ in range(done):
             self._trims.popleft()
+
+    def _trim(self) -> int:
+        """Do one transaction's share of the batches of trims. Returns their number."""
+        done = rows = 0
+        for each in self._trims:
+            if rows >= TRIMS_MAX:
+                break
+            table = self._tables[b"live"] if each.is_live else self._environment.log(each.group)
+            for index in each.indexes:
+                rows += self._delete_entry(table, each.group, index, live=each.is_live) or 1
+            done += 1
+        return done
 
     def _form_added(self, delta: Delta) -> None:
         """A group that was added at run time begins like a deleted replica. The delta then replaces its state."""
@@ -206,13 +216,13 @@ class DeltaWriter:
                 self._count_bytes(len(value))
         if changes.compacted is not None:
             self._put_group(group, schema.COMPACTED, schema.encode_compacted(group, *changes.compacted))
-        self._trims += batched(group, changes.trims, TRIMS_MAX, is_live=False)
+        self._trims += batched(group, changes.trims, BATCH_TRIMS_MAX, is_live=False)
         if self._txn.stat(self._tables[b"live"])["entries"]:
-            self._trims += batched(group, changes.trims + changes.skipped, TRIMS_MAX, is_live=True)
+            self._trims += batched(group, changes.trims + changes.skipped, BATCH_TRIMS_MAX, is_live=True)
         for index, location in changes.live_rows.items():
             self._put_live_entry(group, index, self._read(location))
             self._count_bytes(location.length)
-        self._trims += batched(group, changes.replaced, TRIMS_MAX, is_live=False)
+        self._trims += batched(group, changes.replaced, BATCH_TRIMS_MAX, is_live=False)
 
     def _purge(self, group: int) -> None:
         """Delete some entries of a deleted replica."""
@@ -237,13 +247,14 @@ class DeltaWriter:
         for number, piece in enumerate(schema.split(row)):
             self._txn.put(schema.live_key(group, index, number), piece, db=live)
 
-    def _delete_entry(self, table: Any, group: int, index: int, *, live: bool) -> None:
-        # Piece by piece until there is none, because a damaged row may have a wrong length.
+    def _delete_entry(self, table: Any, group: int, index: int, *, live: bool) -> int:
+        """Returns its number of pieces. It goes on until there is none: a damaged row may have a wrong length."""
         piece = 0
         while self._txn.delete(
             schema.live_key(group, index, piece) if live else schema.log_key(index, piece), db=table
         ):
             piece += 1
+        return piece
 
     def _put_row(self, group: int, key: bytes, value: bytes) -> None:
         txn = self._txn

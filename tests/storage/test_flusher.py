@@ -326,3 +326,17 @@ def test_deleted_replica_goes_in_small_steps_that_no_flush_waits_for(
         b"new"
     ] * is_followed
     harness.close()
+
+
+def test_each_piece_of_a_large_entry_counts_for_a_transaction(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(delta_writer, "TRIMS_MAX", 8)
+    monkeypatch.setattr(delta_writer, "BATCH_TRIMS_MAX", 1)
+    harness.write(GroupWrite(1, entries=[entry(index, bytes(250_000)) for index in range(1, 10)]))
+    harness = harness.reopen()
+    lmdb = harness.environment.lmdb
+    before = lmdb.info()["last_txnid"]
+    DeltaWriter(harness.environment, harness.environment.journal.read).trim_early([(1, [*range(1, 9)])])
+    assert lmdb.info()["last_txnid"] - before > 8 * 4 // delta_writer.TRIMS_MAX
+    harness.close()

@@ -25,7 +25,7 @@ PACK_ENTRIES_MIN = 4096
 """A smaller dict is not worth packing."""
 COUNTED_RUNS_MAX = 512
 """One call of `count_more` begins no block after so many runs, which take about a millisecond."""
-DEAD_MAX = 32_768
+DEAD_MAX = 8192
 """Most indexes that one call of `take_dead` returns."""
 
 _SLOT_MASK = (1 << PAGE_SHIFT) - 1
