@@ -11,6 +11,7 @@ from cluster.types import METADATA_GROUP, Entry
 from node.broker.effects import Rejection, Reply
 from node.broker.queues.commands import CommandKind, framing
 from node.broker.queues.commands.replay import REPLAY, Period, cancel_replay, start_replay
+from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.runs import COUNT, FIRST, RETURNS
 from node.broker.version import Behaviour
@@ -100,6 +101,7 @@ class Ledger(Reference):
     def __init__(self, feature: Replays, group: int) -> None:
         super().__init__(feature.run.cluster.first_version_of(group))
         self._machine.apply = self._apply_each
+        self._machine._engine.begin = self._begin
         self._feature = feature
         self._seen: set[Place] = set()
         self._held: dict[Place, bool] = {}
@@ -109,6 +111,11 @@ class Ledger(Reference):
 
     def apply(self, entry: Entry) -> None:
         super().apply(entry)
+        self._observe()
+
+    def _begin(self, now: int, version: int) -> None:
+        """An unfinished assignment goes on before the command, and may end a replay."""
+        Engine.begin(self._machine._engine, now, version)
         self._observe()
 
     def _apply_each(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
