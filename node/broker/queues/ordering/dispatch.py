@@ -130,9 +130,8 @@ def _place_in_replay(queue: Queue, order: KeyOrder, run: Run, position: int) -> 
     Returned runs of other keys wait, for the replay may have older ones of theirs, but only while they are few.
     """
     assert queue.replay is not None
-    if (
-        order.since.get(key_of(run), 0) >= queue.replay.started_ts
-    ):  # acks need not be in the order of publishing
+    # Acks need not be in the order of publishing.
+    if order.since.get(key_of(run), 0) >= queue.replay.started_ts:
         for lane in queue.in_order:
             for skipped, key in enumerate(map(key_of, reversed(lane.returned))):
                 if key == key_of(run):
@@ -174,8 +173,7 @@ def _assign(queue: Queue, run: Run, effects: EffectBuffer) -> None:
 
 def _answer_get(queue: Queue, run: Run | None, effects: EffectBuffer, registry: ConsumerRegistry) -> None:
     holder = queue.consumers.pending_gets[min(queue.consumers.pending_gets)]
-    queue.consumers.drop_read_ahead(
-        holder
-    )  # from before the order was set: its node asks when that is used up
+    # Any read-ahead is from before the order was set, and its node asks only when that is used up.
+    queue.consumers.drop_read_ahead(holder)
     result = GetResult(basic_get.hold(queue, holder, run), queue.waiting_count) if run is not None else None
     basic_get.answer(queue, holder, result, effects, registry)
