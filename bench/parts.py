@@ -190,7 +190,7 @@ PARTS = {
         2.0, Plan(3, 3.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
     ),
     "large": Part(
-        9.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table
+        17.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table
     ),
 }
 """The most important first, because `--minutes` leaves out the last."""
