@@ -37,6 +37,7 @@ LOGGERS = {
         "node.runtime.resync",
         "node.runtime.restored_start",
         "node.storage.crash_marker",
+        "node.storage.prefetcher",
         "node.storage.roster_file",
         "node.storage.salvage",
     ],

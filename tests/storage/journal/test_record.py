@@ -41,7 +41,8 @@ def writes(draw: st.DrawFn) -> GroupWrite:
     data = draw(st.lists(payload, max_size=3))
     write.entries = [Entry(index, draw(u64), 1, draw(u64), one) for index, one in enumerate(data, first)]
     write.hard_state = draw(st.none() | st.builds(HardState, u64, u32, u64))
-    write.trims = draw(st.lists(u64, max_size=5))
+    indexes = st.lists(st.integers(0, record.REPLACED - 1), max_size=5)
+    write.trims, write.replaced = draw(indexes), tuple(draw(indexes))
     write.live_rows = draw(st.lists(live_entries, max_size=3))
     return write
 
