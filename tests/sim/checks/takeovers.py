@@ -6,6 +6,7 @@ from typing import Any
 from unittest.mock import patch
 
 from node.broker.queues import engine
+from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run
@@ -48,6 +49,7 @@ class Takeovers:
 
         with (
             patch.multiple(engine, assign=serving(engine.assign), hand_over=serving(engine.hand_over)),
+            patch.object(feeding, "assign", serving(feeding.assign)),
             patch.object(Queue, "take", serving(Queue.take)),
             patch.multiple(Consumer, hold=hold, hold_all=hold_all),
         ):
