@@ -7,7 +7,7 @@ from tests.sim import backups, hollowing, recovery
 from tests.sim.links.run import LinksRun
 from tests.sim.moves import MovingRun
 from tests.sim.mqtt.run import MqttRun
-from tests.sim.run import Report, Run
+from tests.sim.run import CALM_EVERY, Report, Run
 from tests.sim.streams import run as streams
 
 MODES = ("safety", "liveness")
@@ -22,7 +22,9 @@ class Workload(NamedTuple):
 
 
 def _with_hollowing(seed: int, mode: str, keep_trace: bool) -> Report:
-    names = ("queues", "fixed", "gateways", "backups", "streams", "mqtt", "recovery")
+    """No run may be calm, because that needs a log of the usual length. So those seeds have fixed members."""
+    names = ("fixed", "queues", "gateways", "backups", "streams", "mqtt", "recovery")
+    assert len(names) == CALM_EVERY
     with hollowing.eager():
         return WORKLOADS[names[seed % len(names)]].run(seed, mode, keep_trace)
 
