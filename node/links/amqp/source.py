@@ -14,7 +14,7 @@ from typing import Final
 
 from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, nothing
-from node.links.amqp.stream_cursor import StreamCursor, StreamError, keep_offset
+from node.links.amqp.stream_cursor import StreamCursor, StreamError, rename_offset_header
 from node.links.amqp.stream_tail import TailSearch
 from node.links.bookmark import Bookmark
 from node.links.ends import Message, SourceEvents
@@ -37,7 +37,7 @@ IDLE_POLL_MS: Final = 30_000
 class SourceOptions:
     """`arguments` are the consumer's. `cleanup` runs when the link is deleted. A `prefetch` of 0 is the highest.
 
-    A stream needs a `bookmark`. With `keeps_offsets` its messages pass `keep_offset`.
+    A stream needs a `bookmark`. With `keeps_offsets` its messages pass `rename_offset_header`.
     """
 
     uris: Sequence[Uri]
@@ -198,7 +198,7 @@ class AmqpSource(AmqpClient):
                     self.ack([message], is_oldest=False)
                     continue
                 if self._options.keeps_offsets and not message.fault:
-                    keep_offset(message)
+                    rename_offset_header(message)
                 self._delivered.append(message)
         except (StreamError, ValueError) as error:  # the latter: AMQP cannot encode a header again
             self.fail(str(error))

@@ -136,8 +136,8 @@ class StreamCursor:
         return place._replace(offset=tail.end, checksum=None if tail.newest.fault else _checksum(tail.newest))
 
 
-def keep_offset(message: Message) -> None:
-    """Rename the header, which a stream at the destination would overwrite."""
+def rename_offset_header(message: Message) -> None:
+    """A stream at the destination would overwrite it."""
     size_bytes, properties = decode_header(message.header)
     assert properties.headers is not None
     properties.headers[ORIGINAL_OFFSET] = properties.headers.pop(OFFSET)
