@@ -49,6 +49,7 @@ from node.session.interfaces import (
 )
 from node.session.metadata_sync import MetadataSync
 from node.session.remote_grant import Answers
+from node.session.shared_port import SessionFactory, SharedPort, UndecidedClient
 from node.session.token_scopes import Grant, Identity
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
@@ -63,13 +64,14 @@ class Frontend:
     """
 
     __slots__ = (
-        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_sessions", "_unlimited_windows", "dead_lettering",
-        "effect_handlers", "is_draining", "lag_control", "moves",
+        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_sessions", "_undecided", "_unlimited_windows",
+        "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
         self._node = node
         self._sessions: dict[int, ClientSession] = {}  # by connection
+        self._undecided: dict[int, UndecidedClient] = {}
         self._context = SessionContext(options, node, self._sessions)
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
@@ -84,7 +86,7 @@ class Frontend:
 
     def connect(
         self,
-        new_session: Callable[..., ClientSession],
+        new_session: SessionFactory,
         conn: int,
         peer: str,
         *,
@@ -104,6 +106,8 @@ class Frontend:
             self._context, conn, peer=peer, is_loopback=loopback, certified_user=certified_user
         )
         session.local = local
+        if isinstance(new_session, SharedPort):
+            self._undecided[conn] = UndecidedClient(new_session, certified_user)
         if refusal := self._context.memory.take(session, charges.CONNECTION):
             self._context.outputs.append(RequestRefused(conn, refusal))
         if refusal or ((self._is_cut_off or self.is_draining) and not session.is_internal):
@@ -126,6 +130,7 @@ class Frontend:
 
     def disconnect(self, conn: int) -> None:
         """End the session of a socket that is gone, for whatever reason. The shell also calls this after a Close."""
+        self._undecided.pop(conn, None)
         session = self._sessions.pop(conn, None)
         if session is not None:
             self._context.dirty.pop(conn, None)
@@ -141,8 +146,30 @@ class Frontend:
             self._context.throttles.receive(session, session.throttle, data)
             if session.has_hung_up:
                 session.touch()
+        elif conn in self._undecided:
+            self._receive_header(session, data)
         elif data:
             session.receive(data)
+
+    def _receive_header(self, session: ClientSession, data: bytes) -> None:
+        conn = session.conn
+        client = self._undecided[conn]
+        client.received += data
+        chosen = client.port.choose(client.received)
+        if chosen is None:
+            return
+        del self._undecided[conn]
+        if chosen is not client.port.own and not session.ended:
+            self.disconnect(conn)
+            self.connect(
+                chosen,
+                conn,
+                session.peer,
+                loopback=session.is_loopback,
+                certified_user=client.certified_user,
+                local=session.local,
+            )
+        self.receive(conn, client.received)
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:
         """The answer to a read that is just a ping, which needs no turn. With b"", `receive` must get the bytes."""

@@ -135,7 +135,8 @@ class Broker(SimCluster):
     def open(self, *, node: int = 1, host: str = LOCAL, dialect: Dialect | None = None) -> Client:
         """A client that has said nothing yet."""
         dialect = dialect or self.dialect
-        sessions = sessions_of(self.config, self.cores[node], PROTOCOLS[dialect.protocol].ports[0])
+        protocol = PROTOCOLS[dialect.protocol]
+        sessions = sessions_of(self.config, self.cores[node], (protocol.ports or protocol.shares.ports)[0])
         accept = partial(self.shells[node].listener.accept, sessions)
         return Client(dialect.new_driver(), self.world, accept, (host, next(self._numbers)), self.wait)
 

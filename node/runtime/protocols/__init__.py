@@ -29,7 +29,16 @@ def protocol_of(port: ClientPort) -> ClientProtocol:
 
 
 def sessions_of(config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
-    return protocol_of(port).sessions(config, core, port)
+    from node.session.shared_port import SharedPort  # noqa: PLC0415
+
+    own = protocol_of(port).sessions(config, core, port)
+    others = {
+        header: protocol.sessions(config, core, port)
+        for protocol in PROTOCOLS.values()
+        if port in protocol.shares.ports
+        for header in protocol.shares.headers
+    }
+    return SharedPort(own, others) if others else own
 
 
 def internal_sessions(config: Config, core: "NodeCore", scheme: str) -> "SessionFactory":

@@ -22,6 +22,13 @@ class ClientPort(NamedTuple):
     is_internal: bool = False
 
 
+class SharedPorts(NamedTuple):
+    """Another protocol's ports, on which a client chooses this one by beginning with one of the `headers`."""
+
+    ports: tuple[ClientPort, ...] = ()
+    headers: tuple[bytes, ...] = ()
+
+
 class ClientProtocol(NamedTuple):
     """A protocol that clients may speak.
 
@@ -35,3 +42,4 @@ class ClientProtocol(NamedTuple):
     ports: tuple[ClientPort, ...]
     sessions: "Callable[[Config, NodeCore, ClientPort], SessionFactory]"
     services: "Callable[[Config, NodeCore], Iterable[Service]]" = lambda _config, _core: ()
+    shares: SharedPorts = SharedPorts()
