@@ -107,6 +107,8 @@ cdef inline bint is_directive_name(const uint8_t* name) noexcept nogil:
         return memcmp(name + 1, b"BCC", 3) == 0
     if size == 7:
         return memcmp(name + 1, b"x-delay", 7) == 0
+    if size == 8:
+        return memcmp(name + 1, b"x-amqp10", 8) == 0
     if size == 10:
         return memcmp(name + 1, b"x-dedup-id", 10) == 0
     if size == 12:

@@ -16,6 +16,10 @@ from node.message.codec import check_header, read_table, write_table
 from node.message.content_header import DIRECTIVE_HEADERS
 from node.message.field_types import Reader, Table
 
+ORIGINAL_HEADER: Final = "x-amqp10"
+"""Has the original bytes around the body of an AMQP 1.0 message. All other publishers lose this header: it would be
+a stale copy, or a way to forge a user id."""
+
 _HEADER_BYTES_MIN: Final = 14
 _HEADERS_FLAG: Final = 0x2000
 _DIRECTIVE_NAMES: Final = tuple(sorted(name.decode() for name in DIRECTIVE_HEADERS))

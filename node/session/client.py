@@ -60,6 +60,9 @@ class ClientSession(ClientConnection):
         "login_tags", "may_own", "plans", "requests", "timer_due_ms", "traffic", "waiting_login",
     )  # fmt: skip
 
+    keeps_original = False
+    """The protocol itself writes `ORIGINAL_HEADER`, and its clients cannot."""
+
     def __init__(
         self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolCore
     ) -> None:

@@ -27,7 +27,13 @@ from node.message.field_types import (
     encode_value,
     type_name,
 )
-from node.message.properties import DirectiveProperties, decode_directives, decode_header, encode_header
+from node.message.properties import (
+    ORIGINAL_HEADER,
+    DirectiveProperties,
+    decode_directives,
+    decode_header,
+    encode_header,
+)
 from node.session import direct_reply
 from node.session.access_control import has_tag
 from node.session.client import ClientSession
@@ -64,6 +70,7 @@ class Directives(NamedTuple):
         keys: the routing keys of CC and BCC.
         user_id: as the publisher claims; None: it claims nothing.
         is_rewritten: its properties are stored otherwise than they came: see `stored_header`.
+        has_original: it has `ORIGINAL_HEADER`.
         error: why it must be refused with 406, "": it is right.
     """
 
@@ -72,6 +79,7 @@ class Directives(NamedTuple):
     keys: tuple[str, ...] = ()
     user_id: str | None = None
     is_rewritten: bool = False
+    has_original: bool = False
     error: str = ""
 
 
@@ -87,13 +95,15 @@ def directives_of(session: ClientSession, header: bytes) -> Directives:
         _check_impersonator(session, directives.user_id)
     if directives.error:
         raise PreconditionFailed(directives.error)
+    if directives.has_original and not session.keeps_original:
+        return directives._replace(is_rewritten=True)
     return directives
 
 
 def stored_header(publisher: Publisher, header: bytes) -> bytes:
     """The content header that is stored for a message whose properties are rewritten.
 
-    BCC is removed, and direct replies get an address.
+    BCC and a client's own `ORIGINAL_HEADER` are removed, and direct replies get an address.
 
     Raises:
         PreconditionFailed: 406, it asks for a direct reply, and its publisher has no consumer for it.
@@ -105,6 +115,8 @@ def stored_header(publisher: Publisher, header: bytes) -> bytes:
         properties.reply_to = publisher.reply_to
     if properties.headers is not None:
         properties.headers.pop("BCC", None)
+        if not publisher.session.keeps_original:
+            properties.headers.pop(ORIGINAL_HEADER, None)
     return encode_header(size_bytes, properties)
 
 
@@ -165,6 +177,7 @@ def _validate(properties: DirectiveProperties) -> Directives:
         cc + bcc,
         properties.user_id,
         "BCC" in headers or properties.reply_to == direct_reply.QUEUE,
+        ORIGINAL_HEADER in headers,
     )
 
 

@@ -163,6 +163,13 @@ def test_cc_and_bcc_are_further_routing_keys_and_bcc_is_removed() -> None:
     assert isinstance(_get(client, "qqqq").method, m.BasicGetEmpty)
 
 
+def test_original_of_an_amqp10_message_is_removed_when_another_protocol_publishes_it() -> None:
+    client = publisher(Loopback(), queues=("q",))
+    client.publish("q", b"x", properties=BasicProperties(headers={"x-amqp10": b"stale", "kept": 1}))
+    client.take()
+    assert _get(client, "q").properties.headers == {"kept": 1}
+
+
 def test_cc_finds_a_queue_that_was_missing_for_the_message_before() -> None:
     client = publisher(Loopback(), queues=("q",))
     copied = BasicProperties(headers={"CC": ["new"]})
