@@ -35,6 +35,7 @@ class Disposition(Enum):
 
     ACK = "ack"
     REQUEUE = "requeue"
+    RELEASE = "release"  # a requeue that counts as no failed delivery
     REJECT = "reject"  # the messages are dropped, or become dead letters
 
 

@@ -40,6 +40,7 @@ from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
 from node.session.pending_requests import Runner, Script
 from node.session.publishing.numbering import Numbering
+from node.session.publishing.outcomes import Outcomes
 from node.session.publishing.publish import publish
 from node.session.publishing.routing import try_permissions
 from node.session.remote_checks import decided, is_decided
@@ -58,7 +59,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
     __slots__ = (
         "_awaits_move", "_deferred_bytes", "_is_leaving", "_on_end", "_start", "attaching", "consumers", "free_rate",
         "getters", "groups", "holders", "id", "in_flight", "is_silenced", "last_link", "limit", "method", "numbering",
-        "prefetch", "reply_consumer", "traffic", "transaction", "wire",
+        "outcomes", "prefetch", "reply_consumer", "traffic", "transaction", "wire",
     )  # fmt: skip
 
     def __init__(
@@ -80,6 +81,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.transaction: Transaction | None = None
         self.last_link: tuple[int, LinkConsumer] | None = None  # the key of a link, and its newest consumer
         self.numbering: Numbering | None = None
+        self.outcomes: Outcomes | None = None
         self.reply_consumer: ReplyConsumer | None = None
         self.consumers: dict[str, ClientConsumer] = {}
         self.attaching: ClientConsumer | None = None  # a new consumer whose group has not answered yet
@@ -168,7 +170,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             self.session.release(self._waiting_bytes(event) + burst_bytes)
         self._waiting.clear()
         self.session.release(self._deferred_bytes)
-        self._deferred_bytes, self.numbering = 0, None
+        self._deferred_bytes, self.numbering, self.outcomes = 0, None, None
         if self.transaction is not None:
             self.transaction.clear()
         self._on_end(self)
@@ -330,7 +332,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if kind is Publish:
                 # mypy cannot see that `kind` decides the type. isinstance would be slower here.
                 runs, first_seq = event.runs, event.first_seq  # type: ignore[union-attr]
-                done = publish(self, runs, first_seq, self.numbering)
+                done = publish(self, runs, first_seq, self.numbering, self.outcomes)
                 if done < len(runs):
                     self.run(self._publish_when_current(runs, done, first_seq))
             elif kind is Settle:
@@ -367,7 +369,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             else:
                 yield from decided(self, session, partial(try_permissions, session, runs))
             self._deferred_bytes, self._awaits_move = 0, False
-            done = publish(self, runs, first_seq, self.numbering, is_current=is_current)
+            done = publish(self, runs, first_seq, self.numbering, self.outcomes, is_current=is_current)
 
     def _await_move(self, request_id: int) -> None:
         """The queue must drain to move. So acks overtake the publishes that wait for it, but never a request."""

@@ -58,12 +58,13 @@ def command(outcome: Disposition, consumer: int, ranges: list[tuple[int, int]]) 
         return commands.settle(consumer, ranges)
     if outcome is Disposition.REJECT:
         return commands.discard(consumer, ranges)
-    return commands.requeue(consumer, ranges, failed=True)
+    return commands.requeue(consumer, ranges, failed=outcome is Disposition.REQUEUE)
 
 
 def release(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> None:
     """Free the credit of deliveries whose settlement is submitted. Call `resume_deliveries` next."""
     consumers = channel.session.context.consumers
+    is_returned = outcome in (Disposition.REQUEUE, Disposition.RELEASE)
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
         holder = channel.holders.get(consumer_id)
@@ -73,10 +74,10 @@ def release(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> N
         if channel.limit is not None:
             channel.limit.settled(consumer_id, count)
         if (consumer := consumers.by_id.get(consumer_id)) is not None:
-            consumer.settled(count, is_returned=outcome is Disposition.REQUEUE)
+            consumer.settled(count, is_returned=is_returned)
         elif holder is not None and holder.getter is not None:
             holder.getter.unacked -= count
-            if outcome is Disposition.REQUEUE:
+            if is_returned:
                 holder.getter.return_read_ahead()  # the next get finds what was returned
 
 

@@ -98,7 +98,12 @@ class Bundler:
             else:
                 traffic.drop_unroutable += count
         if plan is RETURN_PLAN:
-            publisher.return_unroutable(count, packed)
+            self._return(count, packed, size_bytes)
+        else:
+            self._confirm_unstored(count, size_bytes)
+
+    def _return(self, count: int, packed: bytes, size_bytes: int, /) -> None:
+        self._publisher.return_unroutable(count, packed)
         self._confirm_unstored(count, size_bytes)
 
     def submit(self) -> None:

@@ -6,10 +6,13 @@ A run whose plan is cached needs nothing but a look-up (`sorter.py`); `routing.p
 
 from collections.abc import Hashable
 
+from node.errors import SoftError
+from node.message import codec
 from node.message.published_run import SPECIAL_FLAG, PublishedRun, exchange_of
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.numbering import NumberedBundler, Numbering
+from node.session.publishing.outcomes import Outcomes, ReportingBundler
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.routing import route
@@ -24,6 +27,7 @@ def publish(
     runs: list[PublishedRun],
     first_seq: int,
     numbering: Numbering | None = None,
+    outcomes: Outcomes | None = None,
     *,
     is_current: bool = False,
 ) -> int:
@@ -33,6 +37,7 @@ def publish(
         publisher: charged for it already.
         first_seq: confirm number of the first message; 0 without confirms.
         numbering: if the publisher is a link.
+        outcomes: with confirm numbers, it gets what would be returned or raised. Then `runs` may be changed in place.
         is_current: the metadata is no older than the burst.
 
     Returns:
@@ -42,14 +47,14 @@ def publish(
         decide its permissions.
 
     Raises:
-        AccessRefused: 403, the user may not write to the exchange, or it is internal.
-        NotFound: 404, there is no such exchange.
-        PreconditionFailed: 406, a property of a message is wrong. All messages before it were submitted.
+        SoftError: 403 or 404 as in `route`, or 406 for a wrong property. All messages before it were submitted.
     """
     session = publisher.session
     plans = session.plans
     cached = plans.known(session.node.metadata.routes_version)
-    if numbering is None or not first_seq:
+    if outcomes is not None and first_seq:
+        bundler: Bundler = ReportingBundler(publisher, first_seq, outcomes)
+    elif numbering is None or not first_seq:
         bundler = Bundler(publisher, first_seq)
     else:
         bundler, runs = NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
@@ -62,8 +67,12 @@ def publish(
             published += count
             if done == len(runs):
                 break
-            if not _add_routed(publisher, runs[done], bundler, unroutable, is_current=is_current):
-                break
+            try:
+                if not _add_routed(publisher, runs[done], bundler, unroutable, is_current=is_current):
+                    break
+            except SoftError as error:
+                done += _refuse(publisher, runs, done, bundler, error)
+                continue
             _, count, packed = runs[done]
             published += count
             sizes.add(len(packed) / count, count)
@@ -76,7 +85,7 @@ def publish(
             _count(publisher, published, first_seq)
         bundler.submit()
         if session.context.taps.open:
-            session.context.taps.observe_records(session.vhost, [run[1:] for run in runs[:done]])
+            session.context.taps.observe_records(session.vhost, [run[1:] for run in runs[:done] if run[2]])
     return done
 
 
@@ -92,6 +101,8 @@ def _add_routed(
         bundler.drop(plan, count, packed, len(packed) + RUN_BYTES)
         return True
     parts, error = route(publisher, run, is_current=is_current)
+    if error is not None and type(bundler) is ReportingBundler:
+        raise error  # before any part: `_refuse` takes the run apart
     if key is not None and parts and not parts[0].plan.groups:
         unroutable[key, flags] = parts[0].plan
     for part in parts:
@@ -103,6 +114,22 @@ def _add_routed(
     if error is not None:
         raise error
     return bool(parts)
+
+
+def _refuse(
+    publisher: Publisher, runs: list[PublishedRun], at: int, bundler: Bundler, error: SoftError
+) -> int:
+    """Refuse a run, or replace it by its messages if only one may be to blame. Returns how many runs are done."""
+    if not isinstance(bundler, ReportingBundler):
+        raise error
+    args, count, packed = runs[at]
+    if count > 1 and args[-1] & SPECIAL_FLAG:
+        error.drop_traceback()
+        publisher.session.charge(RUN_BYTES * (count - 1))
+        runs[at : at + 1] = [(args, 1, record) for record in codec.split([packed])]
+        return 0
+    runs[at] = bundler.refuse(runs[at], error)
+    return 1
 
 
 def _count(publisher: Publisher, published: int, first_seq: int) -> None:
