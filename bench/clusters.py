@@ -26,6 +26,8 @@ PROCESS_PORT_STEP = 10
 AMQP_OFFSET = 10
 HTTP_OFFSET = 20
 MQTT_OFFSET = 30
+STOMP_OFFSET = 40
+WEB_STOMP_OFFSET = 50
 CLUSTER_OFFSET = 60
 """Where the ports of the first node lie in the cluster's block."""
 READY_S_MAX = 90.0
@@ -90,6 +92,7 @@ class Warren:
         checkout: Path | None = None,
         environment: dict[str, str] | None = None,
         has_mqtt: bool = False,
+        has_stomp: bool = False,
     ) -> None:
         """`checkout`: another one, with its own .venv, to run as the baseline. `environment`: of every node."""
         assert nodes <= NODES_MAX and processes <= PROCESSES_MAX
@@ -97,13 +100,18 @@ class Warren:
         self._python = sys.executable if checkout is None else str(checkout / ".venv/bin/python")
         self._ports = PortBlock()
         self.nodes = range(nodes)
-        self.hosts = [f"127.0.0.1:{self._ports.base + AMQP_OFFSET + node}" for node in self.nodes]
-        self.mqtt_hosts = [f"127.0.0.1:{self._ports.base + MQTT_OFFSET + node}" for node in self.nodes]
+        self.hosts = self._hosts(AMQP_OFFSET)
+        self.mqtt_hosts = self._hosts(MQTT_OFFSET)
+        self.stomp_hosts = self._hosts(STOMP_OFFSET)
+        self.web_stomp_hosts = self._hosts(WEB_STOMP_OFFSET)
         self.cluster_ports = [self._ports.base + CLUSTER_OFFSET + node for node in self.nodes]
         self._environment = dict(environment or {})
         self._shape = [f"--nodes={nodes}"]
         if has_mqtt:
             self._shape.append(f"--mqtt-port={self._ports.base + MQTT_OFFSET}")
+        if has_stomp:
+            self._shape.append(f"--stomp-port={self._ports.base + STOMP_OFFSET}")
+            self._shape.append(f"--web-stomp-port={self._ports.base + WEB_STOMP_OFFSET}")
         if processes > 1:  # a baseline may not know the flag
             self._shape.append(f"--processes={processes}")
             self._environment["WARREN_CLUSTER_PORT_STEP"] = str(PROCESS_PORT_STEP)
@@ -111,6 +119,9 @@ class Warren:
             prefix="warren-bench-", dir=SCRATCH, ignore_cleanup_errors=True
         )
         self._process: subprocess.Popen[bytes] | None = None
+
+    def _hosts(self, offset: int) -> list[str]:
+        return [f"127.0.0.1:{self._ports.base + offset + node}" for node in self.nodes]
 
     @property
     def data(self) -> Path:

@@ -5,7 +5,20 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from bench import comparison, curve, growth, key_order, large, links, perftest, report, scaling, streams
+from bench import (
+    browsers,
+    comparison,
+    curve,
+    growth,
+    key_order,
+    large,
+    links,
+    perftest,
+    protocols,
+    report,
+    scaling,
+    streams,
+)
 from bench.clusters import SCRATCH, WARREN, Cluster, ClusterError, Remote, Warren
 from bench.comparison import Results
 from bench.counts import measure as counts
@@ -92,6 +105,13 @@ def measure_streams(run: Run) -> Results:
         return streams.measure([*ours, *filter(None, [rival])], run.plan, run.log)
 
 
+def measure_protocols(run: Run) -> Results:
+    if run.against not in (None, "rabbitmq"):
+        raise ClusterError("AMQP 1.0 and STOMP are measured alone, or with --against rabbitmq")
+    with _clusters(run, has_stomp=True) as (ours, rival):
+        return protocols.measure([*ours, rival] if isinstance(rival, RabbitMq) else ours, run.plan, run.log)
+
+
 def _chosen(plan: Plan) -> list[Workload]:
     """Those of the plan, in its order."""
     by_name = {workload.name: workload for workload in WORKLOADS}
@@ -106,17 +126,24 @@ def _compare(workloads: list[Workload], run: Run) -> Results:
 
 
 @contextlib.contextmanager
-def _clusters(run: Run, plugins: Sequence[str] = ()) -> Iterator[tuple[list[Warren], Cluster | None]]:
+def _clusters(
+    run: Run, plugins: Sequence[str] = (), *, has_stomp: bool = False
+) -> Iterator[tuple[list[Warren], Cluster | None]]:
     """Warren with its baseline, which settle while the rival starts; and the rival."""
     with contextlib.ExitStack() as stack:
-        ours = [stack.enter_context(Warren(checkout=each)) for each in dict.fromkeys([None, run.baseline])]
-        rival = _start_rival(run, stack, plugins)
+        ours = [
+            stack.enter_context(Warren(checkout=each, has_stomp=has_stomp))
+            for each in dict.fromkeys([None, run.baseline])
+        ]
+        rival = _start_rival(run, stack, plugins, has_stomp=has_stomp)
         for cluster in ours:
             cluster.wait_until_settled()
         yield ours, rival
 
 
-def _start_rival(run: Run, stack: contextlib.ExitStack, plugins: Sequence[str]) -> Cluster | None:
+def _start_rival(
+    run: Run, stack: contextlib.ExitStack, plugins: Sequence[str], *, has_stomp: bool
+) -> Cluster | None:
     if run.against is None:
         return None
     if run.against != "rabbitmq":
@@ -124,7 +151,12 @@ def _start_rival(run: Run, stack: contextlib.ExitStack, plugins: Sequence[str]) 
     ports = PortBlock()
     stack.callback(ports.release)
     rival = stack.enter_context(
-        RabbitMq(SCRATCH / f"warren-bench-rabbitmq-{ports.base}", ports_from=ports.base + 10, plugins=plugins)
+        RabbitMq(
+            SCRATCH / f"warren-bench-rabbitmq-{ports.base}",
+            ports_from=ports.base + 10,
+            plugins=plugins,
+            has_stomp=has_stomp,
+        )
     )
     run.about["rabbitmq"] = rival.version
     run.log(f"against RabbitMQ {rival.version}")
@@ -173,6 +205,8 @@ PARTS = {
         measure_workloads,
         lambda results: report.ratio_table(report.lines(results)),
     ),
+    "protocols": Part(2.5, Plan(5, 1.5, 0.4), measure_protocols, protocols.table),
+    "browsers": Part(2.5, Plan(3, 0.0, 0.0), lambda run: browsers.measure(run.plan), browsers.table),
     "links": Part(4.0, Plan(5, 1.5, 0.3), measure_links, links.table),
     "streams": Part(4.0, Plan(5, 1.5, 0.4), measure_streams, streams.table),
     "order": Part(1.2, Plan(5, 1.5, 0.0), lambda run: key_order.measure(run.plan, run.log), key_order.table),

@@ -65,6 +65,7 @@ class RabbitMq:
         plugins: Sequence[str] = (),
         settings: Sequence[str] = (),
         has_mqtt: bool = False,
+        has_stomp: bool = False,
     ) -> None:
         """Choose the place of the nodes.
 
@@ -75,15 +76,17 @@ class RabbitMq:
             plugins: their names.
             settings: more lines of each node's rabbitmq.conf.
             has_mqtt: whether the nodes serve MQTT too, on the ports from 30 above.
+            has_stomp: the same for STOMP, from 40 above.
         """
         self.name = "RabbitMQ"
         self.version = ""  # known once it has started
         self.hosts = [f"127.0.0.1:{ports_from + i}" for i in range(nodes)]
         self.mqtt_hosts = [f"127.0.0.1:{ports_from + 30 + i}" for i in range(nodes) if has_mqtt]
+        self.stomp_hosts = [f"127.0.0.1:{ports_from + 40 + i}" for i in range(nodes) if has_stomp]
         self._folder = folder
         self._nodes = nodes
         self._ports_from = ports_from
-        self._plugins = [*plugins, "rabbitmq_mqtt"] if has_mqtt else plugins
+        self._plugins = [*plugins, *["rabbitmq_mqtt"] * has_mqtt, *["rabbitmq_stomp"] * has_stomp]
         self._settings = settings
         self._started: list[subprocess.Popen[bytes]] = []
 
@@ -172,6 +175,8 @@ class RabbitMq:
             lines += [f"cluster_formation.classic_config.nodes.{peer} = {_name(peer)}" for peer in peers]
         if self.mqtt_hosts:
             lines.append(f"mqtt.listeners.tcp.1 = {self.mqtt_hosts[node - 1]}")
+        if self.stomp_hosts:
+            lines.append(f"stomp.listeners.tcp.1 = {self.stomp_hosts[node - 1]}")
         (home / "rabbitmq.conf").write_text("\n".join(lines) + "\n")
         (home / "enabled_plugins").write_text(f"[{','.join(self._plugins)}].\n")
         cookie = self._folder / ".erlang.cookie"

@@ -22,7 +22,13 @@ NOTES = {
     "idle_max_ms": "a worker was idle for up to {} ms",
 }
 """Figures that only some workloads have."""
-FIGURES = {"rate": "per second", "p50_ms": "p50, ms", "p99_ms": "p99, ms", "core_percent": "CPU, % of a core"}
+FIGURES = {
+    "rate": "per second",
+    "p50_ms": "p50, ms",
+    "p99_ms": "p99, ms",
+    "core_percent": "CPU, % of a core",
+    "cpu_us": "CPU, µs a message",
+}
 KEEPS_UP_SHARE = 0.9
 """If less than this share of the published messages is consumed, the latency shows a growing queue."""
 

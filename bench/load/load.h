@@ -1,11 +1,14 @@
-/* The load generator of the benchmark: an AMQP 0-9-1 and MQTT client that costs little, so that the broker is measured.
+/* The load generator of the benchmark: a client that costs little, so that the broker is measured.
  *
  *   wire.c     connections and frames, blocking: handshake, declarations, one answer at a time
  *   message.c  what a producer publishes: keys, properties and bodies
  *   traffic.c  producers and consumers on epoll: bursts, confirms and acks as ranges
+ *   amqp091.c, amqp10.c, stomp.c   the frames of that traffic in each protocol
  *   jobs.c     everything that is one answer at a time: declare, connect, get, rpc, idle
  *   work.c     jobs of known length for workers that do one after the other
- *   mqtt*.c    the same for MQTT: clients, traffic, and a fleet of devices
+ *   clients.c  thousands of connections on one epoll, without blocking
+ *   mqtt*.c    on those, MQTT: packets, traffic, and a fleet of devices
+ *   browsers.c on those, STOMP over WebSocket: browsers that reconnect at once
  *   meters.c   CPU time and memory of the broker's processes
  *   main.c     settings (key=value), the choice of the job, the report (one JSON object on stdout)
  */
@@ -18,7 +21,7 @@
 #include <stdio.h>
 
 enum { FRAME_METHOD = 1, FRAME_HEADER = 2, FRAME_BODY = 3, FRAME_HEARTBEAT = 8, FRAME_END = 0xCE };
-enum { FRAME_OVERHEAD = 8, FRAME_BYTES_MAX = 131072, NAME_BYTES_MAX = 200 };
+enum { FRAME_OVERHEAD = 8, FRAME_BYTES_MAX = 131072, NAME_BYTES_MAX = 200, TEXT_BYTES = 64 };
 
 #define METHOD(class_id, method_id) ((uint32_t)(class_id) << 16 | (method_id))
 #define CONNECTION_START METHOD(10, 10)
@@ -47,6 +50,7 @@ enum { FRAME_OVERHEAD = 8, FRAME_BYTES_MAX = 131072, NAME_BYTES_MAX = 200 };
 
 typedef struct {
     const char *hosts, *user, *password, *vhost;
+    const char *protocol; /* of traffic: amqp091, amqp10 or stomp */
     const char *name;     /* prefix of every queue and exchange */
     const char *kind;     /* quorum, classic, stream: read from its start, or transient: exclusive, of the consumer's connection */
     const char *exchange; /* "": the default exchange; fanout; topic */
@@ -113,6 +117,17 @@ typedef struct {
     uint64_t sequence; /* of its producer, from 1; 0 without a stamp */
 } Message;
 
+/* A message to publish, in any protocol. Its body is `noise(id)`. */
+typedef struct {
+    uint64_t sequence, id;
+    char exchange[NAME_BYTES_MAX], key[NAME_BYTES_MAX];
+    char message_id[TEXT_BYTES], traceparent[TEXT_BYTES], tenant[TEXT_BYTES]; /* these and the time: with `headers` */
+    uint64_t time_s;
+} Content;
+
+#define MEDIA_TYPE "application/json"
+#define MESSAGE_TYPE "OrderCreated"
+
 _Noreturn void fail(const char *format, ...) __attribute__((format(printf, 1, 2)));
 int64_t now_ns(void);
 void sleep_s(double seconds);
@@ -144,6 +159,9 @@ void unexpected(const Frame *frame, const char *where);
 Frame await(Conn *conn, uint32_t method, const char *what);
 Message await_message(Conn *conn);
 
+/* A socket without a handshake, and its end. */
+Conn *open_conn(int host);
+void free_conn(Conn *conn);
 Conn *dial(int host);
 void hang_up(Conn *conn);
 /* `hang_up` in two steps, so that many connections close at once. */
@@ -168,8 +186,7 @@ uint64_t mix(uint64_t number);
 void make_noise(void);
 /* After `make_noise`: a body that does not compress, neither alone nor with those of the numbers near it. */
 const uint8_t *noise(uint64_t number);
-/* Appends message `sequence` of a producer, and returns where its body begins. */
-size_t put_numbered_message(Conn *into, int producer, uint64_t sequence, uint32_t run);
+void make_content(Content *into, int producer, uint64_t sequence, uint32_t run);
 
 /* Of the processes in the setting `pids`, together. */
 double broker_cpu_s(void);
@@ -191,6 +208,7 @@ void mqtt_job(void);
 void devices_job(void);
 void retain_job(void);
 void replay_job(void);
+void browsers_job(void);
 
 /* Takes KEY=VALUE. A text setting keeps pointing into it. */
 void set(char *pair);

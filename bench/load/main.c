@@ -11,6 +11,7 @@ Settings settings = {
     .user = "guest",
     .password = "guest",
     .vhost = "/",
+    .protocol = "amqp091",
     .name = "bench",
     .kind = "quorum",
     .exchange = "",
@@ -40,7 +41,7 @@ static bool set_text(const char *key, const char *value) {
     } texts[] = {
         {"hosts", &settings.hosts}, {"user", &settings.user}, {"password", &settings.password},
         {"vhost", &settings.vhost}, {"name", &settings.name}, {"kind", &settings.kind},
-        {"exchange", &settings.exchange}, {"pids", &settings.pids},
+        {"exchange", &settings.exchange}, {"pids", &settings.pids}, {"protocol", &settings.protocol},
     };
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
         if (strcmp(texts[i].key, key) != 0) continue;
@@ -155,7 +156,7 @@ int main(int argc, char **argv) {
         {"setup", set_up},        {"teardown", tear_down},  {"purge", purge},   {"traffic", traffic},
         {"declare", declare_job}, {"connect", connect_job}, {"get", get_job},   {"rpc", rpc_job},
         {"idle", idle_job},       {"work", work_job},      {"mqtt", mqtt_job}, {"session", session},
-        {"devices", devices_job}, {"retain", retain_job},   {"replay", replay_job},
+        {"devices", devices_job}, {"retain", retain_job},   {"replay", replay_job}, {"browsers", browsers_job},
     };
     if (argc < 2) fail("load JOB KEY=VALUE...");
     for (int i = 2; i < argc; i++) set(argv[i]);

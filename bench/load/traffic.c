@@ -5,7 +5,7 @@
  * With a rate the stamp is the time when the message was due, so a broker that stalls the producer pays for it.
  * A consumer reads the clock once for all that one read brought, and acks what that read completed.
  */
-#include "load.h"
+#include "traffic.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -20,35 +20,11 @@
 enum { BURST_BYTES = 262144, EVENTS_MAX = 64, IDLE_MS = 20, AHEAD_POLL_MS = 5, PARTS = 6 };
 
 typedef struct {
-    Conn *conn;
-    uint32_t number;
-    int timer;                 /* with a rate: wakes when the next message is due */
-    Conn burst;                /* its `out` has the encoded messages */
-    size_t taken;              /* of those bytes, by the socket */
-    int64_t seq, done;         /* published, confirmed without a gap */
-    int64_t limit;             /* most to publish in this run */
-    int64_t *sent_ns;          /* by sequence modulo window */
-    bool *is_open;
-    int64_t began_ns;
-    bool wants_out, is_committing;
-    volatile int64_t published, confirmed, nacked;
-} Producer;
-
-typedef struct {
-    Conn *conn;
-    uint64_t tag, acked;
-    uint64_t left;             /* bytes of the body still to come */
-    int awaited;               /* basic.consume-ok that are still to come */
-    bool is_first;             /* the next body frame begins with the stamp */
-    uint64_t *last;            /* newest sequence of each producer */
-    volatile int64_t consumed, strays, disorder; /* strays: of those consumed, not from the producers of this run */
-} Consumer;
-
-typedef struct {
     pthread_t thread;
     int first, step;
 } Worker;
 
+static const Protocol *protocol;
 static Producer *producers;
 static Consumer *consumers;
 static Histogram latency, confirm_latency;
@@ -64,9 +40,8 @@ static void open_producer(Producer *self, int number) {
     self->number = (uint32_t)number;
     int queue = number % settings.queues;
     int host = settings.publish_at < 0 ? (settings.queues == 1 ? number : queue) : settings.publish_at + number;
-    self->conn = dial(host);
-    if (settings.tx) select_transactions(self->conn);
-    else if (settings.window > 0) select_confirms(self->conn);
+    self->seq_max = INT64_MAX;
+    protocol->open_producer(self, host);
     self->sent_ns = allocate((size_t)(settings.window + 1) * sizeof *self->sent_ns);
     self->is_open = allocate((size_t)(settings.window + 1) * sizeof *self->is_open);
     self->burst.frame_bytes_max = self->conn->frame_bytes_max;
@@ -78,6 +53,7 @@ static int64_t allowed(const Producer *self, int64_t now) {
     int64_t can = 1 + BURST_BYTES / (settings.size + 100);
     if (settings.window > 0 && settings.window - (self->seq - self->done) < can) can = settings.window - (self->seq - self->done);
     if (self->limit - self->published < can) can = self->limit - self->published;
+    if (self->seq_max - self->seq < can) can = self->seq_max - self->seq;
     if (settings.ahead > 0) {
         int64_t room = settings.ahead - (self->published - consumers[self->number].consumed);
         if (room < can) can = room;
@@ -95,7 +71,9 @@ static void encode_burst(Producer *self, int64_t count, int64_t now) {
     for (int64_t i = 0; i < count; i++) {
         self->seq++;
         self->published++;
-        size_t body = put_numbered_message(&self->burst, (int)self->number, (uint64_t)self->seq, run_id);
+        Content content;
+        make_content(&content, (int)self->number, (uint64_t)self->seq, run_id);
+        size_t body = protocol->put_message(&self->burst, &content);
         uint8_t *at = self->burst.out + body;
         int64_t stamp = gap_ns > 0 ? self->began_ns + (int64_t)((double)self->published * gap_ns) : now;
         set64(at + STAMP_TIME, (uint64_t)stamp);
@@ -148,18 +126,18 @@ static void produce(Producer *self, int epoll) {
     if (self->timer != -1) {
         int64_t due = self->began_ns + (int64_t)((double)(self->published + 1) * 1e9 * settings.producers / settings.rate);
         /* A timer in the past would spin, and take the broker's CPU, while only the broker can make room. */
-        bool is_blocked = is_stopping || is_full || (settings.window > 0 && self->seq - self->done >= settings.window);
+        bool is_blocked = is_stopping || is_full || self->seq >= self->seq_max ||
+                          (settings.window > 0 && self->seq - self->done >= settings.window);
         if (is_blocked) due = 0;
         struct itimerspec at = {.it_value = {due / 1000000000, due % 1000000000}};
         timerfd_settime(self->timer, TFD_TIMER_ABSTIME, &at, NULL);
     }
 }
 
-static void settle(Producer *self, const Frame *frame, int64_t now) {
-    int64_t tag = (int64_t)get64(frame->payload + 4);
-    bool is_multiple = frame->payload[12] & 1;
+void settle(Producer *self, int64_t first, int64_t last, bool is_confirmed, int64_t now) {
+    if (last > self->seq) fail("message %lld was confirmed, but not sent", (long long)last);
     int64_t settled = 0;
-    for (int64_t seq = is_multiple ? self->done + 1 : tag; seq <= tag; seq++) {
+    for (int64_t seq = first > self->done ? first : self->done + 1; seq <= last; seq++) {
         bool *is_open = &self->is_open[seq % settings.window];
         if (!*is_open) continue;
         *is_open = false;
@@ -167,27 +145,13 @@ static void settle(Producer *self, const Frame *frame, int64_t now) {
         if (is_measuring) confirm_latency.count[bucket_of(now - self->sent_ns[seq % settings.window])]++;
     }
     while (self->done < self->seq && !self->is_open[(self->done + 1) % settings.window]) self->done++;
-    if (frame->method == BASIC_NACK) self->nacked += settled;
-    else self->confirmed += settled;
-}
-
-static void committed(Producer *self, int64_t now) {
-    self->is_committing = false;
-    for (; self->done < self->seq; self->done++, self->confirmed++)
-        if (is_measuring) confirm_latency.count[bucket_of(now - self->sent_ns[(self->done + 1) % settings.window])]++;
+    if (is_confirmed) self->confirmed += settled;
+    else self->nacked += settled;
 }
 
 static void read_confirms(Producer *self) {
-    Frame frame;
-    long count = fill(self->conn, MSG_DONTWAIT);
-    if (count == 0) fail("the broker closed the connection of a producer");
-    int64_t now = now_ns();
-    while (next_frame(self->conn, &frame)) {
-        if (frame.type != FRAME_METHOD) continue;
-        if (frame.method == BASIC_ACK || frame.method == BASIC_NACK) settle(self, &frame, now);
-        else if (frame.method == TX_COMMIT_OK) committed(self, now);
-        else if (frame.method >> 16 != 10 || frame.method == CONNECTION_CLOSE) unexpected(&frame, "producer");
-    }
+    if (fill(self->conn, MSG_DONTWAIT) == 0) fail("the broker closed the connection of a producer");
+    protocol->take_confirms(self, now_ns());
 }
 
 static void *produce_all(void *argument) {
@@ -229,28 +193,19 @@ static void *produce_all(void *argument) {
 
 /* -- consumers -------------------------------------------------------------------------------------- */
 
-/* With more queues than consumers, each takes several. */
 static void open_consumer(Consumer *self, int number) {
-    char name[NAME_BYTES_MAX];
     int queue = number % settings.queues;
-    queue_name(name, queue);
-    self->conn = dial(settings.consume_at < 0 ? (settings.queues == 1 ? number : queue) : settings.consume_at + number);
-    if (strcmp(settings.kind, "transient") == 0) declare_queue(self->conn, name, true);
-    start_consumer(self->conn, name, settings.prefetch, settings.ack == 0);
-    for (queue += settings.consumers; queue < settings.queues; queue += settings.consumers, self->awaited++) {
-        queue_name(name, queue);
-        put_consume(self->conn, name, settings.ack == 0);
-    }
-    flush(self->conn);
+    int host = settings.consume_at < 0 ? (settings.queues == 1 ? number : queue) : settings.consume_at + number;
+    protocol->open_consumer(self, host, queue);
     self->last = allocate((size_t)(settings.producers + 1) * sizeof *self->last);
 }
 
 static void ack(Consumer *self, bool is_multiple) {
-    put_ack(self->conn, self->tag, is_multiple);
+    protocol->acknowledge(self, is_multiple);
     self->acked = self->tag;
 }
 
-static void take_stamp(Consumer *self, const uint8_t *at, int64_t now) {
+void take_stamp(Consumer *self, const uint8_t *at, int64_t now) {
     if (get32(at + STAMP_RUN) != run_id) {
         self->strays += settings.producers > 0;
         return;
@@ -266,32 +221,21 @@ static void take_stamp(Consumer *self, const uint8_t *at, int64_t now) {
     else self->last[producer] = seq;
 }
 
-static void message_ended(Consumer *self) {
+void message_ended(Consumer *self) {
     self->consumed++;
     if (settings.ack == 1) ack(self, false);
     else if (settings.ack > 0 && self->tag - self->acked >= (uint64_t)settings.ack) ack(self, true);
 }
 
+void take_message(Consumer *self, const uint8_t *body, size_t size, int64_t now) {
+    if (size != (size_t)settings.size) fail("a body of %zu bytes came instead of %d", size, settings.size);
+    take_stamp(self, body, now);
+    message_ended(self);
+}
+
 static void consume(Consumer *self) {
-    Frame frame;
     if (fill(self->conn, MSG_DONTWAIT) == 0) fail("the broker closed the connection of a consumer");
-    int64_t now = now_ns();
-    while (next_frame(self->conn, &frame)) {
-        if (frame.type == FRAME_METHOD) {
-            if (frame.method == BASIC_DELIVER) self->tag = get64(frame.payload + 5 + frame.payload[4]);
-            else if (frame.method == BASIC_CONSUME_OK) self->awaited--;
-            else if (frame.method >> 16 != 10 || frame.method == CONNECTION_CLOSE) unexpected(&frame, "consumer");
-        } else if (frame.type == FRAME_HEADER) {
-            self->left = get64(frame.payload + 4);
-            self->is_first = true;
-            if (self->left == 0) message_ended(self);
-        } else if (frame.type == FRAME_BODY) {
-            if (self->is_first && frame.size >= STAMP_BYTES) take_stamp(self, frame.payload, now);
-            self->is_first = false;
-            self->left -= frame.size;
-            if (self->left == 0) message_ended(self);
-        }
-    }
+    protocol->take_deliveries(self, now_ns());
     if (self->conn->out_end > 0) flush(self->conn);
 }
 
@@ -301,7 +245,7 @@ static void *consume_all(void *argument) {
     for (int i = worker->first; i < settings.consumers; i += worker->step)
         watch(epoll, EPOLL_CTL_ADD, consumers[i].conn->fd, &consumers[i], true, false);
     pthread_barrier_wait(&ready);
-    /* What came together with basic.consume-ok is in the buffer already, and no event reports it. */
+    /* What came together with the answer to a subscription is in the buffer already, and no event reports it. */
     for (int i = worker->first; i < settings.consumers; i += worker->step) consume(&consumers[i]);
     struct epoll_event events[EVENTS_MAX];
     while (!is_over) {
@@ -433,7 +377,19 @@ static void report(Totals before, Totals after, Totals end, double seconds) {
     report_histogram("confirm_latency", &confirm_latency);
 }
 
+static const Protocol *chosen_protocol(void) {
+    if (strcmp(settings.protocol, "amqp091") == 0) return &amqp091;
+    bool has_extras = settings.tx || settings.priorities || settings.expiration || strcmp(settings.kind, "quorum") != 0;
+    bool has_more_queues = settings.consumers > 0 && settings.queues > settings.consumers;
+    if (has_extras || has_more_queues || !settings.headers || settings.window < 1 || settings.prefetch < 1 || settings.ack < 1)
+        fail("protocol=%s: needs headers=1, a window, a prefetch, acks, and a consumer for each plain queue", settings.protocol);
+    if (strcmp(settings.protocol, "amqp10") == 0) return &amqp10;
+    if (strcmp(settings.protocol, "stomp") == 0) return &stomp;
+    fail("protocol: amqp091, amqp10 or stomp");
+}
+
 static void open_clients(void) {
+    protocol = chosen_protocol();
     if (settings.size < STAMP_BYTES) fail("size: at least %d", STAMP_BYTES);
     bool is_paired = settings.producers == settings.queues && settings.consumers == settings.queues;
     if (settings.ahead > 0 && !is_paired) fail("ahead: needs one producer and one consumer for each queue");
@@ -490,10 +446,10 @@ static void run(void) {
 }
 
 static void close_clients(void) {
-    for (int i = 0; i < settings.consumers; i++) begin_close(consumers[i].conn);
-    for (int i = 0; i < settings.producers; i++) begin_close(producers[i].conn);
-    for (int i = 0; i < settings.consumers; i++) finish_close(consumers[i].conn);
-    for (int i = 0; i < settings.producers; i++) finish_close(producers[i].conn);
+    for (int i = 0; i < settings.consumers; i++) protocol->begin_close(consumers[i].conn);
+    for (int i = 0; i < settings.producers; i++) protocol->begin_close(producers[i].conn);
+    for (int i = 0; i < settings.consumers; i++) protocol->finish_close(consumers[i].conn);
+    for (int i = 0; i < settings.producers; i++) protocol->finish_close(producers[i].conn);
 }
 
 void traffic(void) {

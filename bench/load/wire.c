@@ -214,6 +214,19 @@ static int open_socket(int number) {
     return fd;
 }
 
+Conn *open_conn(int host) {
+    Conn *conn = allocate(sizeof *conn);
+    conn->fd = open_socket(host);
+    return conn;
+}
+
+void free_conn(Conn *conn) {
+    close(conn->fd);
+    free(conn->in);
+    free(conn->out);
+    free(conn);
+}
+
 /* A table with one entry that is a table of flags, all true. */
 static void put_capabilities(Conn *conn) {
     static const char *const names[] = {"publisher_confirms", "basic.nack", "consumer_cancel_notify"};
@@ -233,8 +246,7 @@ static void put_capabilities(Conn *conn) {
 }
 
 Conn *dial(int host) {
-    Conn *conn = allocate(sizeof *conn);
-    conn->fd = open_socket(host);
+    Conn *conn = open_conn(host);
     put(conn, "AMQP\0\0\11\1", 8);
     flush(conn);
     await(conn, CONNECTION_START, "handshake");
@@ -292,10 +304,7 @@ void finish_close(Conn *conn) {
         while (!is_closed && next_frame(conn, &frame)) is_closed = frame.method == CONNECTION_CLOSE_OK;
         if (!is_closed && fill(conn, 0) == 0) break;
     }
-    close(conn->fd);
-    free(conn->in);
-    free(conn->out);
-    free(conn);
+    free_conn(conn);
 }
 
 void queue_name(char *into, int number) { snprintf(into, NAME_BYTES_MAX, "%s-%d", settings.name, number); }
