@@ -45,7 +45,7 @@ def consumer_row(
     return {
         "consumer_tag": consumer.tag,
         "consumer_id": consumer.id,
-        "ack_required": not consumer.no_ack,
+        "ack_required": not (consumer.no_ack or options.no_ack),
         "exclusive": options.exclusive,
         "active": True,
         "activity_status": "up",

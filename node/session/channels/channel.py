@@ -34,6 +34,7 @@ from node.session.counters import Traffic
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
+from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
@@ -77,7 +78,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.traffic = Traffic(session.node.now_ms())
         self.is_silenced = False  # True: the client gets no more answers on this channel
         self.prefetch = 0  # of each consumer that starts from now on
-        self.limit: SharedPrefetch | None = None
+        self.limit: SharedPrefetch | LinkCredit | None = None
         self.transaction: Transaction | None = None
         self.last_link: tuple[int, LinkConsumer] | None = None  # the key of a link, and its newest consumer
         self.numbering: Numbering | None = None
@@ -263,8 +264,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
             data, offset = with_offsets(data, offset, piece, self.header_bytes_max), 0
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         count = piece.count
-        counters = self.holders[consumer.id].traffic
-        if consumer.no_ack:
+        holder = self.holders[consumer.id]
+        counters = holder.traffic
+        if holder.options.no_ack:
             for traffic in counters:
                 traffic.deliver_no_ack += count
         else:

@@ -33,6 +33,7 @@ from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
 from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
+from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
@@ -49,7 +50,7 @@ def share_prefetch(channel: ClientChannel, prefetch: int) -> None:
     """Set one limit for all consumers of the channel together. It applies at once. 0: there is none."""
     if channel.limit is None and prefetch:
         channel.limit = SharedPrefetch(channel.consumers, channel.session.context.timers)
-    if channel.limit is not None and channel.limit.prefetch != prefetch:
+    if isinstance(channel.limit, SharedPrefetch) and channel.limit.prefetch != prefetch:
         channel.limit.set(prefetch)
 
 
@@ -90,6 +91,7 @@ def _start_consumer(
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
         reading = arguments.reading() if record.settings.is_stream else None
     limit = channel.limit.prefetch if channel.limit is not None else 0
+    no_ack = options.no_ack and not isinstance(channel.limit, LinkCredit)
     consumer = _consumer_class(channel, options, reading)(
         session.context.consumers,
         session.node.next_id(),
@@ -97,9 +99,9 @@ def _start_consumer(
         channel,
         tag,
         head,
-        no_ack=options.no_ack,
+        no_ack=no_ack,
         # Read from the module `commands`, so that tests can patch it there.
-        window=commands.NO_ACK_WINDOW if options.no_ack else window_of(channel.prefetch, limit),
+        window=commands.NO_ACK_WINDOW if no_ack else window_of(channel.prefetch, limit),
         prefetch=channel.prefetch,
         uid=uid,
     )

@@ -138,21 +138,32 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
     def add_channel(self, channel: Channel) -> None:
         """It is admitted, and its `on_end` is `channel_closed`."""
         channel.wire.session = self.channels[channel.id] = channel
+        self.count_channel(channel.id, channel.wire.number)
+
+    def count_channel(self, channel_id: int, number: int) -> None:
+        """For limits, stats and events. A protocol may count something else than its `ClientChannel`s."""
         self.context.count_channel(self.user, 1)
         self.context.counters.churn.channel_created += 1
-        events.channel_created(self, channel.id, channel.wire.number)
+        events.channel_created(self, channel_id, number)
+
+    def uncount_channel(self, channel_id: int, number: int) -> None:
+        """Undo `admit_channel` and `count_channel`."""
+        self.context.count_channel(self.user, -1)
+        self.context.memory.release(self, charges.CHANNEL)
+        self.context.counters.churn.channel_closed += 1
+        events.channel_closed(self, channel_id, number)
 
     def channel_closed(self, channel: ClientChannel) -> None:
         """Remove a channel that has ended, and free what the groups hold for it."""
         if self.channels.pop(channel.id, None) is None:
             return
-        self.context.count_channel(self.user, -1)
-        self.context.memory.release(self, charges.CHANNEL)
-        self.context.counters.churn.channel_closed += 1
         self.context.counters.publishers -= channel.traffic.publish > 0
         channel.free(is_awaited=False)
-        events.channel_closed(self, channel.id, channel.wire.number)
+        self._forget_channel(channel)
         self._finish_when_done()
+
+    def _forget_channel(self, channel: ClientChannel) -> None:
+        self.uncount_channel(channel.id, channel.wire.number)
 
     @property
     def consumes(self) -> bool:

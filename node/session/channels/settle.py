@@ -6,6 +6,7 @@ from node.broker.queues import commands
 from node.message.channel_events import Deliveries, Disposition
 from node.session.channels.holder import Holder
 from node.session.client import ClientSession
+from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 
 
@@ -14,7 +15,7 @@ class Settler(Protocol):
 
     session: ClientSession
     holders: dict[int, Holder]
-    limit: SharedPrefetch | None
+    limit: SharedPrefetch | LinkCredit | None
 
 
 def ack(channel: Settler, deliveries: Deliveries) -> None:

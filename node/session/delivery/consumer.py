@@ -43,7 +43,7 @@ class State(Enum):
     """
 
     ACTIVE = auto()
-    PARKED = auto()  # its shared prefetch has long been used up, so its window in the group is closed
+    PARKED = auto()  # its `SharedCredit` has long been used up, so its window in the group is closed
     ENDED = auto()  # it gets nothing more, but the group still knows which messages its client holds
 
 
@@ -65,12 +65,12 @@ def window_of(prefetch: int, limit: int) -> int:
 
 
 class SharedCredit(Protocol):
-    """A prefetch for several consumers together; see `SharedPrefetch`."""
+    """A limit beside the prefetch of a consumer; see `SharedPrefetch` and `LinkCredit`."""
 
     @property
     def credit(self) -> int: ...
 
-    def sent(self, consumer: int, count: int) -> None: ...
+    def sent(self, consumer: int, count: int, /) -> None: ...
 
 
 class ReadingAhead(Protocol):
@@ -230,6 +230,19 @@ class ClientConsumer:
         self._settled_count = 0
         self._ack_rate = AckRate(consumers.node.now_ms())
 
+    @property
+    def depth(self) -> int:
+        return self._depth
+
+    @property
+    def is_rewinding(self) -> bool:
+        return self._rewinds > 0
+
+    @property
+    def assigned_count(self) -> int:
+        """How many messages it has got from its group and not rewound."""
+        return self._settled_count + self.unacked + self.read_ahead.count
+
     # From the group to the client
 
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
@@ -363,6 +376,12 @@ class ClientConsumer:
             return True
         return False
 
+    def submit_blocking_acks(self) -> None:
+        """The client has run dry without an ack. Submit the batched ones if they take much of its window."""
+        if self._batched_acks and (self.unacked + self._batched_acks) * 2 >= self.window:
+            self._batched_acks = 0
+            self._consumers.submit_settlements(self.group, is_deferred=False)
+
     def settled(self, count: int, *, is_returned: bool) -> None:
         """Record that the client no longer holds `count` messages. The caller has submitted that to the group.
 
@@ -422,6 +441,12 @@ class ClientConsumer:
         """Return all unsent messages, and get no new ones until `resize`."""
         self._transition("park")
         self._submit_window(self.unacked)
+
+    def close_window(self) -> None:
+        """Like `park`, for a client whose acks give it no credit."""
+        if self.state is ACTIVE:
+            self._transition("park")
+            self._submit(self._with_rewind(commands.resize(self.id, 0), 0))
 
     def _submit_window(self, size: int) -> None:
         kept = max(size - self.unacked, 0)

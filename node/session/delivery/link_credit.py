@@ -1,0 +1,187 @@
+"""Credit that counts deliveries: the client says how many more it takes, whatever it has settled.
+
+A group counts unsettled messages instead. So this node enforces the credit, and keeps the consumer's window at what the
+client holds plus its credit. Each resize ends the read-ahead. So the window grows at once, and shrinks only at a poll:
+a client that soon renews its credit costs the group nothing, and one that does not is parked.
+"""
+
+from typing import Final, Protocol
+
+from node.broker.queues import commands
+from node.broker.queues.streams.readers import TURN_SLICES
+from node.limits import NEVER_MS
+from node.session.client import ClientSession
+from node.session.delivery.consumer import PARKED, ClientConsumer
+from node.session.delivery.read_ahead import SLOW_MS
+from node.session.flow_control.unlimited_prefetch import NARROW_WINDOW
+from node.session.pending_requests import Runner, Script
+
+POLL_MS: Final = SLOW_MS // 2
+"""A consumer is parked when it has had no credit from one poll to the next."""
+ASSIGNED_MAX: Final = NARROW_WINDOW
+"""Of a larger credit, the group learns only so much at a time."""
+
+
+class CreditedLink(Protocol):
+    """The protocol's count of the credit. It falls as messages are written."""
+
+    @property
+    def credit(self) -> int: ...
+
+    @property
+    def sendable(self) -> int:
+        """The part of the credit that the protocol can use now."""
+
+    @property
+    def is_draining(self) -> bool:
+        """The client wants the messages that are there now, and the rest of its credit to lapse."""
+
+    def drained(self) -> None:
+        """Tell the client that the drain is over. Then there is no credit."""
+
+
+class LinkCredit:
+    """The `limit` of a channel with one consumer. Call `start` when that is attached, and `update` after each flow.
+
+    Attributes:
+        presettled: the ids of the slice that is being written, if the client will not settle it. For the group such a
+            consumer uses acks too, because only then can its window change.
+    """
+
+    __slots__ = (
+        "_consumer", "_drain_rounds", "_flows", "_is_syncing", "_link", "_peak", "_session", "presettled",
+        "timer_due_ms",
+    )  # fmt: skip
+
+    def __init__(self, session: ClientSession, link: CreditedLink) -> None:
+        self._session = session
+        self._link = link
+        self._consumer: ClientConsumer | None = None
+        self._peak = 0  # the largest window that was needed since the last poll; 0: there was no credit
+        self._flows = 0
+        self._drain_rounds = 0
+        self._is_syncing = False  # a round of the drain waits for the group
+        self.presettled: tuple[int, int] | None = None
+        self.timer_due_ms = NEVER_MS
+
+    @property
+    def prefetch(self) -> int:
+        """The first window. A consumer cannot attach with a closed one."""
+        return min(max(self._link.credit, 1), ASSIGNED_MAX)
+
+    @property
+    def credit(self) -> int:
+        return self._link.sendable
+
+    def start(self, consumer: ClientConsumer) -> None:
+        self._consumer = consumer
+        self.update()
+
+    def update(self) -> None:
+        """The client has set its credit."""
+        self._flows += 1
+        consumer = self._live_consumer()
+        if consumer is not None and not self._link.credit:
+            consumer.close_window()
+        self.resume()
+
+    def resume(self) -> None:
+        """More or less of the credit is `sendable`."""
+        if (consumer := self._live_consumer()) is None:
+            return
+        self._widen(consumer)
+        self.flush()
+        if self._link.sendable and not consumer.read_ahead.count:
+            consumer.submit_blocking_acks()
+        self._advance(consumer)
+
+    def sent(self, _consumer: int, _count: int, /) -> None:
+        if (consumer := self._live_consumer()) is None:
+            return
+        self._peak = max(self._peak, consumer.unacked)
+        if self.presettled is not None:
+            consumer.ack(*self.presettled)
+        self._widen(consumer)
+        self._advance(consumer)
+
+    def settled(self, _consumer: int, _count: int, /) -> None:
+        """That gives no credit."""
+
+    def flush(self) -> None:
+        if self._consumer is not None and self._consumer.read_ahead.count:
+            self._consumer.flush()
+
+    def on_timer(self, _now_ms: int) -> None:
+        if (consumer := self._live_consumer()) is None:
+            return
+        self._widen(consumer)
+        peak, self._peak = self._peak, 0
+        if not peak:
+            consumer.close_window()
+        elif 2 * peak < consumer.window and consumer.state is not PARKED and consumer.read_ahead.count:
+            consumer.resize(peak)
+        self._advance(consumer)
+
+    def _live_consumer(self) -> ClientConsumer | None:
+        consumer = self._consumer
+        return None if consumer is None or consumer.writer is None else consumer
+
+    def _widen(self, consumer: ClientConsumer) -> None:
+        if not self._link.sendable:
+            return
+        credit = min(self._link.credit, ASSIGNED_MAX)
+        window = consumer.unacked + credit
+        self._peak = max(self._peak, window)
+        if consumer.state is not PARKED and consumer.window >= consumer.unacked + min(
+            credit, ASSIGNED_MAX // 2
+        ):
+            return
+        if consumer.depth:  # it hoards no more by that, and its next peak need not end its read-ahead again
+            window += window // 4
+        if window > NARROW_WINDOW and self._session.context.pressure.is_low_on_memory:
+            window = NARROW_WINDOW  # as for a consumer without a prefetch
+            self._session.context.timers.after(POLL_MS, self)
+        consumer.resize(window)
+
+    def _advance(self, consumer: ClientConsumer) -> None:
+        """Go on with a drain, and keep polling while the consumer may get messages that it cannot send."""
+        link = self._link
+        if link.is_draining and not link.credit:
+            self._end_drain(consumer)
+        elif link.is_draining and link.sendable and not (self._is_syncing or consumer.read_ahead.count):
+            self._session.requests.run(self._drain_round, consumer, session=self._session)
+        if (
+            self.timer_due_ms == NEVER_MS
+            and consumer.state is not PARKED
+            and (link.is_draining or not link.sendable)
+        ):
+            self._session.context.timers.after(POLL_MS, self)
+
+    def _drain_round(self, runner: Runner, consumer: ClientConsumer) -> Script:
+        """Ask the group for a reply, which follows all that it assigns up to then.
+
+        A round that brings nothing ends the drain. In a busy queue none does. There a later round is enough that has
+        filled neither the window nor an entry, unless acks release further keys of an ordered queue.
+        """
+        group, flows, before = consumer.group, self._flows, consumer.assigned_count
+        room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
+        self._is_syncing = True
+        self._session.context.consumers.submit_settlements(group)
+        self._session.node.submit(group, commands.sync_point(runner.request(group)))
+        yield
+        self._is_syncing = False
+        if consumer.writer is None:
+            return
+        few = min(room, TURN_SLICES) if self._drain_rounds and not consumer.is_ordered else 1
+        self._drain_rounds += 1
+        is_current = (group, flows) == (consumer.group, self._flows) and not consumer.is_rewinding
+        is_exhausted = not consumer.read_ahead.count and consumer.assigned_count - before < max(few, 1)
+        if self._link.is_draining and is_current and is_exhausted:
+            self._end_drain(consumer)
+        else:
+            self._advance(consumer)
+
+    def _end_drain(self, consumer: ClientConsumer) -> None:
+        self._drain_rounds = 0
+        consumer.close_window()
+        self._link.drained()
