@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from integration.harness import READY_S_MAX, Node, wait_for
+from integration.helpers.cuttable_cluster import CuttableCluster
 from integration.mqtt.device import V3, V5, Device
 from integration.mqtt.fleet import Roamer
-from integration.mqtt.links import CuttableCluster
 from integration.nothing_lost import connected
 
 MORTALS = 12
