@@ -1,6 +1,7 @@
 """Running the programs under examples/, as their READMEs say."""
 
 import contextlib
+import json
 import os
 import queue
 import shutil
@@ -10,11 +11,13 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pika
 
-from integration.harness import exclusively
+from integration.harness import HOST, exclusively
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 ANSWER_S_MAX = 30.0
@@ -22,10 +25,10 @@ LANGUAGES = ("py", "js")
 
 
 def install_modules() -> None:
-    """Install amqplib and MQTT.js once, as examples/README.md says."""
+    """Install the JavaScript libraries once, as examples/README.md says."""
     with exclusively(EXAMPLES):
         # npm makes the folders first, and writes its record last.
-        wanted = ("amqplib", "mqtt", ".package-lock.json")
+        wanted = (*json.loads((EXAMPLES / "package.json").read_text())["dependencies"], ".package-lock.json")
         if not all((EXAMPLES / "node_modules" / name).exists() for name in wanted):
             assert shutil.which("npm"), "npm is not installed"
             subprocess.run(["npm", "ci", "--no-audit", "--no-fund"], cwd=EXAMPLES, check=True, timeout=300)
@@ -60,6 +63,16 @@ def delete_queues(url: str, *names: str) -> None:
         channel = connection.channel()
         for name in names:
             channel.queue_delete(name)
+
+
+@contextlib.contextmanager
+def served(directory: Path) -> Iterator[str]:
+    with ThreadingHTTPServer((HOST, 0), partial(SimpleHTTPRequestHandler, directory=directory)) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        try:
+            yield f"http://{HOST}:{server.server_port}"
+        finally:
+            server.shutdown()
 
 
 class Watched:

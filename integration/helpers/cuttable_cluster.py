@@ -9,19 +9,18 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from integration.harness import HOST, Node
-from integration.mqtt.cluster import MqttCluster
+from integration.harness import HOST, Cluster, Node
 
 
-class CuttableCluster(MqttCluster):
+class CuttableCluster(Cluster):
     """The nodes reach each other through forwarders, which hold back all bytes from and to a node that is cut off."""
 
-    def __init__(self, directory: Path) -> None:
-        self._listeners = {f"n{number}": socket.create_server((HOST, 0)) for number in (1, 2, 3)}
+    def __init__(self, directory: Path, *, nodes: int = 3) -> None:
+        self._listeners = {f"n{i + 1}": socket.create_server((HOST, 0)) for i in range(nodes)}
         self._reachable = {name: asyncio.Event() for name in self._listeners}
         for event in self._reachable.values():
             event.set()
-        super().__init__(directory, is_relayed=False)
+        super().__init__(directory, nodes=nodes, is_relayed=False)
         self._loop = asyncio.new_event_loop()
         self._ended = asyncio.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)

@@ -11,6 +11,7 @@ import pytest
 
 from integration.harness import READY_S_MAX, Node, wait_for
 from integration.helpers.cuttable_cluster import CuttableCluster
+from integration.mqtt.cluster import MqttCluster
 from integration.mqtt.device import V3, V5, Device
 from integration.mqtt.fleet import Roamer
 from integration.nothing_lost import connected
@@ -19,6 +20,10 @@ MORTALS = 12
 """Clients with a will at each node that fails: enough for a home in most shards."""
 PROGRESS = 30
 """Acknowledgements that each publisher gets between two steps."""
+
+
+class CuttableMqttCluster(CuttableCluster, MqttCluster):
+    pass
 
 
 class Scene:
@@ -167,7 +172,7 @@ def retained_at(node: Node) -> dict[str, bytes]:
 
 @contextlib.contextmanager
 def checked_scene(directory: Path, *, burst: int) -> Iterator[Scene]:
-    with CuttableCluster(directory) as cluster, contextlib.ExitStack() as stack:
+    with CuttableMqttCluster(directory) as cluster, contextlib.ExitStack() as stack:
         scene = Scene(cluster, stack, burst)
         yield scene
         scene.check()

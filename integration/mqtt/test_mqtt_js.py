@@ -1,18 +1,13 @@
 """MQTT.js under Node, and in Chromium as a part of the example greenhouse."""
 
-import contextlib
 import re
 import shutil
 import subprocess
-import threading
-from collections.abc import Iterator
-from functools import partial
-from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
 
-from integration.examples.programs import EXAMPLES, Watched, install_modules
+from integration.examples.programs import EXAMPLES, Watched, install_modules, served
 from integration.harness import HOST, READY_S_MAX
 from integration.mqtt.cluster import MqttCluster, port
 from integration.mqtt.device import Device
@@ -26,16 +21,6 @@ def run(script: str, *arguments: str) -> None:
     command = [*WITHOUT_NETLINK, "node", str(Path(__file__).parent / script), *arguments]
     done = subprocess.run(command, capture_output=True, text=True, timeout=READY_S_MAX)
     assert done.stdout == "done\n", done.stderr
-
-
-@contextlib.contextmanager
-def served(directory: Path) -> Iterator[str]:
-    with ThreadingHTTPServer((HOST, 0), partial(SimpleHTTPRequestHandler, directory=directory)) as server:
-        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
-        try:
-            yield f"http://{HOST}:{server.server_port}"
-        finally:
-            server.shutdown()
 
 
 @pytest.mark.parametrize("version", ["4", "5"], ids=["3.1.1", "5"])
