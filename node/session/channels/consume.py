@@ -89,7 +89,7 @@ def _start_consumer(
         priority, timeout_ms = arguments.integer("x-priority"), arguments.integer("x-consumer-timeout")
         if options.link and record.settings.is_stream:  # by this text, the link learns that it is one
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
-        reading = arguments.reading() if record.settings.is_stream else None
+        reading = arguments.reading(options.filter) if record.settings.is_stream else None
     limit = channel.limit.prefetch if channel.limit is not None else 0
     no_ack = options.no_ack and not isinstance(channel.limit, LinkCredit)
     consumer = _consumer_class(channel, options, reading)(

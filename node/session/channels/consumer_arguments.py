@@ -8,7 +8,7 @@ from node.broker.queues.commands.streams import NAME_BYTES_MAX, SEEK_VALUE_MAX, 
 from node.errors import PreconditionFailed
 from node.message import codec
 from node.message.field_types import FieldValue, Table, Timestamp, type_name
-from node.session.delivery.filtered_reader import RecordFilter
+from node.session.delivery.filtered_reader import RecordFilter, both
 
 FILTER_HEADER: Final = b"x-stream-filter-value"
 _PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
@@ -37,7 +37,7 @@ class ConsumerArguments(NamedTuple):
             raise self._invalid(key, f"{{value_negative,{value}}}")
         return value
 
-    def reading(self) -> Reading:
+    def reading(self, further: RecordFilter | None = None) -> Reading:
         if "x-priority" in self.table:
             raise PreconditionFailed(
                 f"invalid arg 'x-priority' for {self.queue} of queue type rabbit_stream_queue"
@@ -47,7 +47,7 @@ class ConsumerArguments(NamedTuple):
             raise self._invalid(
                 "x-stream-offset", '"expected first, last, next, an offset, a timestamp or an age"'
             )
-        return Reading(start, self._name(), self._filter())
+        return Reading(start, self._name(), both(self._filter(), further))
 
     def _name(self) -> bytes:
         if "x-stream-consumer" not in self.table:

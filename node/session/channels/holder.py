@@ -4,19 +4,21 @@ from typing import NamedTuple
 
 from node.message.field_types import Table
 from node.session.counters import Traffic
+from node.session.delivery.filtered_reader import RecordFilter
 from node.session.delivery.getter import Getter
 
 
 class ConsumerOptions(NamedTuple):
     """What a client asks of a consumer. `no_ack`: its messages are settled when they are sent.
 
-    `link` is the key of the link that consumes, or 0.
+    `link` is the key of the link that consumes, or 0. `filter` is for a stream, beside that of the arguments.
     """
 
     arguments: Table
     no_ack: bool = False
     exclusive: bool = False
     link: int = 0
+    filter: RecordFilter | None = None
 
 
 class Holder(NamedTuple):
