@@ -1,0 +1,67 @@
+"""Protocol headers and frames (sections 2.2 and 2.3)."""
+
+import struct
+from typing import Any, NamedTuple
+
+from node.errors import FrameError
+from node.protocols.amqp10.wire import performatives as p
+from node.protocols.amqp10.wire.composites import Composite, from_described, to_described
+from node.protocols.amqp10.wire.errors import DecodeError
+from node.protocols.amqp10.wire.types import decode, encode
+
+SASL_HEADER = b"AMQP\x03\x01\x00\x00"
+AMQP_HEADER = b"AMQP\x00\x01\x00\x00"
+HEADER_BYTES = 8
+"""Of a protocol header, and of a frame's header."""
+FRAME_BYTES_MIN = 512
+"""Each peer accepts frames of this size."""
+
+_HEADER = struct.Struct(">IBBH")  # size, offset of the body in words, type, channel
+_AMQP, _SASL = 0, 1
+_BODIES: dict[int, tuple[type, ...]] = {
+    _AMQP: (p.Transfer, p.Disposition, p.Flow, p.Attach, p.Detach, p.Begin, p.End, p.Open, p.Close),
+    _SASL: (p.SaslMechanisms, p.SaslInit, p.SaslChallenge, p.SaslResponse, p.SaslOutcome),
+}
+EMPTY_FRAME = _HEADER.pack(HEADER_BYTES, 2, _AMQP, 0)
+
+
+class Frame(NamedTuple):
+    channel: int
+    body: Any  # a performative; None: the frame is empty
+    payload: bytes = b""
+
+
+def encode_frame(channel: int, body: Composite, payload: bytes = b"") -> bytes:
+    encoded = encode(to_described(body))
+    frame_type = _SASL if type(body) in _BODIES[_SASL] else _AMQP
+    return (
+        _HEADER.pack(HEADER_BYTES + len(encoded) + len(payload), 2, frame_type, channel) + encoded + payload
+    )
+
+
+def frame_size(data: bytes, offset: int, bytes_max: int) -> int:
+    """Check the header at `offset`, whose frame need not be whole. Raises FrameError."""
+    size: int
+    size, words, frame_type, _ = _HEADER.unpack_from(data, offset)
+    if size > bytes_max:
+        raise FrameError(f"a frame has {size} bytes, and the limit is {bytes_max}")
+    if not HEADER_BYTES <= 4 * words <= size:
+        raise FrameError(f"the body of a frame of {size} bytes cannot begin at byte {4 * words}")
+    if frame_type not in _BODIES:
+        raise FrameError(f"unknown frame type {frame_type}")
+    return size
+
+
+def decode_frame(data: bytes, offset: int = 0) -> Frame:
+    """Read a whole frame that `frame_size` has checked. Raises Amqp10Error."""
+    size, words, frame_type, channel = _HEADER.unpack_from(data, offset)
+    start, end = offset + 4 * words, offset + size
+    if start == end:
+        return Frame(channel, None)
+    value, start = decode(data, start, end)
+    body = from_described(value, _BODIES[frame_type])
+    if body is None:
+        raise DecodeError("the body of a frame is no performative")
+    if start < end and type(body) is not p.Transfer:
+        raise DecodeError(f"a frame has bytes behind its {body.NAME}")
+    return Frame(channel, body, data[start:end])
