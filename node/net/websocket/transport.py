@@ -6,7 +6,7 @@ from http import HTTPStatus
 from time import perf_counter
 from typing import Any, Final, cast
 
-from websockets.frames import CloseCode, Frame, Opcode
+from websockets.frames import DATA_OPCODES, CloseCode, Frame, Opcode
 from websockets.protocol import Protocol, Side, State
 
 from node.auth.failed_logins import RejectionLog
@@ -156,14 +156,14 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         """Pass the payloads of one read to the protocol in one call: a packet may span frames, and share one."""
         began_s, frames = perf_counter(), self._frames
         frames.receive_data(self._fragmenter.cut(data))
-        payloads, has_text = [], False
+        payloads, is_refused = [], False
         for frame in cast("list[Frame]", frames.events_received()):
-            if has_text := frame.opcode is Opcode.TEXT:
+            if is_refused := frame.opcode is Opcode.TEXT and not self._endpoint.has_text:
                 break
-            if frame.opcode is Opcode.BINARY or frame.opcode is Opcode.CONT:
+            if frame.opcode in DATA_OPCODES:
                 payloads.append(frame.data)
         self._charge(perf_counter() - began_s)
-        if has_text:
+        if is_refused:
             frames.fail(CloseCode.UNSUPPORTED_DATA, f"{self._endpoint.protocol} needs binary frames")
             self._shared.unfinished.log(
                 self, f"it sends a text frame, and {self._endpoint.protocol} needs binary ones"
@@ -215,15 +215,26 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
     # asyncio.Transport, towards the client's protocol
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        if self._frames.state is not State.OPEN or not self._is_writable:
-            return
-        for start in range(0, len(data), FRAME_BYTES_MAX):
-            self._frames.send_binary(data[start : start + FRAME_BYTES_MAX])
-        self._socket.writelines(self._frames.data_to_send())
+        self.writelines((data,))
 
     def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
-        """Send in as few frames as possible."""
-        self.write(b"".join(list_of_data))
+        if self._frames.state is not State.OPEN or not self._is_writable:
+            return
+        if self._endpoint.has_text:
+            for chunk in list_of_data:
+                self._send_message(bytes(chunk))
+        else:
+            data = b"".join(list_of_data)
+            for start in range(0, len(data), FRAME_BYTES_MAX):
+                self._frames.send_binary(data[start : start + FRAME_BYTES_MAX])
+        self._socket.writelines(self._frames.data_to_send())
+
+    def _send_message(self, data: bytes) -> None:
+        """A browser closes the connection at a text message that is not UTF-8."""
+        send = self._frames.send_text if _is_utf8(data) else self._frames.send_binary
+        for start in range(0, len(data), FRAME_BYTES_MAX):
+            end = start + FRAME_BYTES_MAX
+            (self._frames.send_continuation if start else send)(data[start:end], end >= len(data))
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         """As of any transport, and `is_remote`: see `upgrade.Answer`."""
@@ -264,13 +275,21 @@ class WebSocketTransport(asyncio.Protocol, asyncio.Transport):
         self._socket.abort()
 
 
+def _is_utf8(data: bytes) -> bool:
+    try:
+        data.decode()
+    except UnicodeDecodeError:
+        return False
+    return True
+
+
 def _check_start(request: bytes, endpoint: Endpoint) -> Answer | None:
     """The refusal of what cannot become a request, however it goes on."""
     if request.startswith(PROXY_SIGNATURES) or request == _END_OF_REQUEST:  # so begins version 2
         return Answer(b"", UNTRUSTED_PROXY)
     if request[0] == HANDSHAKE_RECORD:
         return Answer(b"", f"it speaks TLS, and this port does not: see the setting {endpoint.tls_setting}")
-    if request[0] == endpoint.first_byte:
+    if request.startswith(endpoint.first_bytes):
         settings = " and ".join(endpoint.plain_settings)
         return Answer(b"", f"it speaks {endpoint.protocol} without WebSocket: see the settings {settings}")
     if len(request) > REQUEST_BYTES_MAX:

@@ -63,6 +63,8 @@ def _answer(server: ServerProtocol, head: bytes, endpoint: Endpoint) -> Answer:
     request = next(iter(server.events_received()), None)
     if not isinstance(request, Request):
         return refuse(HTTPStatus.BAD_REQUEST, "its request is not a valid HTTP GET without a body")
+    if not endpoint.needs_subprotocol and "Sec-WebSocket-Protocol" not in request.headers:
+        server.available_subprotocols = None
     response = server.accept(request)
     if server.handshake_exc is not None:
         reason = (

@@ -35,9 +35,11 @@ async def frames_until_end(reader: asyncio.StreamReader) -> list[tuple[Opcode, b
 
 
 @contextlib.asynccontextmanager
-async def serving(proxies: str = "") -> AsyncIterator[Server]:
+async def serving(proxies: str = "", *, has_text: bool = False) -> AsyncIterator[Server]:
     server, websockets = Server(proxies=proxies), WebSockets()
-    await server.listener.start([server.socket], partial(websockets.wrap, endpoint=endpoint()))
+    await server.listener.start(
+        [server.socket], partial(websockets.wrap, endpoint=endpoint()._replace(has_text=has_text))
+    )
     try:
         yield server
     finally:
@@ -63,6 +65,28 @@ def test_bytes_go_both_ways_and_the_node_closes_with_a_frame() -> None:
                 (Opcode.PONG, b"?"),
                 *[(Opcode.BINARY, each) for each in (b"xy", large, b"z")],
                 (Opcode.CLOSE, (1000).to_bytes(2)),
+            ]
+
+    run(scenario())
+
+
+def test_protocol_with_text_reads_both_kinds_and_sends_each_chunk_as_one_message() -> None:
+    async def scenario() -> None:
+        async with serving(has_text=True) as server, opened(server) as (reader, writer):
+            writer.write(frame(b"a", Opcode.TEXT) + frame(b"\xff") + frame(b"c", Opcode.TEXT))
+            await server.until(lambda: server.frontend.received == b"a\xffc")
+            full = bytes(transport.FRAME_BYTES_MAX)
+            chunks = [b"\n", "é".encode(), b"\xff", full, full[1:] + "é".encode(), full + b"\xff"]
+            server.listener.execute([Write(1, chunks), Close(1)])
+            assert (await frames_until_end(reader))[:-1] == [
+                (Opcode.TEXT, b"\n"),
+                (Opcode.TEXT, "é".encode()),
+                (Opcode.BINARY, b"\xff"),
+                (Opcode.TEXT, full),
+                (Opcode.TEXT, full[1:] + b"\xc3"),
+                (Opcode.CONT, b"\xa9"),
+                (Opcode.BINARY, full),
+                (Opcode.CONT, b"\xff"),
             ]
 
     run(scenario())

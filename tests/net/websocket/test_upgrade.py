@@ -100,3 +100,10 @@ def test_origin_and_host_decide(host: str, header: str, setting: str, verdict: s
 def test_setting_refuses_what_no_browser_sends(text: str) -> None:
     with pytest.raises(ValueError, match="is not an origin such as"):
         parse_origins(text)
+
+
+def test_optional_subprotocol_may_be_absent_but_not_another() -> None:
+    optional = endpoint()._replace(needs_subprotocol=False)
+    reply = answer(request(protocol=""), optional)
+    assert not reply.refusal and b"Sec-WebSocket-Protocol" not in reply.response
+    assert answer(request(protocol="wamp"), optional).refusal
