@@ -107,6 +107,18 @@ class Config(BaseSettings):
     web_mqtts: OptionalAddressField = Field(
         None, description="address for MQTT over WebSocket with TLS, host:port, usually with port 15676"
     )
+    stomp: OptionalAddressField = Field(
+        None, description="address for STOMP clients, host:port, usually with port 61613"
+    )
+    stomps: OptionalAddressField = Field(
+        None, description="address for STOMP clients with TLS, host:port, usually with port 61614"
+    )
+    web_stomp: OptionalAddressField = Field(
+        None, description="address for STOMP over WebSocket, host:port, usually with port 15674"
+    )
+    web_stomps: OptionalAddressField = Field(
+        None, description="address for STOMP over WebSocket with TLS, host:port, usually with port 15673"
+    )
     metrics: OptionalAddressField = Field(
         None,
         description="address that serves metrics for Prometheus and nothing else, usually with port 15692",
@@ -157,8 +169,8 @@ class Config(BaseSettings):
     )
     proxy_protocol_from: NetworksField = Field(
         (),
-        description="addresses or networks of proxies whose AMQP and MQTT connections begin with a PROXY protocol "
-        "header: 10.0.0.0/24,...",
+        description="addresses or networks of proxies whose AMQP, MQTT and STOMP connections begin with a PROXY "
+        "protocol header: 10.0.0.0/24,...",
     )
     link_targets: TargetsField = Field(
         (ANYWHERE,),
@@ -173,11 +185,11 @@ class Config(BaseSettings):
         None, description="private key of tls_certificate_file, without a password"
     )
     tls_ca_file: FileField = Field(
-        None, description="CA bundle that verifies the certificates of AMQP and MQTT clients, in PEM"
+        None, description="CA bundle that verifies the certificates of AMQP, MQTT and STOMP clients, in PEM"
     )
     tls_client_certificate: Literal["optional", "required"] = Field(
         "optional",
-        description="whether AMQP and MQTT clients with TLS need a certificate: optional or required",
+        description="whether AMQP, MQTT and STOMP clients with TLS need a certificate: optional or required",
     )
     tls_version_min: Literal["1.2", "1.3"] = Field(
         "1.2", description="oldest version of TLS for clients and HTTPS: 1.2 or 1.3"
@@ -514,6 +526,30 @@ class Config(BaseSettings):
         "call: https://app.example.com,...; *: all",
     )
 
+    stomp_anonymous_user: str = Field(
+        "guest", description="user as whom STOMP clients log in without the header login; empty: none may"
+    )
+    stomp_anonymous_password: str = Field("guest", description="password of stomp_anonymous_user")
+    stomp_certificate_login: bool = Field(
+        False,
+        description="a STOMP client that shows a certificate and sends no login is the user whom it names",
+    )
+    stomp_vhost: str = Field(
+        "/", min_length=1, max_length=255, description="virtual host of STOMP clients without the header host"
+    )
+    stomp_heartbeat_s_min: int = Field(
+        1,
+        ge=1,
+        le=3600,
+        description="shortest interval, in seconds, at which a STOMP client must send heartbeats; 60 suits "
+        "browsers, which slow down hidden tabs",
+    )
+    web_stomp_origins: OriginsField = Field(
+        (),
+        description="origins of web pages that may use STOMP over WebSocket, besides those on the host that they "
+        "call: https://app.example.com,...; *: all",
+    )
+
     raft_heartbeat_ms: int = Field(
         200, ge=10, le=10000, description="milliseconds between Raft heartbeats of a shard that is in use"
     )
@@ -630,18 +666,16 @@ class Config(BaseSettings):
 
     def _check_tls(self) -> None:
         for name in ("tls_certificate_file", "tls_key_file"):
-            if (self.amqps or self.https) and getattr(self, name) is None:
-                raise ValueError(
-                    f"{name}: is missing, and amqps and https need it; `warren certs` makes one for tests"
-                )
-            if (self.mqtts or self.web_mqtts) and getattr(self, name) is None:
-                raise ValueError(
-                    f"{name}: is missing, and mqtts and web_mqtts need it; `warren certs` makes one for tests"
-                )
+            for one, other in (("amqps", "https"), ("mqtts", "web_mqtts"), ("stomps", "web_stomps")):
+                if (getattr(self, one) or getattr(self, other)) and getattr(self, name) is None:
+                    raise ValueError(
+                        f"{name}: is missing, and {one} and {other} need it; `warren certs` makes one for tests"
+                    )
         if self.tls_client_certificate == "required" and self.tls_ca_file is None:
             raise ValueError("tls_ca_file: is missing, and tls_client_certificate = required needs it")
-        if self.mqtt_certificate_login and self.tls_ca_file is None:
-            raise ValueError("tls_ca_file: is missing, and mqtt_certificate_login needs it")
+        for name in ("mqtt_certificate_login", "stomp_certificate_login"):
+            if getattr(self, name) and self.tls_ca_file is None:
+                raise ValueError(f"tls_ca_file: is missing, and {name} needs it")
         own = ("cluster_certificate_file", "cluster_key_file", "cluster_ca_file")
         missing = [name for name in own if getattr(self, name) is None]
         if 0 < len(missing) < len(own):

@@ -32,5 +32,19 @@ OPTIONAL_PORTS: Final = (
         "ws://127.0.0.1:{}/ws",
         "wss://localhost:{}/ws",
     ),
+    OptionalPort(
+        "STOMP",
+        "stomp",
+        "STOMP port of the first node, such as 61613",
+        "stomp://127.0.0.1:{}",
+        "stomp+ssl://localhost:{}",
+    ),
+    OptionalPort(
+        "STOMP",
+        "web_stomp",
+        "port of the first node for STOMP over WebSocket, such as 61623",
+        "ws://127.0.0.1:{}/ws",
+        "wss://localhost:{}/ws",
+    ),
 )
 OPTIONAL_SETTINGS: Final = tuple(name for port in OPTIONAL_PORTS for name in (port.setting, port.tls_setting))
