@@ -184,7 +184,7 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
 def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     session = script.session
     vhost, source, destination, to_exchange, routing_key, arguments = binding
-    yield from _check_binding(script, binding)
+    yield from check_binding(script, binding)
     check_events(session, source)
     key = (to_exchange, destination, routing_key, encode_table(arguments))
     charge = charges.BINDING.with_table(dict(arguments))
@@ -200,7 +200,7 @@ def unbind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     """It succeeds also if there is no such binding."""
     session = script.session
     vhost, source, destination, to_exchange, routing_key, arguments = binding
-    yield from _check_binding(script, binding)
+    yield from check_binding(script, binding)
     fields = (script.request(METADATA_GROUP), vhost, destination, source, routing_key, arguments)
     command = changes.unbind_exchange(*fields) if to_exchange else changes.unbind_queue(*fields, session.id)
     yield from _change(script, command)
@@ -211,7 +211,7 @@ def _check_not_default(exchange: str) -> None:
         raise AccessRefused("operation not permitted on the default exchange")
 
 
-def _check_binding(script: Sequencer[Any], binding: BindingRecord) -> Script:
+def check_binding(script: Sequencer[Any], binding: BindingRecord) -> Script:
     session = script.session
     yield from require_access(
         script, "write", "exchange" if binding.to_exchange else "queue", binding.destination
