@@ -10,6 +10,7 @@ from libc.stdint cimport int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy
 
 from node.message.content_header import frame_fault
+from node.protocols.amqp091.wire import reference
 
 include "../../../message/_stored_form.pxi"
 
@@ -368,6 +369,8 @@ def content_frames(
         body = get32(raw + pos + 4)
         if exrk_size(raw + pos + 8, get32(raw + pos)) < 0:
             raise ValueError(f"head at {pos + 8} ends before its routing key does")
+        if get32(raw + pos) > body_max:  # the header may need to be shortened
+            return reference.content_frames(data, offset, count, channel, head, first_tag, flags, tail, frame_max)
         total += 16 + fixed_bytes + <int64_t> get32(raw + pos) + body
         total += 8 if body and body <= body_max else 8 * ((body + body_max - 1) // body_max)
         pos = end

@@ -10,7 +10,14 @@ import struct
 from typing import Final, Literal
 
 from node.errors import FrameError
-from node.message.content_header import frame_fault, is_special, is_valid_header
+from node.message.content_header import (
+    frame_fault,
+    header_fields,
+    is_special,
+    is_valid_header,
+    with_header_fields,
+)
+from node.message.properties import ORIGINAL_HEADER
 from node.message.reference import RECORD_HEAD, check_range, exrk_end, record_at
 from node.protocols.amqp091.wire.scan_items import (
     ACK,
@@ -140,13 +147,23 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
         tag = _TAG.pack(first_tag + number) if first_tag >= 0 else b""
         method = head + tag + flags + data[start:header_start] + tail
         parts.append(_frame(_FRAME_METHOD, channel, method))
-        parts.append(_frame(_FRAME_HEADER, channel, data[header_start:body_start]))
+        header = data[header_start:body_start]
+        parts.append(
+            _frame(_FRAME_HEADER, channel, header if len(header) <= body_max else _shortened(header))
+        )
         parts.extend(
             _frame(_FRAME_BODY, channel, data[start : min(start + body_max, end)])
             for start in range(body_start, end, body_max)
         )
         offset = end
     return b"".join(parts), offset
+
+
+def _shortened(header: bytes) -> bytes:
+    """A content header without `ORIGINAL_HEADER`, which repeats the others and must not be why a frame is too large."""
+    fields = header_fields(header) if is_valid_header(header) else []
+    others = [field for field in fields if field[0] != ORIGINAL_HEADER.encode()]
+    return header if others == fields else with_header_fields(header, others)
 
 
 def _frame_at(data: bytes, pos: int, frame_max: int) -> _Frame | str | None:

@@ -14,7 +14,8 @@ from node.protocols.amqp10.wire.field_values import seconds_of, table_of, to_fie
 from node.protocols.amqp10.wire.layout import SectionFinder, Sections
 
 HEADERS_BYTES_MAX: Final = FRAME_MAX_BYTES_DEFAULT - 8192
-"""The headers of a record, with its original. The rest of a frame of AMQP 0-9-1 is for properties and deaths."""
+"""Of a message without its body, and of the headers that it converts to. The rest of a frame of AMQP 0-9-1 is for
+properties and deaths."""
 
 ORIGINAL: Final = ORIGINAL_HEADER.encode()
 ENCODED_TYPE: Final = b"amqp-1.0"
@@ -54,6 +55,7 @@ def to_record(message: bytes, find_sections: SectionFinder = layout.find_section
     )
     message_text = _id_text(message_id, b"x-message-id", headers)
     correlation_text = _id_text(correlation_id, b"x-correlation-id", headers)
+    _check_size(len(table_of(headers)) - 4)
     if original != encoded.described(layout.DATA, encoded.sized_head(encoded.BINARY, len(body))):
         headers[ORIGINAL] = b"x" + encode_longstr(original)
     user, reply_queue = user_of(user_id), _reply_queue(text_of(reply_to))
@@ -61,7 +63,7 @@ def to_record(message: bytes, find_sections: SectionFinder = layout.find_section
         raise Amqp10Error(Condition.UNAUTHORIZED_ACCESS, f"user-id is longer than {NAME_BYTES_MAX} bytes")
     values = (
         *map(_shortstr, (text_of(content_type), text_of(encoding))),
-        _fitted_table(headers) if headers else None,
+        table_of(headers) if headers else None,
         delivery_mode,
         priority,
         *map(_shortstr, (correlation_text, reply_queue, expiration, message_text)),
@@ -144,17 +146,6 @@ def _type(sections: Sections, annotations: dict[bytes, bytes]) -> bytes | None:
     tagged = annotations.get(b"x-basic-type", b"")
     text = tagged[5:]
     return text if tagged.startswith(b"S") and text != ENCODED_TYPE and encoded.is_utf8(text) else None
-
-
-def _fitted_table(headers: dict[bytes, bytes]) -> bytes:
-    """Where both forms do not fit, the largest headers are only in the original. Directives always stay."""
-    sizes = {name: 1 + len(name) + len(tagged) for name, tagged in headers.items()}
-    total = sum(sizes.values())
-    for name in sorted(sizes, key=sizes.__getitem__, reverse=True):
-        if total > HEADERS_BYTES_MAX and name not in DIRECTIVE_HEADERS:
-            total -= sizes.pop(name)
-    _check_size(total)
-    return table_of({name: headers[name] for name in sizes})
 
 
 def _check_size(size_bytes: int) -> None:
