@@ -10,13 +10,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 from typing import Final
+from urllib.parse import unquote
 
 from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, routing_key_of, topic_of
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
 from node.message.content_header import DIRECTIVE_HEADERS
 from node.message.field_types import FieldValue, Long, LongstrBytes, Table, encode_shortstr
-from node.message.properties import BasicProperties, decode_header, encode_header
+from node.message.properties import ORIGINAL_HEADER, BasicProperties, decode_header, encode_header
 from node.message.records import read_record
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import (
@@ -55,6 +56,7 @@ _NO_USER_PROPERTIES: Final = frozenset(
 """Headers that mean something to the broker. They cross in neither direction, like those that begin with x-mqtt-."""
 _NO_HEADER_PREFIXES: Final = ("x-mqtt-", "x-death", "x-first-death-", "x-last-death-")
 
+_TOPIC_ADDRESS: Final = f"/exchanges/{EXCHANGE}/"
 _EXCHANGE_FIELD: Final = encode_shortstr(EXCHANGE)
 _CLASS_AND_WEIGHT: Final = b"\x00\x3c\x00\x00"
 _FRAME_OVERHEAD_BYTES: Final = 8
@@ -238,6 +240,8 @@ def _expiry(amqp: BasicProperties) -> tuple[int, int]:
 def _forwarded(amqp: BasicProperties) -> bytes:
     """The properties as their MQTT publisher sent them, and headers added since. Else those that AMQP's map to."""
     headers = amqp.headers or {}
+    if ORIGINAL_HEADER in headers:
+        return _to_mqtt(_from_amqp10(amqp, headers))
     original = headers.get(_PROPERTIES, headers.get(_UNMAPPED))
     if not isinstance(original, bytes):
         return _to_mqtt(amqp)
@@ -255,6 +259,17 @@ def _forwarded(amqp: BasicProperties) -> bytes:
     ):
         return _to_mqtt(amqp)
     return bytes(original) + _user_properties({name: headers[name] for name in headers if name not in known})
+
+
+def _from_amqp10(amqp: BasicProperties, headers: Table) -> BasicProperties:
+    """What MQTT gets of a message of AMQP 1.0. A body that is not data stays encoded, and its content type says so."""
+    shown: Table = {name: "" if value is None else value for name, value in headers.items()}
+    if amqp.message_id is None:
+        shown.pop("x-message-id", None)
+    if amqp.reply_to is not None and amqp.reply_to.startswith(_TOPIC_ADDRESS):
+        shown[_REPLY_TO_TOPIC] = unquote(amqp.reply_to.removeprefix(_TOPIC_ADDRESS))
+    content_type = "message/vnd.rabbitmq.amqp" if amqp.type == "amqp-1.0" else amqp.content_type
+    return BasicProperties(content_type, headers=shown, correlation_id=amqp.correlation_id)
 
 
 def _to_mqtt(amqp: BasicProperties) -> bytes:
