@@ -17,8 +17,8 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
-from cluster.roster import Roster
-from cluster.types import METADATA_GROUP, transient_group_of
+from cluster.roster import Roster, node_name_of
+from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 from node.broker.backfill import Backfiller
 from node.broker.effects import Reply, Slice
 from node.broker.merger import Merger
@@ -199,6 +199,14 @@ class NodeCore:
 
     def leads(self, group: int) -> bool:
         return self.host.directory[group].leads
+
+    def placement_of(self, group: int) -> tuple[str | None, list[str]]:
+        if owner := owner_of(group):
+            name = node_name_of(self.names[owner])
+            return name, [name]
+        handle = self.host.handles[group]
+        leader = node_name_of(self.names[handle.leader]) if handle.leader in self.names else None
+        return leader, [node_name_of(self.names[voter]) for voter in sorted(handle.configuration.voters)]
 
     def has_version(self, group: int, version: int) -> bool:
         """Whether a group has reached a behaviour version."""

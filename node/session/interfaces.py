@@ -57,6 +57,9 @@ class NodeInterface(Protocol):
 
     def leads(self, group: int) -> bool: ...
 
+    def placement_of(self, group: int) -> tuple[str | None, list[str]]:
+        """The names of the nodes that have a group's leader, if that is known, and its voters."""
+
     def has_version(self, group: int, version: int) -> bool:
         """Whether a group has reached a version (`node.broker.version`).
 

@@ -99,6 +99,9 @@ class Loopback:
         """All groups, or none."""
         return self.is_leader
 
+    def placement_of(self, group: int) -> tuple[str | None, list[str]]:
+        return self.node_name, [self.node_name]
+
     def has_version(self, group: int, version: int) -> bool:
         """Whether the local replica has come so far."""
         return self.metadata.version >= version

@@ -18,7 +18,8 @@ from node.session.delivery.read_ahead import GROWTH_RATIO
 from node.session.delivery.stream_reader import StreamReader
 
 RecordFilter = Callable[[bytes, int, int], bytes]
-"""Gets data, the offset of a record, and a count of records. Returns a byte for each: 1 if it passes, else 0."""
+"""Gets data, the offset of a record, and a count of records. Returns a byte for each: 1 if it passes, else 0.
+A slow one may stop after any record, and is then asked for the others later."""
 
 STEP_BYTES: Final = 2048
 """Each stretch of misses takes so much of the connection's budget for a turn. So do all bytes that are tested."""
@@ -95,7 +96,7 @@ class FilteredReader(StreamReader):
             return False
         else:
             self._verdicts = self._filter(data, offset, piece.count)
-            session.budget_bytes -= codec.skip(data, offset, piece.count) - offset
+            session.budget_bytes -= codec.skip(data, offset, len(self._verdicts)) - offset
         self._verdicts_id = piece.first_id
         return True
 

@@ -268,13 +268,18 @@ def _check_exchange(session: ClientSession, name: str, routing_key: str) -> None
     # Older releases fail when they show or move such a message.
     if metadata.version < Behaviour.RELEASE_0_5 and shown_text(routing_key) != routing_key:
         raise PreconditionFailed("a routing key must be UTF-8 until all nodes run the newest release")
-    exchange = metadata.topology.exchange(session.vhost, name)
+    check_publishable(session, name)
+    check_topic(session, "write", name, routing_key)
+
+
+def check_publishable(session: ClientSession, name: str) -> None:
+    """Raise 404 unless the exchange exists, and 403 if it is internal."""
+    exchange = session.node.metadata.topology.exchange(session.vhost, name)
     if exchange is None:
         raise NotFound(f"no {resource_name('exchange', name, session.vhost)}")
     if exchange.internal:
         shown = resource_name("exchange", name, session.vhost)
         raise AccessRefused(f"cannot publish to internal {shown}")
-    check_topic(session, "write", name, routing_key)
 
 
 def _plan_for(session: ClientSession, messages: Messages, more_keys: tuple[str, ...]) -> RoutePlan:

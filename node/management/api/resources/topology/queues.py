@@ -396,22 +396,20 @@ def show_unreachable(request: ApiRequest, gids: Collection[int]) -> dict[str, li
 
 def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
     """The shard, the leader and the replicas of a group."""
+    leader, names = node.core.placement_of(group)
     if owner_of(group):
-        # An exclusive queue outlasts the removal of its node for a moment.
-        owner = node_name_of(node.names[owner_of(group)])
-        return {"node": owner, "leader": owner, "shard": None, "members": [owner], "online": [owner]}
+        return {"node": leader, "leader": leader, "shard": None, "members": names, "online": names}
     handle = node.core.host.handles[group]
     peers = node.core.host.peers
     members = sorted(handle.configuration.voters)
     online = [
         member for member in members if member == node.core.node_id or (member in peers and peers[member].up)
     ]
-    leader = node_name_of(node.names[handle.leader]) if handle.leader in node.names else None
     # While there is no leader, `node` is missing. If it were null, some tools could not read the whole list.
     return {
         **({"node": leader} if leader is not None else {}),
         "leader": leader,
         "shard": group,
-        "members": [node_name_of(node.names[member]) for member in members],
+        "members": names,
         "online": [node_name_of(node.names[member]) for member in online],
     }
