@@ -1,0 +1,222 @@
+"""Scripts that resolve the source or target of a link: they check it, and declare what it implies.
+
+What they raise refuses the link. A refused link leaves no queue of its own behind.
+"""
+
+from collections.abc import Callable, Generator
+from dataclasses import replace
+from functools import lru_cache, partial
+from typing import Any, Final, NamedTuple, TypeVar
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Rejection
+from node.broker.metadata import changes
+from node.broker.metadata.records import BindingRecord, QueueRecord
+from node.broker.queues import commands
+from node.message.field_types import Table, encode_shortstr
+from node.message.published_run import MANDATORY_FLAG
+from node.protocols.amqp10.session import addresses
+from node.protocols.amqp10.session.addresses import invalid_field
+from node.protocols.amqp10.session.arguments import to_table
+from node.protocols.amqp10.session.filters import read_filters
+from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
+from node.protocols.amqp10.wire.performatives import Coordinator, Source, Target
+from node.protocols.amqp10.wire.types import Described, Symbol, Ulong
+from node.session import declare, direct_reply
+from node.session.access_control import require_access
+from node.session.channels.channel import ClientChannel
+from node.session.delivery.filtered_reader import RecordFilter
+from node.session.destinations import Path, PathKind, QueueOptions, declare_with, ensure_queue
+from node.session.lookup import await_metadata, find_queue, generate_name, rejection_error
+from node.session.pending_requests import Script
+from node.session.publishing.routing import check_publishable
+
+TOPIC: Final = "topic"
+TEMPORARY_TOPIC: Final = "temporary-topic"
+VOLATILE_QUEUE: Final = "rabbitmq:volatile-queue"
+CAPABILITIES: Final = ("queue", "temporary-queue", TOPIC, TEMPORARY_TOPIC, VOLATILE_QUEUE)
+OUTCOMES: Final = tuple(f"amqp:{name}:list" for name in ("accepted", "rejected", "released", "modified"))
+PRIORITY: Final = "rabbitmq:priority"
+DYNAMIC_PREFIX: Final = "amq.dyn-"
+_DELETE_ON_CLOSE: Final = Described(Ulong(0x2B), [])
+
+End = TypeVar("End", Source, Target)
+
+
+class Inbound(NamedTuple):
+    """Where the messages of a link go.
+
+    Args:
+        target: for the answer to the client.
+        destination: the arguments of their runs, or a function from a message's `to` and `subject` to them.
+        queue: "" unless the target is one queue.
+    """
+
+    target: Target
+    destination: bytes | Callable[[str | None, str | None], bytes]
+    queue: str = ""
+
+
+class Outbound(NamedTuple):
+    """What the consumer of a link is started with."""
+
+    source: Source
+    queue: str
+    arguments: Table
+    filter: RecordFilter | None
+
+
+class Terminus:
+    """The node's end of one link. It owns the queue that was made for the link, if any."""
+
+    __slots__ = ("_channel", "_owned")
+
+    def __init__(self, channel: ClientChannel) -> None:
+        self._channel = channel
+        self._owned: QueueRecord | None = None
+
+    def close(self) -> None:
+        """Call this however the link ends. It needs no permission: the user's may have been withdrawn."""
+        record, self._owned = self._owned, None
+        if record is not None:
+            submit = self._channel.session.node.submit
+            submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
+            submit(METADATA_GROUP, changes.delete_queue(0, record.uid))
+
+    # Targets
+
+    def open_target(self, target: Target | Coordinator | None) -> Generator[None, Any, Inbound]:
+        if isinstance(target, Coordinator):
+            raise _unsupported("transactions are not supported")
+        if target is None:
+            raise invalid_field("a sender needs a target")
+        target = yield from self._with_node(target)
+        if target.address is None:
+            return Inbound(target, _by_to)
+        path = addresses.parse_target(target.address, is_topic=_is_topic(target))
+        yield from self._check_target(path)
+        # JMS takes `released` for a failure, and a topic without subscribers is none.
+        by_subject = partial(_destination, path, 0 if path.exchange and _is_topic(target) else MANDATORY_FLAG)
+        if not path.has_key:
+            return Inbound(target, lambda _, subject: by_subject(subject))
+        return Inbound(target, by_subject(None), "" if path.exchange else path.key)
+
+    def _check_target(self, path: Path) -> Script:
+        channel, session = self._channel, self._channel.session
+        yield from require_access(channel, "write", "exchange", path.exchange)
+        if path.exchange:
+            yield from declare.check_exchange(channel, path.exchange)
+            check_publishable(session, path.exchange)
+        elif path.key.startswith(direct_reply.QUEUE):
+            yield from declare.inspect_queue(channel, path.key)
+        elif path.kind is PathKind.QUEUE:
+            yield from ensure_queue(channel, path.key)
+        elif path.kind is PathKind.EXISTING_QUEUE:  # it may be another connection's, unlike a source
+            yield from await_metadata(channel)
+            if session.node.metadata.topology.queue(session.vhost, path.key) is None:
+                raise rejection_error(session, Rejection.NO_QUEUE, path.key)
+
+    # Sources
+
+    def open_source(
+        self, source: Source | None, *, is_settled: bool, properties: dict[Any, Any] | None = None
+    ) -> Generator[None, Any, Outbound]:
+        """`properties` are the link's. Start the consumer next, and answer with `attached`."""
+        if source is None:  # the client looks for a subscription that it has left here
+            raise Amqp10Error(Condition.NOT_FOUND, "a receiver needs a source: links are not kept")
+        filters = read_filters(self._channel.session, source.filter or {})
+        priority = {"x-priority": properties[PRIORITY]} if properties and PRIORITY in properties else {}
+        arguments = to_table(filters.arguments | priority)
+        if source.dynamic and VOLATILE_QUEUE in source.capabilities:
+            if not is_settled or any(filters):
+                raise invalid_field(f"{VOLATILE_QUEUE} needs the sender settle mode 'settled', and no filter")
+            return Outbound(_as_dynamic(source, None), direct_reply.QUEUE, arguments, None)
+        is_kept = "shared" in source.capabilities or bool(source.durable and source.expiry_policy == "never")
+        source = yield from self._with_node(source)
+        path = addresses.parse_source(source.address or "", is_topic=_is_topic(source))
+        if path.exchange and is_kept:
+            raise _unsupported("durable and shared subscriptions are not supported: bind a queue instead")
+        record = yield from (self._subscribe(path) if path.exchange else self._find(path))
+        if any(filters) and not record.settings.is_stream:
+            raise _unsupported(f"only streams have filters, and '{source.address}' is none")
+        mode = "copy" if path.exchange or record.settings.is_stream else "move"
+        if (source.distribution_mode, mode) == ("copy", "move"):
+            raise _unsupported("a queue cannot be browsed: only streams have the distribution mode 'copy'")
+        return Outbound(replace(source, distribution_mode=mode), record.name, arguments, filters.expression)
+
+    def attached(self, outbound: Outbound) -> Source:
+        """The source for the answer. The address for direct replies is known only once their consumer runs."""
+        source = outbound.source
+        return replace(
+            source,
+            address=source.address or addresses.queue_address(self._channel.reply_to),
+            outcomes=tuple(each for each in source.outcomes if each in OUTCOMES) or OUTCOMES,
+        )
+
+    def _find(self, path: Path) -> Generator[None, Any, QueueRecord]:
+        yield from require_access(self._channel, "read", "queue", path.key)
+        if path.kind is PathKind.QUEUE:
+            yield from ensure_queue(self._channel, path.key)
+        return (yield from find_queue(self._channel, path.key))
+
+    def _subscribe(self, path: Path) -> Generator[None, Any, QueueRecord]:
+        record = yield from self._declare(declare.SERVER_NAME_PREFIX)
+        binding = BindingRecord(record.vhost, path.exchange, record.name, False, path.key, {})
+        yield from declare.bind(self._channel, binding)
+        return record
+
+    # Nodes that are made for a link
+
+    def _with_node(self, end: End) -> Generator[None, Any, End]:
+        """The terminus with the capabilities that are known here, and with a new node if it asks for one."""
+        end = replace(end, capabilities=tuple(each for each in end.capabilities if each in CAPABILITIES))
+        if not end.dynamic:
+            return end
+        if end.address:
+            raise invalid_field("a dynamic source or target cannot have an address")
+        if TEMPORARY_TOPIC in end.capabilities:
+            key = generate_name(self._channel.session, DYNAMIC_PREFIX)
+            return _as_dynamic(end, addresses.topic_address(key))
+        record = yield from self._declare(DYNAMIC_PREFIX)
+        return _as_dynamic(end, addresses.queue_address(record.name))
+
+    def _declare(self, prefix: str) -> Generator[None, Any, QueueRecord]:
+        """Not auto-delete: the consumers of a temporary queue of JMS come and go."""
+        options = QueueOptions({"x-name-prefix": prefix}, durable=False, exclusive=True)
+        name = yield from declare_with(self._channel, "", options)
+        self._owned = yield from find_queue(self._channel, name)
+        return self._owned
+
+
+def _as_dynamic(end: End, address: str | None) -> End:
+    """Whatever lifetime the client has asked for, the answer tells the one that the node has."""
+    return replace(
+        end,
+        address=address,
+        durable=0,
+        expiry_policy="link-detach",
+        timeout=0,
+        dynamic_node_properties={Symbol("lifetime-policy"): _DELETE_ON_CLOSE},
+    )
+
+
+def _is_topic(end: Source | Target) -> bool:
+    return TOPIC in end.capabilities or TEMPORARY_TOPIC in end.capabilities
+
+
+def _by_to(to: str | None, subject: str | None) -> bytes:
+    if to is None:
+        raise Amqp10Error(Condition.PRECONDITION_FAILED, "the link has no address, so a message needs 'to'")
+    return _destination(_parse_to(to), MANDATORY_FLAG, subject)
+
+
+_parse_to = lru_cache(1024)(addresses.parse_target)  # only valid addresses are kept, and those are short
+
+
+def _destination(path: Path, flags: int, subject: str | None) -> bytes:
+    key = path.key if path.has_key else addresses.check_length(subject or "")
+    return encode_shortstr(path.exchange) + encode_shortstr(key) + bytes((flags,))
+
+
+def _unsupported(text: str) -> Amqp10Error:
+    return Amqp10Error(Condition.NOT_IMPLEMENTED, text)
