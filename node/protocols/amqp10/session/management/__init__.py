@@ -1,0 +1,1 @@
+"""Management over AMQP: the requests by which RabbitMQ's clients declare their topology, and renew a token."""

@@ -1,0 +1,38 @@
+"""The request that renews the token of a connection."""
+
+from http import HTTPStatus
+from typing import Any
+
+from cluster.types import METADATA_GROUP
+from node.errors import AccessRefused, PreconditionFailed
+from node.protocols.amqp10.session.addresses import invalid_field
+from node.protocols.amqp10.session.management.bodies import Handling
+from node.session import login
+from node.session.client import ClientSession
+from node.session.pending_requests import Runner, Script
+from node.session.sequencer import Sequencer
+from node.session.token_scopes import Grant
+
+
+def put(script: Sequencer[Any], body: Any) -> Handling:
+    """A refused token closes the connection. After a password login, it has no effect."""
+    session = script.session
+    if not isinstance(body, bytes):
+        raise invalid_field("the body must be the token, as binary")
+    if session.waiting_login is not None:
+        raise PreconditionFailed("the token before this one is not checked yet")
+    if isinstance(session.grant, Grant):
+        request_id = script.request(METADATA_GROUP, has_deadline=False)
+        session.requests.run(_renew, session, body.decode("latin-1"), request_id, session=session)
+        yield
+    return HTTPStatus.NO_CONTENT, None
+
+
+def _renew(runner: Runner, session: ClientSession, token: str, request_id: int) -> Script:
+    """A script of the connection, because the link may end before the token is checked."""
+    try:
+        yield from login.renew_token(runner, session, token)
+    except login.LoginFailed:
+        session.fail(AccessRefused("the new token was refused"))
+    else:
+        session.requests.answer(request_id, None)
