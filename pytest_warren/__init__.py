@@ -24,12 +24,14 @@ _REQUEST_S_MAX = 60.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Broker:
-    """Where a test finds its broker. `port` is that of AMQP, and `user` is an administrator."""
+    """Where a test finds its broker. `port` is that of both AMQP versions, and `user` is an administrator."""
 
     host: str
     port: int
     http_port: int
     mqtt_port: int = 0
+    stomp_port: int = 0
+    web_stomp_port: int = 0
     vhost: str = "/"
     user: str = "guest"
     password: str = "guest"  # noqa: S105 - the node listens on the loopback address only
@@ -38,6 +40,11 @@ class Broker:
     def url(self) -> str:
         """The AMQP URL, with login and virtual host."""
         return f"amqp://{self.user}:{self.password}@{self.host}:{self.port}/{quote(self.vhost, safe='')}"
+
+    @property
+    def amqp10_hostname(self) -> str:
+        """The `hostname` that leads an AMQP 1.0 client into the virtual host."""
+        return f"vhost:{self.vhost}"
 
     @property
     def mqtt_user(self) -> str:

@@ -20,6 +20,8 @@ HOST = "127.0.0.1"
 READY_S_MAX = 60.0
 POLL_S = 0.02
 QUIET = ("--log-level=warning", "--guest-warning=false")
+NAMED_PORTS = ("http", "mqtt", "stomp", "web_stomp")
+"""Settings whose ports are fields of `Broker`."""
 SETTINGS = ("WARREN_", "RABBITMQ_")
 """Prefixes of the variables that a node reads."""
 
@@ -30,10 +32,10 @@ def main() -> None:
     with ExitStack() as stack:
         ports = {
             name: stack.enter_context(_reserve_port()).getsockname()[1]
-            for name in ("amqp", "http", "mqtt", "cluster")
+            for name in ("amqp", "cluster", *NAMED_PORTS)
         }
         data = stack.enter_context(tempfile.TemporaryDirectory(prefix="pytest-warren-"))
-        flags = [f"--{name}={HOST}:{port}" for name, port in ports.items()]
+        flags = [f"--{name.replace('_', '-')}={HOST}:{port}" for name, port in ports.items()]
         node = subprocess.Popen(  # noqa: S603 - our own command
             [sys.executable, "-P", "-m", "node", "serve", f"--data={data}", *QUIET, *flags],
             stdin=subprocess.DEVNULL,
@@ -44,11 +46,8 @@ def main() -> None:
         stack.enter_context(node)
         stack.callback(node.kill)
         _wait_until_ready(node, ports["http"])
-        address = {
-            "host": HOST,
-            "port": ports["amqp"],
-            "http_port": ports["http"],
-            "mqtt_port": ports["mqtt"],
+        address = {"host": HOST, "port": ports["amqp"]} | {
+            f"{name}_port": ports[name] for name in NAMED_PORTS
         }
         print(json.dumps(address), flush=True)  # noqa: T201
         sys.stdin.readline()

@@ -39,6 +39,7 @@ CASES = {
         "--set", "restore.backup=20260101T030000Z-3fa2,restore.existingClaim=backups,jobs.podAnnotations.mesh=false",
         "--set", "mqtt.enabled=true,mqtt.webSocket=true,settings.web_mqtt_origins={https://shop.example.com}",
         "--set", "service.webMqttsPort=443,service.nodePorts.mqtt=31883",
+        "--set", "stomp.enabled=true,stomp.webSocket=true,service.webStompPort=80,service.nodePorts.stomps=31614",
         "--set", "priorityClassName=high,persistence.annotations.backup=true,definitions.key=shop.json",
     ],
 }  # fmt: skip

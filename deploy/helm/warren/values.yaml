@@ -93,6 +93,13 @@ mqtt:
   # MQTT over WebSocket on 15675, and with `tls` on 15676.
   webSocket: false
 
+# Ports for STOMP. Its other options, such as web_stomp_origins, are `settings`.
+stomp:
+  # On 61613, and with `tls` on 61614.
+  enabled: false
+  # STOMP over WebSocket on 15674, and with `tls` on 15673.
+  webSocket: false
+
 # More settings of `warren serve`, by name: {heartbeat_s: 30, log_level: debug, disk_free_bytes_min: 1GiB}
 # One that another value sets too, such as `shards` or `default_user`, takes precedence over that value. They are plain text
 # in the StatefulSet, where Kubernetes makes $ of $$, so passwords belong in a Secret: see `envFrom`.
@@ -171,10 +178,15 @@ service:
   mqttsPort: 8883
   webMqttPort: 15675
   webMqttsPort: 15676
+  # With `stomp`:
+  stompPort: 61613
+  stompsPort: 61614
+  webStompPort: 15674
+  webStompsPort: 15673
   annotations: {}
   labels: {}
-  # For the types NodePort and LoadBalancer: {amqp: 30672, http: 31672, ...}, also amqps, https, mqtt, mqtts, webMqtt and
-  # webMqtts. Empty: Kubernetes chooses.
+  # For the types NodePort and LoadBalancer: {amqp: 30672, http: 31672, ...}, also amqps, https, mqtt, mqtts, webMqtt,
+  # webMqtts, stomp, stomps, webStomp and webStomps. Empty: Kubernetes chooses.
   nodePorts: {}
   # These fields of a Service are taken too, as Kubernetes writes them: clusterIP, externalIPs, externalTrafficPolicy,
   # internalTrafficPolicy, ipFamilies, ipFamilyPolicy, loadBalancerClass, loadBalancerIP, loadBalancerSourceRanges,

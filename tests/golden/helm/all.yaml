@@ -45,6 +45,10 @@ spec:
         - port: mqtts
         - port: web-mqtt
         - port: web-mqtts
+        - port: stomp
+        - port: stomps
+        - port: web-stomp
+        - port: web-stomps
       from:
         - namespaceSelector:
             matchLabels:
@@ -203,6 +207,18 @@ spec:
     - name: web-mqtts
       port: 15676
       targetPort: web-mqtts
+    - name: stomp
+      port: 61613
+      targetPort: stomp
+    - name: stomps
+      port: 61614
+      targetPort: stomps
+    - name: web-stomp
+      port: 15674
+      targetPort: web-stomp
+    - name: web-stomps
+      port: 15673
+      targetPort: web-stomps
 ---
 # Source: warren/templates/services.yaml
 # For clients: any node that is ready serves any queue.
@@ -248,6 +264,19 @@ spec:
     - name: web-mqtts
       port: 443
       targetPort: web-mqtts
+    - name: stomp
+      port: 61613
+      targetPort: stomp
+    - name: stomps
+      port: 61614
+      targetPort: stomps
+      nodePort: 31614
+    - name: web-stomp
+      port: 80
+      targetPort: web-stomp
+    - name: web-stomps
+      port: 15673
+      targetPort: web-stomps
 ---
 # Source: warren/templates/statefulset.yaml
 apiVersion: apps/v1
@@ -494,6 +523,14 @@ spec:
               value: "0.0.0.0:15675"
             - name: WARREN_WEB_MQTTS
               value: "0.0.0.0:15676"
+            - name: WARREN_STOMP
+              value: "0.0.0.0:61613"
+            - name: WARREN_STOMPS
+              value: "0.0.0.0:61614"
+            - name: WARREN_WEB_STOMP
+              value: "0.0.0.0:15674"
+            - name: WARREN_WEB_STOMPS
+              value: "0.0.0.0:15673"
             - name: WARREN_DEFINITIONS
               value: /definitions/shop.json
             - name: POD_HOST
@@ -631,6 +668,14 @@ spec:
               value: "0.0.0.0:15675"
             - name: WARREN_WEB_MQTTS
               value: "0.0.0.0:15676"
+            - name: WARREN_STOMP
+              value: "0.0.0.0:61613"
+            - name: WARREN_STOMPS
+              value: "0.0.0.0:61614"
+            - name: WARREN_WEB_STOMP
+              value: "0.0.0.0:15674"
+            - name: WARREN_WEB_STOMPS
+              value: "0.0.0.0:15673"
             - name: WARREN_DEFINITIONS
               value: /definitions/shop.json
             - name: POD_HOST
@@ -684,6 +729,14 @@ spec:
               containerPort: 15675
             - name: web-mqtts
               containerPort: 15676
+            - name: stomp
+              containerPort: 61613
+            - name: stomps
+              containerPort: 61614
+            - name: web-stomp
+              containerPort: 15674
+            - name: web-stomps
+              containerPort: 15673
           lifecycle:
             preStop:
               exec:

@@ -83,7 +83,7 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   value: {{ include "warren.tlsFile" (list . "ca") }}
 {{- end }}
 {{- end }}
-{{- range include "warren.mqttPorts" . | fromJsonArray }}
+{{- range include "warren.optionalPorts" . | fromJsonArray }}
 - name: {{ .variable }}
   value: "0.0.0.0:{{ .port }}"
 {{- end }}
@@ -119,20 +119,22 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- end }}
 {{- end }}
 
-{{/* The ports for MQTT that are on, in JSON. `key` is what the values of `service` call one. */}}
-{{- define "warren.mqttPorts" -}}
+{{/* The ports for MQTT and STOMP that are on, in JSON. `key` is what the values of `service` call one. */}}
+{{- define "warren.optionalPorts" -}}
 {{- $ports := list -}}
 {{- $hasTls := include "warren.tlsSecret" . -}}
-{{- if (.Values.mqtt).enabled -}}
-{{- $ports = append $ports (dict "name" "mqtt" "key" "mqtt" "port" "1883" "variable" "WARREN_MQTT") -}}
+{{- range list
+  (dict "on" (.Values.mqtt).enabled "name" "mqtt" "key" "mqtt" "port" "1883" "tlsPort" "8883")
+  (dict "on" (.Values.mqtt).webSocket "name" "web-mqtt" "key" "webMqtt" "port" "15675" "tlsPort" "15676")
+  (dict "on" (.Values.stomp).enabled "name" "stomp" "key" "stomp" "port" "61613" "tlsPort" "61614")
+  (dict "on" (.Values.stomp).webSocket "name" "web-stomp" "key" "webStomp" "port" "15674" "tlsPort" "15673")
+-}}
+{{- if .on -}}
+{{- $variable := print "WARREN_" (.name | upper | replace "-" "_") -}}
+{{- $ports = append $ports (dict "name" .name "key" .key "port" .port "variable" $variable) -}}
 {{- if $hasTls -}}
-{{- $ports = append $ports (dict "name" "mqtts" "key" "mqtts" "port" "8883" "variable" "WARREN_MQTTS") -}}
+{{- $ports = append $ports (dict "name" (print .name "s") "key" (print .key "s") "port" .tlsPort "variable" (print $variable "S")) -}}
 {{- end -}}
-{{- end -}}
-{{- if (.Values.mqtt).webSocket -}}
-{{- $ports = append $ports (dict "name" "web-mqtt" "key" "webMqtt" "port" "15675" "variable" "WARREN_WEB_MQTT") -}}
-{{- if $hasTls -}}
-{{- $ports = append $ports (dict "name" "web-mqtts" "key" "webMqtts" "port" "15676" "variable" "WARREN_WEB_MQTTS") -}}
 {{- end -}}
 {{- end -}}
 {{- toJson $ports -}}

@@ -32,7 +32,7 @@ spec:
         - port: amqps
         - port: https
         {{- end }}
-        {{- range include "warren.mqttPorts" . | fromJsonArray }}
+        {{- range include "warren.optionalPorts" . | fromJsonArray }}
         - port: {{ .name }}
         {{- end }}
       {{- with .Values.networkPolicy.clients }}

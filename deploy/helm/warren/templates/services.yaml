@@ -34,7 +34,7 @@ spec:
       port: 15671
       targetPort: https
     {{- end }}
-    {{- range include "warren.mqttPorts" . | fromJsonArray }}
+    {{- range include "warren.optionalPorts" . | fromJsonArray }}
     - name: {{ .name }}
       port: {{ .port }}
       targetPort: {{ .name }}
@@ -52,7 +52,7 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- /* The other values of `service` are fields of Kubernetes. An empty one is left to its default. */}}
-  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "mqttPort" "mqttsPort" "webMqttPort" "webMqttsPort" "nodePorts" "annotations" "labels" }}
+  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "mqttPort" "mqttsPort" "webMqttPort" "webMqttsPort" "stompPort" "stompsPort" "webStompPort" "webStompsPort" "nodePorts" "annotations" "labels" }}
   {{- if or $value (kindIs "bool" $value) }}
   {{- dict $field $value | toYaml | nindent 2 }}
   {{- end }}
@@ -85,7 +85,7 @@ spec:
       nodePort: {{ . }}
       {{- end }}
     {{- end }}
-    {{- range include "warren.mqttPorts" . | fromJsonArray }}
+    {{- range include "warren.optionalPorts" . | fromJsonArray }}
     - name: {{ .name }}
       port: {{ get $.Values.service (printf "%sPort" .key) | default .port }}
       targetPort: {{ .name }}

@@ -136,7 +136,7 @@ spec:
             - name: https
               containerPort: 15671
             {{- end }}
-            {{- range include "warren.mqttPorts" . | fromJsonArray }}
+            {{- range include "warren.optionalPorts" . | fromJsonArray }}
             - name: {{ .name }}
               containerPort: {{ .port }}
             {{- end }}
