@@ -184,11 +184,13 @@ def test_unseen_publisher_puts_off_the_end() -> None:
 
 def test_inspection_names_what_does_not_move() -> None:
     survey = Survey(
-        {Q: Queue(size_bytes=3 << 20)}, {}, clients=[CLIENT, CLIENT._replace(protocol="AMQP 1-0")]
+        {Q: Queue(size_bytes=3 << 20)}, {}, clients=[CLIENT, CLIENT._replace(protocol="Web AMQP 1-0")]
     )
     old, new = [{"enabled_plugins": ["rabbitmq_mqtt"]}], [{"name": "n1", "disk_free": 1}, {"name": "n2"}]
     lines = inspect_brokers(survey, {}, old_nodes=old, new_nodes=new)
-    for line, part in zip(lines, ("retained", "external login", "no AMQP 1-0", "disk of n1"), strict=True):
+    for line, part in zip(
+        lines, ("retained", "external login", "no Web AMQP 1-0", "disk of n1"), strict=True
+    ):
         assert part in line
 
 
@@ -309,3 +311,10 @@ def test_wrong_address_is_one_line_without_its_password(
     assert main(["migrate", "--from", *line.split()]) == 2
     error = capsys.readouterr().err
     assert expected in error and "hunter2" not in error and error.count("\n") == 1
+
+
+@pytest.mark.parametrize("protocol", ["AMQP 1-0", "STOMP 1.2", "Web STOMP 1.1"])
+def test_clients_of_other_protocols_can_move_and_amqp_1_0_gets_a_warning(protocol: str) -> None:
+    survey = Survey({}, {}, clients=[CLIENT._replace(protocol=protocol)])
+    lines = inspect_brokers(survey, {("users", CLIENT.user): {}}, old_nodes=[], new_nodes=[])
+    assert ["lose what it lacks" in line for line in lines] == ([True] if "AMQP" in protocol else [])

@@ -16,6 +16,7 @@ _CONNECTIONS = {
     "IN B/S": "recv_oct_details.rate",
     "OUT B/S": "send_oct_details.rate",
     "STATE": "state",
+    "PROTOCOL": "protocol",
 }
 _CHANNELS = {
     "CHANNEL": "name",

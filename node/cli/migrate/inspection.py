@@ -10,16 +10,16 @@ from node.cli.migrate.streams import CHANGES
 _SETTINGS: Final = "its settings are not imported: set up {} in Warren"
 _PLUGINS: Final = {
     "rabbitmq_mqtt": "MQTT's sessions and retained messages do not move",
-    "rabbitmq_stomp": "Warren has no STOMP",
-    "rabbitmq_web_stomp": "Warren has no STOMP",
-    "rabbitmq_stream": "Warren has no stream protocol (port 5552): its clients must use AMQP 0-9-1",
+    "rabbitmq_stomp": _SETTINGS.format("the port for STOMP"),
+    "rabbitmq_web_stomp": _SETTINGS.format("web_stomp, and web_stomp_origins for pages of other hosts,"),
+    "rabbitmq_stream": "Warren has no stream protocol (port 5552): its clients must use AMQP",
     "rabbitmq_auth_backend_ldap": _SETTINGS.format("LDAP"),
     "rabbitmq_auth_backend_http": _SETTINGS.format("the HTTP backend"),
     "rabbitmq_auth_backend_oauth2": _SETTINGS.format("OAuth 2"),
     "rabbitmq_auth_mechanism_ssl": _SETTINGS.format("logins by certificate"),
     "rabbitmq_delayed_message_exchange": "its messages move when they are due",
 }
-_SPOKEN: Final = ("AMQP 0-", "MQTT", "Web MQTT", "Direct")
+_SPOKEN: Final = ("AMQP ", "MQTT", "Web MQTT", "STOMP", "Web STOMP", "Direct")
 """Direct connections are those of RabbitMQ's own shovels and federation links."""
 
 Nodes = Sequence[Mapping[str, Any]]
@@ -37,6 +37,11 @@ def inspect_brokers(
             yield f"clients of the user {client.user!r} cannot move: Warren has no {client.protocol}"
         elif not client.protocol.startswith("Direct") and ("users", client.user) not in definitions:
             yield f"the user {client.user!r} is not in the definitions: set up its external login on the new broker"
+    if any(client.protocol.startswith("AMQP 1") for client in survey.clients):
+        yield (
+            "messages move over AMQP 0-9-1, so those of AMQP 1.0 clients lose what it lacks, such as subject and the "
+            "types of ids: let their consumers empty the queues first"
+        )
     movable = [queue for queue in survey.old.values() if not queue.obstacle]
     if any(queue.is_stream for queue in movable):
         yield from CHANGES

@@ -80,7 +80,9 @@ class ShovelSettings:
 def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
     """As in RabbitMQ, a URI without a vhost means `/`, whichever vhost has the parameter."""
     if isinstance(value, dict) and "amqp10" in (value.get("src-protocol"), value.get("dest-protocol")):
-        raise Unsupported("Warren has no AMQP 1.0, so this shovel moves nothing: use amqp091 at both ends")
+        raise Unsupported(
+            "Warren's shovels speak no AMQP 1.0, so this one moves nothing: use amqp091 at both ends"
+        )
     values = Values(value, KEYS)
     for old, new in _OLD_KEYS.items():
         if old in values.given:
