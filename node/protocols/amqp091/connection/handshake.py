@@ -112,6 +112,8 @@ def describe_header(header: bytes) -> str:
         return "it speaks TLS, and this port does not: see the setting amqps"
     if header.startswith(MQTT_CONNECT) and b"MQ" in header:
         return "it speaks MQTT, which has a port of its own: see the setting mqtt"
+    if header.splitlines()[:1] in ([b"CONNECT"], [b"STOMP"]):
+        return "it speaks STOMP, which has a port of its own: see the setting stomp"
     return f"bad protocol header {erlang_bytes(header)}"
 
 
