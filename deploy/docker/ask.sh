@@ -1,10 +1,9 @@
 # What the health checks share: where the node of this container listens, and how to query it.
 # They start no other program. A shell answers in milliseconds; a new Python takes seconds on a busy machine.
 
-# The node writes this file at its start (node/runtime/rabbitmq_compat/image.py). A port that it does not have is "-".
-read -r http amqp amqps https metrics mqtt mqtts web_mqtt web_mqtts 2>/dev/null <"${ADDRESSES_FILE:-/dev/shm/warren-addresses}" ||
-  http=${WARREN_HTTP:-15672} amqp=${WARREN_AMQP:-5672} amqps=- https=- metrics=- \
-    mqtt=- mqtts=- web_mqtt=- web_mqtts=-
+# The node writes this file at its start (node/runtime/rabbitmq_compat/image.py). Each listener is SETTING=ADDRESS.
+read -r http listeners 2>/dev/null <"${ADDRESSES_FILE:-/dev/shm/warren-addresses}" ||
+  http=${WARREN_HTTP:-15672} listeners="http=${WARREN_HTTP:-15672} amqp=${WARREN_AMQP:-5672}"
 
 # connect ADDRESS: opens descriptor 3.
 connect() {

@@ -89,13 +89,13 @@ def test_wrong_usage_is_64(shell: Shell, line: str) -> None:
 
 
 def test_plugins_go_into_their_file_and_missing_ones_are_named(shell: Shell) -> None:
-    output = shell.run("rabbitmq-plugins enable --offline rabbitmq_mqtt rabbitmq_stomp && cat plugins")
+    output = shell.run("rabbitmq-plugins enable --offline rabbitmq_mqtt rabbitmq_tracing && cat plugins")
     assert (
-        output == "rabbitmq-plugins: Warren does not have these plugins: rabbitmq_stomp\n[rabbitmq_mqtt].\n"
+        output == "rabbitmq-plugins: Warren does not have these plugins: rabbitmq_tracing\n[rabbitmq_mqtt].\n"
     )
     assert shell.run("rabbitmq-plugins disable rabbitmq_mqtt && cat plugins") == "[].\n"
     assert shell.run("rabbitmq-plugins is_enabled rabbitmq_management") == ""
-    assert shell.run("rabbitmq-plugins is_enabled rabbitmq_stomp").endswith("[69]\n")
+    assert shell.run("rabbitmq-plugins is_enabled rabbitmq_tracing").endswith("[69]\n")
 
 
 def test_secret_counts_only_here_only_now_and_only_while_it_is_private(tmp_path: Path) -> None:

@@ -39,8 +39,9 @@ def test_project_serves_its_user_and_not_as_root(
         assert [int(uid) for _, uid, command in rows if "warren serve" in command] == [RABBITMQ]
         assert broker.exec_run("rabbitmqctl -s list_users user").output == b"app\n"
         assert broker.exec_run("rabbitmqctl list_users", user="nobody").exit_code == 69
-        has_mqtt = broker.exec_run("rabbitmq-plugins is_enabled rabbitmq_mqtt").exit_code == 0
-        assert has_mqtt == ("rabbitmq_mqtt" in file.read_text())
+        for plugin in ("rabbitmq_mqtt", "rabbitmq_stomp"):
+            is_enabled = broker.exec_run(f"rabbitmq-plugins is_enabled {plugin}").exit_code == 0
+            assert is_enabled == (plugin in file.read_text())
     finally:
         broker.remove(force=True, v=True)
         engine.images.remove(name)

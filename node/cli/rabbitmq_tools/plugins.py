@@ -6,7 +6,7 @@ from pathlib import Path
 from node.cli.rabbitmq_tools.api import UNAVAILABLE, USAGE, Failure, local_node, split_options, warn
 from node.config.textfile import read_text
 from node.runtime.rabbitmq_compat.conf_keys import plugins_of
-from node.runtime.rabbitmq_compat.translation import PLUGINS_BUILT_IN, PLUGINS_FOR_MQTT
+from node.runtime.rabbitmq_compat.translation import PLUGINS_BUILT_IN, PLUGINS_WITH_PORTS
 from node.system.local_secret import addresses_file
 
 SHORT = {"-q": "quiet", "-s": "silent", "-m": "minimal", "-e": "enabled", "-E": "enabled", "-n": "node"}
@@ -18,9 +18,9 @@ def run(arguments: list[str]) -> None:
     command, *names = words or [""]
     file = Path(os.environ.get("RABBITMQ_ENABLED_PLUGINS_FILE") or "/etc/rabbitmq/enabled_plugins")
     listed = set(plugins_of(read_text(file), str(file)) if file.exists() else ())
-    enabled = PLUGINS_BUILT_IN | _with_open_ports() | (listed & PLUGINS_FOR_MQTT)
+    enabled = PLUGINS_BUILT_IN | _with_open_ports() | (listed & PLUGINS_WITH_PORTS)
     if command == "list":
-        for name in sorted(enabled if "enabled" in options else enabled | PLUGINS_FOR_MQTT):
+        for name in sorted(enabled if "enabled" in options else enabled | PLUGINS_WITH_PORTS):
             if all(part.strip("^$") in name for part in names):
                 print(name if "minimal" in options else f"[{'E*' if name in enabled else '  '}] {name}")
     elif command == "is_enabled":
@@ -34,7 +34,7 @@ def run(arguments: list[str]) -> None:
 
 def _change(command: str, names: set[str], listed: set[str], file: Path) -> None:
     """What a node cannot do is named, and stops no build or start script."""
-    known = names & (PLUGINS_BUILT_IN | PLUGINS_FOR_MQTT)
+    known = names & (PLUGINS_BUILT_IN | PLUGINS_WITH_PORTS)
     if command != "disable" and names - known:
         warn(f"rabbitmq-plugins: Warren does not have these plugins: {' '.join(sorted(names - known))}")
     if command == "disable" and names & PLUGINS_BUILT_IN:
@@ -54,7 +54,6 @@ def _change(command: str, names: set[str], listed: set[str], file: Path) -> None
 
 
 def _with_open_ports() -> set[str]:
-    """The plugins for MQTT whose ports the node has."""
-    ports = addresses_file().read_text().splitlines()[0].split() if local_node() is not None else []
-    by_plugin = {"rabbitmq_mqtt": ports[5:7], "rabbitmq_web_mqtt": ports[7:9]}
-    return {name for name, addresses in by_plugin.items() if set(addresses) - {"-"}}
+    """The plugins whose ports the node has. Each is named as the setting of its port without TLS."""
+    listeners = addresses_file().read_text().splitlines()[0].split() if local_node() is not None else []
+    return {f"rabbitmq_{each.partition('=')[0].removesuffix('s')}" for each in listeners} & PLUGINS_WITH_PORTS

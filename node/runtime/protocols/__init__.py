@@ -24,6 +24,10 @@ PROTOCOLS: Final = {"amqp091": AMQP, "mqtt": MQTT}
 """By the name of its package in node/protocols/."""
 
 
+def client_ports() -> list[ClientPort]:
+    return [port for protocol in PROTOCOLS.values() for port in protocol.ports]
+
+
 def protocol_of(port: ClientPort) -> ClientProtocol:
     return next(protocol for protocol in PROTOCOLS.values() if port in protocol.ports)
 
@@ -43,7 +47,7 @@ def sessions_of(config: Config, core: "NodeCore", port: ClientPort) -> "SessionF
 
 def internal_sessions(config: Config, core: "NodeCore", scheme: str) -> "SessionFactory":
     """For a client inside the node, which needs no open port. A URI's scheme is the setting of its plain port."""
-    port = next(port for protocol in PROTOCOLS.values() for port in protocol.ports if port.setting == scheme)
+    port = next(port for port in client_ports() if port.setting == scheme)
     return protocol_of(port).sessions(config, core, port._replace(is_internal=True))
 
 
@@ -53,7 +57,6 @@ def services_of(config: Config, core: "NodeCore") -> "list[Service]":
 
 
 def configured_ports(config: Config) -> Iterator[tuple[ClientPort, Address]]:
-    for protocol in PROTOCOLS.values():
-        for port in protocol.ports:
-            if (address := getattr(config, port.setting)) is not None:
-                yield port, address
+    for port in client_ports():
+        if (address := getattr(config, port.setting)) is not None:
+            yield port, address

@@ -77,6 +77,11 @@ _ERLANG_KEYS = {
     "rabbitmq_prometheus.return_per_object_metrics": "prometheus.return_per_object_metrics",
     "rabbitmq_mqtt.tcp_listeners": "mqtt.listeners.tcp",
     "rabbitmq_mqtt.ssl_listeners": "mqtt.listeners.ssl",
+    "rabbitmq_stomp.tcp_listeners": "stomp.listeners.tcp",
+    "rabbitmq_stomp.ssl_listeners": "stomp.listeners.ssl",
+    "rabbitmq_stomp.default_user.login": "stomp.default_user",
+    "rabbitmq_stomp.default_user.passcode": "stomp.default_pass",
+    "rabbitmq_web_stomp.tcp_config": "web_stomp.tcp.listener",
     "rabbitmq_auth_backend_ldap.vhost_access_query": "auth_ldap.queries.vhost_access",
     "rabbitmq_auth_backend_ldap.resource_access_query": "auth_ldap.queries.resource_access",
     "rabbitmq_auth_backend_ldap.topic_access_query": "auth_ldap.queries.topic_access",
@@ -93,6 +98,11 @@ _ERLANG_PREFIXES = {
     "rabbitmq_web_mqtt.tcp_config.": "web_mqtt.tcp.",
     "rabbitmq_web_mqtt.ssl_config.": "web_mqtt.ssl.",
     "rabbitmq_web_mqtt.": "web_mqtt.",
+    "rabbitmq_stomp.": "stomp.",
+    "rabbitmq_web_stomp.tcp_config.": "web_stomp.tcp.",
+    "rabbitmq_web_stomp.ssl_config.": "web_stomp.ssl.",
+    "rabbitmq_web_stomp.": "web_stomp.",
+    "rabbitmq_amqp1_0.": "amqp1_0.",
     "rabbitmq_auth_backend_cache.": "auth_cache.",
     "rabbitmq_auth_backend_http.": "auth_http.",
     "rabbitmq_auth_backend_ldap.": "auth_ldap.",
@@ -237,10 +247,10 @@ def _listed(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | None:
     if key in ("auth_ldap.dn_lookup_bind", "auth_ldap.other_bind"):
         texts = [each if isinstance(each, str) else "encrypted:" for each in items]
         return list(zip((".user_dn", ".password"), texts, strict=False))
-    if key.startswith(("listeners.", "mqtt.listeners.")):
+    if key.startswith(("listeners.", "mqtt.listeners.", "stomp.listeners.")):
         return [(at, each if isinstance(each, str) else ":".join(map(_host, each))) for at, each in numbered]
-    is_list = key in ("auth_mechanisms", "auth_ldap.servers") or key.endswith((".versions", ".ciphers"))
-    return numbered if is_list else None
+    is_list = key in ("auth_mechanisms", "auth_ldap.servers", "web_stomp.allow_origins")
+    return numbered if is_list or key.endswith((".versions", ".ciphers")) else None
 
 
 def _roles(backend: Term) -> list[tuple[str, Term]]:

@@ -7,8 +7,10 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node.auth.local_login import LocalLogin
+from node.config.addresses import Address
 from node.config.settings import Config, ConfigError
 from node.config.textfile import TextError, read_text
+from node.runtime.protocols import client_ports
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 from node.system.local_secret import addresses_file, renew_secret
 
@@ -31,12 +33,14 @@ def publish_addresses(config: Config, root: Path = Path("/")) -> None:
         except OSError as error:
             logger.warning("rabbitmqctl needs WARREN_URL, because its secret was not written: %s", error)
         with contextlib.suppress(OSError):
-            addresses = (config.http, config.amqp, config.amqps, config.https, config.metrics)
-            for_mqtt = (config.mqtt, config.mqtts, config.web_mqtt, config.web_mqtts)
-            addresses_file(root).write_text(
-                " ".join(str(each or "-") for each in (*addresses, *for_mqtt))
-                + f"\n{config.data.absolute()}\n"
-            )
+            named = " ".join(f"{setting}={address}" for setting, address in listeners(config).items())
+            addresses_file(root).write_text(f"{config.http} {named}\n{config.data.absolute()}\n")
+
+
+def listeners(config: Config) -> dict[str, Address]:
+    """The open ports for clients and operators, by setting."""
+    settings = ("http", "https", "metrics", *(port.setting for port in client_ports()))
+    return {setting: address for setting in settings if (address := getattr(config, setting))}
 
 
 def local_login(config: Config, node_data: Path | None) -> LocalLogin | None:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
 from node.config.settings import ConfigError
+from node.runtime.protocols import client_ports
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 
 
@@ -23,31 +24,30 @@ class Restriction(NamedTuple):
     settings: tuple[str, ...] = ()
 
 
-_TLS: Final = ("amqps", "mqtts", "web_mqtts")
+TLS_PORTS: Final = tuple(port.setting for port in client_ports() if port.has_tls)
+_WEB: Final = tuple(port.setting for port in client_ports() if port.websocket and not port.has_tls)
 _HTTPS: Final = r"management\.(ssl|listener\.ssl_opts)"
 _CHECKS: Final = r"(crl_check=(?!false$)|depth=0$|verify_fun|partial_chain)"
 _NO_CHECKS: Final = "Warren checks only that the CA has signed a certificate, and that it has not expired"
 _ONE_CHAIN: Final = "Warren's HTTP API has the same users as its other ports"
+_ALL_OR_NONE: Final = "certificates are required on all ports for clients or on none, by ssl_options"
+_IN_LISTENER: Final = "write the address in the key of the listener"
 _ADDRESS: Final = r"\.ip=(?!(0\.0\.0\.0|::|0(:0){7})$)"
 
 RESTRICTIONS: Final = (
-    Restriction(rf"ssl_options\.{_CHECKS}", _NO_CHECKS, _TLS),
-    Restriction(rf"web_mqtt\.ssl\.{_CHECKS}", _NO_CHECKS, ("web_mqtts",)),
-    Restriction(r"(rabbitmq_)?trust_store\.", _NO_CHECKS, _TLS),
+    Restriction(rf"ssl_options\.{_CHECKS}", _NO_CHECKS, TLS_PORTS),
+    *(Restriction(rf"{web}\.ssl\.{_CHECKS}", _NO_CHECKS, (f"{web}s",)) for web in _WEB),
+    Restriction(r"(rabbitmq_)?trust_store\.", _NO_CHECKS, TLS_PORTS),
     Restriction(r"auth_oauth2\.https\.crl_check=(?!false$)", _NO_CHECKS, ("oauth_resource_server_id",)),
     Restriction(
         rf"{_HTTPS}\.fail_if_no_peer_cert=true", "Warren's HTTPS port asks for no certificate", ("https",)
     ),
+    *(Restriction(rf"{web}\.ssl\.fail_if_no_peer_cert=true", _ALL_OR_NONE, (f"{web}s",)) for web in _WEB),
     Restriction(
-        r"web_mqtt\.ssl\.fail_if_no_peer_cert=true",
-        "certificates are required on all ports for clients or on none, by ssl_options",
-        ("web_mqtts",),
+        r"mqtt\.ssl_cert_client_id_from=", "Warren ties no client id to a certificate", ("mqtts", "web_mqtts")
     ),
-    Restriction(r"mqtt\.ssl_cert_client_id_from=", "Warren ties no client id to a certificate", _TLS[1:]),
-    Restriction(
-        rf"((web_)?mqtt\.)?(tcp_listen_options|ssl_options){_ADDRESS}",
-        "write the address in the key of the listener",
-    ),
+    Restriction(rf"((web_)?mqtt\.)?(tcp_listen_options|ssl_options){_ADDRESS}", _IN_LISTENER),
+    Restriction(rf"stomp\.tcp_listen_options{_ADDRESS}", _IN_LISTENER, ("stomp", "stomps")),
     Restriction(r"(rabbitmq_)?management\.disable_basic_auth=true", "Warren's HTTP API takes passwords"),
     Restriction(r"(rabbitmq_)?prometheus\.authentication\.enabled=true", "Warren's metrics need no login"),
     Restriction(r"http_dispatch\.auth_backends\.[^=]*=(?!(rabbit_auth_backend_)?internal$)", _ONE_CHAIN),

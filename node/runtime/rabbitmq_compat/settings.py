@@ -5,6 +5,8 @@ Warren's own settings always win. Each key, variable or plugin of RabbitMQ that 
 
 import os
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from itertools import permutations
 from pathlib import Path
 
 from node.config.settings import ENV_PREFIX, Config, ConfigError, load
@@ -14,7 +16,7 @@ from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS, ConfEntry
 from node.runtime.rabbitmq_compat.sources import Sources
 from node.runtime.rabbitmq_compat.translation import (
     PLUGINS_BUILT_IN,
-    PLUGINS_FOR_MQTT,
+    PLUGINS_WITH_PORTS,
     Setting,
     Translation,
     translate,
@@ -27,6 +29,8 @@ _IMAGE_ADDRESSES = {
     "metrics": "0.0.0.0:15692",
     "cluster": "0.0.0.0:7672",
 }
+_STOMP_PLUGINS = ("rabbitmq_stomp", "rabbitmq_web_stomp")
+"""Releases up to 0.4.0 ignored them and their keys, so a fault in those must not stop a node."""
 _BACKEND_PREFIXES = {"http": "auth_http_", "ldap": "ldap_"}
 
 
@@ -41,6 +45,31 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     rabbitmq = sources.read_all(os.environ, root / "etc/rabbitmq") if is_image else _read_variables(own)
     if not is_image and not rabbitmq.entries:
         return own.with_notes(rabbitmq.notes)
+    others = {name: source for name, source in rabbitmq.plugins.items() if name not in _STOMP_PLUGINS}
+    if others == rabbitmq.plugins:
+        return _translated(own, rabbitmq, file=file, flags=flags, root=root)
+    try:
+        config = _translated(own, rabbitmq, file=file, flags=flags, root=root)
+        _check_stomp_ports(config)
+    except ConfigError as error:
+        notes = [*rabbitmq.notes, f"the plugins for STOMP stay off: {error}"]
+        return _translated(
+            own, replace(rabbitmq, plugins=others, notes=notes), file=file, flags=flags, root=root
+        )
+    return config
+
+
+def _check_stomp_ports(config: Config) -> None:
+    """Their usual numbers are next to that of HTTP, so a node may have had one for something else."""
+    addresses = image.listeners(config)
+    for (name, one), (other_name, other) in permutations(addresses.items(), 2):
+        if "stomp" in name and one.port == other.port:
+            raise ConfigError(f"port {one.port} would be both {name} and {other_name}")
+
+
+def _translated(
+    own: Config, rabbitmq: Sources, *, file: Path | None, flags: Mapping[str, str], root: Path
+) -> Config:
     unusable: dict[str, str] = {}
     while True:  # once more for each of REMOTE_BACKENDS, at most
         try:
@@ -169,8 +198,8 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
         for entry in unused
     ):
         yield f"RabbitMQ's peer discovery forms no cluster here: {ENV_PREFIX}PEERS does (docs/operations/containers.md)"
-    missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN | PLUGINS_FOR_MQTT]
+    missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN | PLUGINS_WITH_PORTS]
     if missing:
         yield f"{rabbitmq.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"
     if any(plugin.startswith("rabbitmq_stream") for plugin in missing):
-        yield "streams need no plugin over AMQP 0-9-1, but nothing listens on the stream protocol's port 5552"
+        yield "streams need no plugin over AMQP or STOMP, but nothing listens on the stream protocol's port 5552"

@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.auth_backends import BackendKeys
 from node.runtime.rabbitmq_compat.conf_keys import NODE_IP, ConfEntry, size_of
-from node.runtime.rabbitmq_compat.restrictions import cannot_follow, check_restrictions
+from node.runtime.rabbitmq_compat.restrictions import TLS_PORTS, cannot_follow, check_restrictions
 from node.runtime.rabbitmq_compat.thresholds import ThresholdKeys
 
 PLUGINS_BUILT_IN = frozenset({
@@ -23,9 +23,11 @@ PLUGINS_BUILT_IN = frozenset({
     "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_rtopic_exchange",
     "rabbitmq_web_dispatch", "rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
     "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation", "rabbitmq_federation_management",
-    "rabbitmq_exchange_federation", "rabbitmq_queue_federation", "rabbitmq_federation_common",
+    "rabbitmq_exchange_federation", "rabbitmq_queue_federation", "rabbitmq_federation_common", "rabbitmq_amqp1_0",
 })  # fmt: skip
-PLUGINS_FOR_MQTT = frozenset({"rabbitmq_mqtt", "rabbitmq_web_mqtt"})
+_PLUGIN_PORTS = {"mqtt": (1883, 15675, 15676), "stomp": (61613, 15674, 15673)}
+"""RabbitMQ's usual ports for TCP, WebSocket, and WebSocket with TLS. Plugins, keys and settings have these names."""
+PLUGINS_WITH_PORTS = frozenset(f"rabbitmq_{web}{name}" for name in _PLUGIN_PORTS for web in ("", "web_"))
 """Built in too, but each opens a port."""
 
 _ALL = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
@@ -55,6 +57,11 @@ _MQTT = {
     "anonymous_login_user": "mqtt_anonymous_user",
     "anonymous_login_pass": "mqtt_anonymous_password",
 }
+_STOMP = {
+    "stomp.default_vhost": "stomp_vhost",
+    "stomp.default_user": "stomp_anonymous_user",
+    "stomp.default_pass": "stomp_anonymous_password",
+}
 _TLS_PREFIXES = ("ssl_options", r"management\.ssl", r"management\.listener\.ssl_opts", r"web_mqtt\.ssl")
 _EXPIRY_S_MAX = 0xFFFF_FFFF
 _MQTT_WINDOW_MAX = 2048
@@ -77,6 +84,9 @@ _TRUE_ALREADY = re.compile(
     r"|listeners\.ssl=none|ssl_options\.fail_if_no_peer_cert=false|log\.console\.formatter=plaintext"
     r"|mqtt\.exchange=amq\.topic|mqtt\.(ssl_cert_login|sparkplug)=false|mqtt\.listeners\.ssl=none"
     r"|web_mqtt\.ws_path=/.*|(web_)?mqtt\.proxy_protocol=false|mqtt\.disconnect_on_unauthorized=true"
+    r"|stomp\.default_topic_exchange=amq\.topic|stomp\.(ssl_cert_login|implicit_connect|hide_server_info)=false"
+    r"|stomp\.listeners\.ssl=none|stomp\.default_nack_requeue=true|(web_)?stomp\.proxy_protocol=false"
+    r"|web_stomp\.(ws_path=/.*|ws_frame=text|use_http_auth=false)|amqp1_0\.(default_user=none|default_vhost=/)"
     r"|default_consumer_prefetch\.global=false|prometheus\.return_per_object_metrics=false"
 )
 """Lines that ask for what a node does anyway."""
@@ -137,11 +147,14 @@ class _Translator:
         self._prefetch()
         ThresholdKeys(self._entries, self._remaining, self._set, self._result.notes).translate(processes)
         self._listeners()
-        self._mqtt_listeners()
+        for protocol in _PLUGIN_PORTS:
+            self._plugin_listeners(protocol)
         self._tls()
-        if PLUGINS_FOR_MQTT & self._plugins.keys():
+        if self._plugin_of("mqtt"):
             self._mqtt_logins()
             self._mqtt_limits()
+        if self._plugin_of("stomp"):
+            self._stomp()
         self._logins()
         self._oauth()
         self._backends(unusable)
@@ -260,26 +273,33 @@ class _Translator:
             self._set(setting, first.value if ":" in first.value else f"{_ALL}:{first.value}", first)
             self._result.unused += others
 
-    def _mqtt_listeners(self) -> None:
-        """The keys count only with their plugin. That for WebSocket enables the other one, too."""
-        web = self._plugins.get("rabbitmq_web_mqtt")
-        if plugin := self._plugins.get("rabbitmq_mqtt", web):
-            if not self._take_none("mqtt.listeners.tcp"):
-                self._set("mqtt", f"{_ALL}:1883", plugin)
-            self._listener("mqtt", self._take(r"mqtt\.listeners\.tcp\..+"))
-            self._listener("mqtts", self._take(r"mqtt\.listeners\.ssl\..+"))
-            self._mqtt_proxy("mqtt", plugin)
-        if web is not None:
-            if not self._take_value("web_mqtt.tcp.listener", "none"):
-                self._set("web_mqtt", f"{_ALL}:15675", web)
-                self._port_and_ip("web_mqtt", "web_mqtt.tcp", 15675)
-                self._listener("web_mqtt", self._take(r"web_mqtt\.tcp\.listener"))
-            if not self._take_value("web_mqtt.ssl.listener", "none"):
-                self._port_and_ip("web_mqtts", "web_mqtt.ssl", 15676)
-                self._listener("web_mqtts", self._take(r"web_mqtt\.ssl\.listener"))
-            self._mqtt_proxy("web_mqtt", web)
+    def _plugin_of(self, protocol: str) -> ConfEntry | None:
+        """The plugin for WebSocket enables the other one, too."""
+        return self._plugins.get(f"rabbitmq_{protocol}") or self._plugins.get(f"rabbitmq_web_{protocol}")
 
-    def _mqtt_proxy(self, prefix: str, plugin: ConfEntry) -> None:
+    def _plugin_listeners(self, protocol: str) -> None:
+        """The keys count only with their plugin."""
+        port, web_port, web_tls_port = _PLUGIN_PORTS[protocol]
+        if plugin := self._plugin_of(protocol):
+            if not self._take_none(f"{protocol}.listeners.tcp"):
+                self._set(protocol, f"{_ALL}:{port}", plugin)
+            self._listener(protocol, self._take(rf"{protocol}\.listeners\.tcp\..+"))
+            self._listener(f"{protocol}s", self._take(rf"{protocol}\.listeners\.ssl\..+"))
+            self._plugin_proxy(protocol, plugin)
+        web = f"web_{protocol}"
+        if plugin := self._plugins.get(f"rabbitmq_{web}"):
+            if not self._take_value(f"{web}.tcp.listener", "none"):
+                self._set(web, f"{_ALL}:{web_port}", plugin)
+                if web == "web_stomp":
+                    self._address(web, self._remaining.pop("web_stomp.port", None), None, web_port)
+                self._port_and_ip(web, f"{web}.tcp", web_port)
+                self._listener(web, self._take(rf"{web}\.tcp\.listener"))
+            if not self._take_value(f"{web}.ssl.listener", "none"):
+                self._port_and_ip(f"{web}s", f"{web}.ssl", web_tls_port)
+                self._listener(f"{web}s", self._take(rf"{web}\.ssl\.listener"))
+            self._plugin_proxy(web, plugin)
+
+    def _plugin_proxy(self, prefix: str, plugin: ConfEntry) -> None:
         wanted = self._take_value(f"{prefix}.proxy_protocol", "true")
         if (wanted is None) == ("proxy_protocol_from" in self._result.settings):
             self._result.notes.append(
@@ -287,24 +307,32 @@ class _Translator:
                 "counts for all ports: list the proxies in proxy_protocol_from"
             )
 
-    def _mqtt_logins(self) -> None:
-        for key, setting in _MQTT.items():
+    def _plugin_logins(self, protocol: str, keys: Mapping[str, str]) -> None:
+        for key, setting in keys.items():
             self._copy(key, setting)
         settings = self._result.settings
-        if (user := settings.get("mqtt_anonymous_user")) and user.value in ("none", "undefined"):
-            self._set("mqtt_anonymous_user", "", user.entry)
-        if (password := settings.get("mqtt_anonymous_password")) and password.value.startswith("encrypted:"):
+        user, password = f"{protocol}_anonymous_user", f"{protocol}_anonymous_password"
+        if user in settings and settings[user].value in ("none", "undefined"):
+            self._set(user, "", settings[user].entry)
+        if password in settings and settings[password].value.startswith("encrypted:"):
             self._result.notes.append(
-                f"{settings.pop('mqtt_anonymous_password').entry.origin}: Warren cannot decrypt it: "
-                "set mqtt_anonymous_password_file"
+                f"{settings.pop(password).entry.origin}: Warren cannot decrypt it: set {password}_file"
             )
+        if "tls_ca_file" in settings and (wanted := self._take_value(f"{protocol}.ssl_cert_login", "true")):
+            self._set(f"{protocol}_certificate_login", "true", wanted)
+
+    def _stomp(self) -> None:
+        self._plugin_logins("stomp", _STOMP)
+        if "rabbitmq_web_stomp" in self._plugins and (origins := self._take(r"web_stomp\.allow_origins\..+")):
+            self._set("web_stomp_origins", ",".join(each.value for each in origins), origins[0])
+
+    def _mqtt_logins(self) -> None:
+        self._plugin_logins("mqtt", _MQTT)
         for entry in self._take(r"mqtt\.allow_anonymous"):
             if entry.value not in ("true", "false"):
                 raise ConfigError(f"{entry.origin}: must be true or false")
             if entry.value == "false":
                 self._set("mqtt_anonymous_user", "", entry)
-        if "tls_ca_file" in settings and (wanted := self._take_value("mqtt.ssl_cert_login", "true")):
-            self._set("mqtt_certificate_login", "true", wanted)
 
     def _mqtt_limits(self) -> None:
         for key, units_per_s in (("subscription_ttl", 1000), ("max_session_expiry_interval_seconds", 1)):
@@ -331,15 +359,16 @@ class _Translator:
             and not self._take_none("listeners.ssl")
         ):
             self._set("amqps", f"{_ALL}:5671", entry)  # the variable alone opened this port
-        if not settings.keys() & {"amqps", "https", "mqtts", "web_mqtts"}:
+        if not settings.keys() & {"https", *TLS_PORTS}:
             return
         for name, setting in (("certfile", "tls_certificate_file"), ("keyfile", "tls_key_file")):
             # A node has one certificate for all protocols.
             entries = self._take(rf"(ssl_options|management\.ssl|management\.listener\.ssl_opts)\.{name}")[
                 ::-1
             ]
-            if "web_mqtts" in settings:
-                entries += self._take(rf"web_mqtt\.ssl\.{name}")
+            for protocol in _PLUGIN_PORTS:
+                if f"web_{protocol}s" in settings:
+                    entries += self._take(rf"web_{protocol}\.ssl\.{name}")
             for entry in entries:
                 if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
                     self._result.unused.append(entry)
@@ -349,7 +378,8 @@ class _Translator:
     def _tls_suites(self) -> None:
         """A node has one choice for all ports, so the strictest counts."""
         ciphers: list[str] | None = None
-        for prefix in _TLS_PREFIXES:
+        of_stomp = (r"web_stomp\.ssl",) if "web_stomps" in self._result.settings else ()
+        for prefix in _TLS_PREFIXES + of_stomp:
             versions, suites = self._take(rf"{prefix}\.versions\..+"), self._take(rf"{prefix}\.ciphers\..+")
             if unknown := [
                 each for each in versions if not re.fullmatch(r"tlsv1(\.[123])?|sslv3", each.value)
@@ -384,7 +414,7 @@ class _Translator:
             self._set("tls_ca_file", ca.value, ca)
         if required is not None:
             self._set("tls_client_certificate", "required", required)
-            self._remaining.pop("web_mqtt.ssl.fail_if_no_peer_cert", None)
+            self._take(r"web_(mqtt|stomp)\.ssl\.fail_if_no_peer_cert")
         login = self._remaining.pop("ssl_cert_login_from", verify._replace(value="distinguished_name"))
         self._set(
             "tls_login_from", login.value.replace("subject_alt_name", "subject_alternative_name"), login
@@ -417,7 +447,7 @@ class _Translator:
         if not entries or any(entry.value.endswith("PLAIN") for entry in entries):
             return
         self._set("amqp_password_login", "false", entries[0])
-        before = self._result.settings.get("loopback_users")  # the HTTP API and MQTT still take passwords
+        before = self._result.settings.get("loopback_users")  # the other ports still take passwords
         self._set("loopback_users", f"guest,{before.value if before else ''}", entries[0])
 
     def _default_user_tags(self) -> None:

@@ -186,7 +186,7 @@ def test_config_file_may_be_named_without_its_ending(container: Container) -> No
 
 def test_each_key_and_plugin_without_effect_is_named_once_and_no_value_is(container: Container) -> None:
     container.write(
-        "etc/rabbitmq/enabled_plugins", "[rabbitmq_management,\n rabbitmq_stomp, rabbitmq_stomp].\n"
+        "etc/rabbitmq/enabled_plugins", "[rabbitmq_management,\n rabbitmq_tracing, rabbitmq_tracing].\n"
     )
     container.write("etc/rabbitmq/conf.d/a.conf", "mqtt.default_pass = private")
     keys = [
@@ -197,7 +197,7 @@ def test_each_key_and_plugin_without_effect_is_named_once_and_no_value_is(contai
         "default_limits.a.pattern",
     ]
     log = "\n".join(container.load("".join(f"{key} = private\n" for key in keys)).notes)
-    assert [log.count(name) for name in (*keys, "rabbitmq_stomp")] == [1] * 6
+    assert [log.count(name) for name in (*keys, "rabbitmq_tracing")] == [1] * 6
     assert "private" not in log
     assert "rabbitmq_management" not in log
 
@@ -303,4 +303,4 @@ def test_stream_plugin_is_named_with_its_port(container: Container) -> None:
     container.write("etc/rabbitmq/enabled_plugins", "[rabbitmq_stream].")
     container.write("etc/rabbitmq/rabbitmq.conf", "stream.listeners.tcp.1 = 5552")
     notes = " ".join(container.load().notes)
-    assert "streams need no plugin over AMQP 0-9-1" in notes and "stream.listeners.tcp.1" in notes
+    assert "streams need no plugin over AMQP" in notes and "stream.listeners.tcp.1" in notes

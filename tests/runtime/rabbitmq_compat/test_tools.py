@@ -25,6 +25,9 @@ CHECKS = [
     "rabbitmq-diagnostics check_protocol_listener amqp",
     "rabbitmq-diagnostics check_port_listener 15675",
     "rabbitmq-diagnostics check_protocol_listener web-mqtt",
+    "rabbitmq-diagnostics check_protocol_listener amqp10",
+    "rabbitmq-diagnostics check_protocol_listener stomp",
+    "rabbitmq-diagnostics check_port_listener 61613",
     "rabbitmq-diagnostics -n rabbit@localhost check_virtual_hosts",
     "rabbitmqctl status",
     "rabbitmqctl node_health_check",
@@ -75,7 +78,7 @@ def node(container: Container) -> Iterator[Node]:
     with Node(("127.0.0.1", 0), Answers) as server:
         server.root = container.root
         conf = f"listeners.tcp.default = 5673\nmanagement.tcp.port = {server.server_port}"
-        publish_addresses(container.load(conf, WARREN_WEB_MQTT="15675"), container.root)
+        publish_addresses(container.load(conf, WARREN_WEB_MQTT="15675", WARREN_STOMP="61613"), container.root)
         thread = threading.Thread(target=server.serve_forever, args=(0.005,))
         thread.start()
         yield server
@@ -104,7 +107,9 @@ def test_check_fails_without_a_node(node: Node) -> None:
 
 def test_checks_of_listeners_and_alarms_can_fail(node: Node) -> None:
     assert node.run("rabbitmq-diagnostics check_port_listener 5672")[0] == 69
-    assert node.run("rabbitmq-diagnostics check_protocol_listener mqtt")[0] == 69
+    assert node.run("rabbitmq-diagnostics check_port_listener 1613")[0] == 69
+    for closed in ("mqtt", "stomp/ssl", "web-stomp", "https/web-mqtt"):
+        assert node.run(f"rabbitmq-diagnostics check_protocol_listener {closed}")[0] == 69
     node.alarms = (AlarmStatus("certificate", "expires soon", 1),)
     assert node.run("rabbitmq-diagnostics -q check_local_alarms") == (0, "")
     node.alarms = (AlarmStatus("memory", "too little", 1),)

@@ -3,7 +3,7 @@ services:
   rabbit:
     image: rabbitmq:4
     user: "1000:1000"
-    command: sh -c "rabbitmq-plugins enable --offline rabbitmq_management rabbitmq_stomp && exec rabbitmq-server"
+    command: sh -c "rabbitmq-plugins enable --offline rabbitmq_management rabbitmq_tracing && exec rabbitmq-server"
     environment:
       RABBITMQ_CONFIG_FILE: /config/broker
       APP_PASSWORD: from-the-shell

@@ -185,13 +185,20 @@ class PortListener(Resource, path="health/checks/port-listener/{port}"):
         return _failed("No active listener", missing=int(port), ports=ports)
 
 
+_LISTENER_ALIASES = dict.fromkeys(("amqp091", "amqp0.9.1", "amqp10", "amqp1.0"), "amqp") | {
+    "amqps": "amqp/ssl",
+    "stomps": "stomp/ssl",
+    "web-stomp": "http/web-stomp",
+    "web-stomp/ssl": "https/web-stomp",
+}
+
+
 class ProtocolListener(Resource, path="health/checks/protocol-listener/{protocol}"):
     """Listeners, by protocol."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
         """Passes if this node listens for each of the comma-separated protocols."""
-        aliases = {"amqp091": "amqp", "amqp0.9.1": "amqp", "amqps": "amqp/ssl"}
-        requested = [aliases.get(name, name) for name in request["protocol"].lower().split(",")]
+        requested = [_LISTENER_ALIASES.get(name, name) for name in request["protocol"].lower().split(",")]
         protocols = sorted({each.protocol for each in request.node.ports})
         missing = [name for name in requested if name not in protocols]
         if not missing:

@@ -48,6 +48,8 @@ def test_overview_hides_listeners_without_the_monitoring_tag(api: ApiDriver) -> 
         ("certificate-expiration/1/fortnights", 400),
         ("certificate-expiration/x/days", 400),
         ("protocol-listener/amqp091", 200),
+        ("protocol-listener/amqp10", 200),
+        ("protocol-listener/web-stomp", 503),
         ("protocol-listener/mqtt", 503),
         ("alarms", 503),
         ("local-alarms", 503),
