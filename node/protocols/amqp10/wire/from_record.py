@@ -158,8 +158,7 @@ def _properties(stored: Stored) -> bytes:
         None,  # to
         None,  # subject
         string_of(_reply_address(stored)),
-        _id(_bytes(properties.correlation_id))
-        or _correlation_data(stored.headers.get(b"x-correlation-id", b"")),
+        _correlation_id(stored),
         symbol_of(_bytes(properties.content_type)),
         symbol_of(_bytes(properties.content_encoding)),
         None,  # absolute-expiry-time
@@ -179,13 +178,17 @@ def _id(text: bytes | None) -> bytes | None:
     return None if text is None else string_or_binary(text)
 
 
-def _correlation_data(tagged: bytes) -> bytes | None:
-    """A correlation id that is in a header because it is binary or long. Short text there is an application's."""
-    if tagged.startswith(b"x") or (
-        tagged.startswith(b"S") and string_or_binary(tagged[5:])[0] != encoded.STRING
-    ):
-        return sized(BINARY, tagged[5:])
-    return None
+def _correlation_id(stored: Stored) -> bytes | None:
+    """That of an MQTT request is binary. So is one that had to go into a header; short text there is no such id."""
+    text, tagged = _bytes(stored.properties.correlation_id), stored.headers.get(b"x-correlation-id", b"")
+    if text is not None:
+        return (
+            sized(BINARY, text)
+            if _REPLY_TO_TOPIC in stored.headers and not _URN.fullmatch(text)
+            else _id(text)
+        )
+    is_binary = tagged.startswith(b"S") and string_or_binary(tagged[5:])[0] != encoded.STRING
+    return sized(BINARY, tagged[5:]) if is_binary or tagged.startswith(b"x") else None
 
 
 def _reply_address(stored: Stored) -> bytes | None:
