@@ -111,6 +111,10 @@ class ClientSession(ClientConnection):
     def rows(self, kind: Kind) -> "Iterable[Row]":
         """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
 
+    def session_rows(self) -> "Iterable[Row]":
+        """Stats for the API: its sessions with their links, in a protocol that has such."""
+        return ()
+
     def answer_ping(self, _data: bytes) -> bytes:
         """See `Frontend.answer_ping`. Not every protocol has pings that want an answer."""
         return b""

@@ -106,7 +106,12 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
         show_json(messages)
     else:
         rows = [
-            {**message, "state": _state(message), "age": _duration(message["age_ms"] // 1000)}
+            {
+                **message,
+                "state": _state(message),
+                "age": _duration(message["age_ms"] // 1000),
+                "payload": message.get("amqp10", {}).get("body", message["payload"]),
+            }
             for message in messages
         ]
         show_list(rows, _COLUMNS, of="messages")

@@ -29,6 +29,12 @@ class Clients(Query, about="clients"):
     queue: Sequence[str] | None = None
 
 
+class SessionsOf(Query, about="sessions of a connection"):
+    """See `ClientSession.session_rows`."""
+
+    connection: str
+
+
 class ClientsOfQueues(Query, about="clients of queues"):
     """Rows of a uid, the id and the tag of its sole consumer, and its owner; see sole_clients.py.
 
@@ -122,6 +128,7 @@ class LocalStats:
 
     def serve(self, queries: Queries) -> None:
         queries.serve(Clients, self._clients)
+        queries.serve(SessionsOf, self._sessions_of)
         queries.serve(ClientsOfQueues, self._clients_of_queues)
         queries.serve(FirstConnections, self._first_connections)
         queries.serve(CloseConnection, self._close)
@@ -171,6 +178,12 @@ class LocalStats:
                     yield self._complete(kind, row, socket)
                 else:
                     yield None
+
+    def _sessions_of(self, query: SessionsOf) -> Iterator[Row | None]:
+        for session in self.core.frontend.sessions():
+            yield None
+            if not session.ended and self.name_of(session.conn) == query.connection:
+                yield from session.session_rows()
 
     def _clients_of_queues(self, query: ClientsOfQueues) -> Iterator[Any]:
         core, conns = self.core, {}

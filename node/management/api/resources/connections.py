@@ -9,7 +9,7 @@ from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing, rows_needed
-from node.management.stats.local import Clients
+from node.management.stats.local import Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import QueueReader
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
@@ -79,6 +79,17 @@ class ChannelsOfConnection(Resource, path="connections/{connection}/channels"):
         return Listing(
             await filter_cooperatively(lambda row: row["connection_details"]["name"] == name, rows), _shown
         )
+
+
+class SessionsOfConnection(Resource, path="connections/{connection}/sessions"):
+    """The sessions of one AMQP 1.0 connection."""
+
+    async def get(self, request: ApiRequest) -> Listing[Any]:
+        """List them, with their incoming and outgoing links. 400 for another protocol."""
+        if (await _connection(request))["protocol"] != "AMQP 1-0":
+            raise errors.bad_request("connection does not use AMQP 1.0")
+        rows = (await request.node.queries.ask_all(SessionsOf(request["connection"]))).rows
+        return Listing(sorted(rows, key=lambda row: row["channel_number"]))
 
 
 class ConsumersOfConnection(Resource, path="connections/{connection}/consumers"):

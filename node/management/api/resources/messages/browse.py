@@ -18,11 +18,13 @@ from node.management.api.parsing.models import Count, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Payload, Resource
 from node.management.api.resources.connections import visible_consumers
+from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
 from node.message.properties import BasicProperties
 from node.session.stats import shown
+from node.system.cooperative import yield_if_due
 
 COUNT_DEFAULT = 50
 COUNT_MAX = 500
@@ -58,6 +60,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                     break
                 messages.append(_show(each, now_ms, min(truncate, left_bytes)))
                 left_bytes -= size_bytes
+                await yield_if_due()
         await name_holders(request, messages)
         return {"messages": messages, **continuation(search)}
 
@@ -145,6 +148,7 @@ def continuation(search: Search) -> dict[str, Any]:
 
 def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
     run, message = matches.run, matches.record
+    properties, body = message.properties, message.body[:size_max]
     shown_message: dict[str, Any] = {
         "id": matches.id,
         "state": run.state.name.lower(),
@@ -152,9 +156,10 @@ def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
         "redelivered": run.returns > 0,
         "exchange": message.exchange,
         "routing_key": shown(message.routing_key),
-        "properties": shown(shown_properties(message.properties)),
+        "properties": shown(shown_properties(properties)),
         "payload_bytes": matches.size_bytes,
-        **show_payload(message.body[:size_max], is_whole=size_max >= matches.size_bytes),
+        **show_payload(body, is_whole=size_max >= matches.size_bytes),
+        **show_amqp10(properties, body),
     }
     if run.state == MessageState.READY:
         shown_message["position"] = matches.cursor.number

@@ -17,6 +17,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
+from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.browse import show_payload, shown_properties
 from node.management.api.resources.topology.exchanges import find_exchange
 from node.management.tap_queries import ReadTap
@@ -149,7 +150,12 @@ def _show(copy: Copy) -> Row:
     if decoded.headers is not None:
         decoded.headers.pop("BCC", None)  # no consumer gets it
     properties = shown(shown_properties(decoded))
-    return {"routing_key": copy.record.routing_key, "properties": properties, **show_copy(copy)}
+    return {
+        "routing_key": copy.record.routing_key,
+        "properties": properties,
+        **show_copy(copy),
+        **show_amqp10(decoded, copy.record.body),
+    }
 
 
 def show_copy(copy: Copy) -> Row:
