@@ -22,6 +22,8 @@ export interface Connection {
 export interface ConnectionDetails extends Connection {
   vhost: string;
   state: string;
+  /** Of an AMQP 1.0 client. */
+  container_id?: string;
   /** In ms since 1970. */
   connected_at: number;
   client_properties: Record<string, unknown>;
@@ -36,9 +38,27 @@ export interface Channel {
   message_stats: MessageStats;
 }
 
+interface SessionLink {
+  handle: number;
+  link_name: string;
+  credit: number;
+  delivery_count: number;
+}
+
+/** Of AMQP 1.0. The client publishes on incoming links, and consumes on outgoing ones. */
+export interface Session {
+  channel_number: number;
+  remote_incoming_window: number;
+  outgoing_unsettled_deliveries: number;
+  incoming_links: (SessionLink & { target_address: string | null; unconfirmed_messages: number })[];
+  outgoing_links: (SessionLink & { source_address: string | null; queue_name: string })[];
+}
+
 export interface OpenConnection {
   connection: ConnectionDetails;
   channels: Channel[];
+  /** null: the protocol has none. */
+  sessions: Session[] | null;
   consumers: Consumer[];
 }
 
@@ -52,7 +72,8 @@ export async function loadConnection(name: string, signal: AbortSignal): Promise
     request<Channel[]>(["connections", name, "channels"], { signal }),
     request<Consumer[]>(["connections", name, "consumers"], { signal }),
   ]);
-  return { connection, channels: channels.sort((a, b) => a.number - b.number), consumers };
+  const sessions = connection.protocol === "AMQP 1-0" ? await request<Session[]>(["connections", name, "sessions"], { signal }) : null;
+  return { connection, channels: channels.sort((a, b) => a.number - b.number), sessions, consumers };
 }
 
 /** The monitoring tag shows all connections, but allows closing only one's own. */

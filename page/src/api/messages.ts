@@ -19,6 +19,8 @@ export interface Message {
   payload_bytes: number;
   payload: string;
   payload_encoding: "string" | "base64";
+  /** Of a message that came over AMQP 1.0. `body` is its value as text or JSON, unless it is plain data or too large. */
+  amqp10?: { properties: Record<string, unknown>; body?: string };
   holder?: { node: string; consumer_tag?: string };
   held_since_ms?: number | null;
 }

@@ -2,7 +2,7 @@
 import { request } from "./client";
 import type { Message } from "./messages";
 
-export interface TappedMessage extends Pick<Message, "payload" | "payload_encoding" | "payload_bytes"> {
+export interface TappedMessage extends Pick<Message, "payload" | "payload_encoding" | "payload_bytes" | "amqp10"> {
   published_at_ms: number;
   truncated: boolean;
   properties: { headers?: Record<string, unknown>; user_properties?: [string, string][] } & Record<string, unknown>;

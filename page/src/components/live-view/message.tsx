@@ -3,14 +3,14 @@ import { useMemo, useState } from "preact/hooks";
 import type { TappedMessage } from "../../api/tap";
 import { t } from "../../i18n";
 import { size, timeOfDay } from "../../i18n/format";
-import { escapeUnprintable, formatPayload } from "../../pages/queue/payload";
+import { escapeUnprintable, formatPayload, propertiesOf } from "../../pages/queue/payload";
 import { Copy } from "../copy";
 import { Values } from "../values";
 
 export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpen: () => void }) {
   const [isOpen, setOpen] = useState(false);
   const { kind, text, preview } = useMemo(() => formatPayload(message), [message]);
-  const { headers = {}, user_properties: pairs = [], ...properties } = message.properties;
+  const { headers = {}, user_properties: pairs = [], ...properties } = propertiesOf(message);
   const notes = [size(message.payload_bytes), message.qos !== undefined && `QoS ${message.qos}`, message.retain && t.value.live.retained];
   return (
     <li>
@@ -24,7 +24,7 @@ export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpe
         {isOpen && (
           <>
             <div class="row">
-              <strong>{kind}</strong> <Copy text={kind === "text" ? message.payload : text} />
+              <strong>{kind}</strong> <Copy text={kind === "text" ? message.amqp10?.body ?? message.payload : text} />
               {message.truncated && t.value.live.cut}
             </div>
             <pre tabIndex={0}>{text}</pre>

@@ -1,4 +1,4 @@
-/** One connection, with its channels and consumers. */
+/** One connection, with its channels or sessions, and its consumers. */
 import { closeConnection, loadConnection, mayClose } from "../../api/connections";
 import { ConfirmButton } from "../../components/confirm-button";
 import { Copy } from "../../components/copy";
@@ -9,6 +9,7 @@ import { t } from "../../i18n";
 import { Summary } from "./summary";
 import { Channels } from "./channels";
 import { Consumers } from "./consumers";
+import { SessionLinks } from "./session-links";
 
 export function ConnectionPage({ name }: { name: string }) {
   const texts = t.value.connections;
@@ -21,7 +22,8 @@ export function ConnectionPage({ name }: { name: string }) {
       {details !== null && (
         <>
           <Summary connection={details.connection} />
-          {details.connection.client_id === undefined && <Channels channels={details.channels} />}
+          {details.connection.protocol.startsWith("AMQP 0") && <Channels channels={details.channels} />}
+          {details.sessions?.map((session) => <SessionLinks key={session.channel_number} session={session} vhost={details.connection.vhost} />)}
           <Consumers consumers={details.consumers} />
           {mayClose(details.connection) && (
             <div class="row">

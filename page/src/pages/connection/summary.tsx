@@ -14,6 +14,7 @@ export function Summary({ connection }: { connection: ConnectionDetails }) {
     client === undefined
       ? [texts.client, [product, version, platform].filter((each) => typeof each === "string").join(", ")]
       : [t.value.mqtt.columns.client, <a href={linkTo(["mqtt", "sessions"], { vhost, client })}>{client}</a>],
+    ...(connection.container_id ? [[texts.container, connection.container_id]] : []),
     [t.value.connections.columns.user, connection.user],
     [texts.vhost, connection.vhost],
     [t.value.connections.columns.node, connection.node],

@@ -5,7 +5,7 @@ import { Download } from "../../components/download";
 import { Values } from "../../components/values";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
-import { formatPayload } from "./payload";
+import { formatPayload, propertiesOf } from "./payload";
 
 interface Props {
   queue: QueueName;
@@ -21,8 +21,9 @@ const EXTENSIONS = { JSON: "json", text: "txt", hex: "bin" };
 export function MessageRow({ queue, isStream, message, isSelected, onSelect }: Props) {
   const texts = t.value.messages;
   const { kind, text, ...formatted } = formatPayload(message);
-  const { headers = {}, ...properties } = message.properties;
+  const { headers = {}, ...properties } = propertiesOf(message);
   const preview = kind === "hex" ? `${texts.binary}: ${formatted.preview}` : formatted.preview;
+  const extension = EXTENSIONS[message.amqp10?.body === undefined ? kind : "hex"];  // a download stays encoded
   const isTruncated = message.payload_bytes > SHOWN_BYTES_MAX;
   return (
     <li>
@@ -44,8 +45,8 @@ export function MessageRow({ queue, isStream, message, isSelected, onSelect }: P
           </span>
         </summary>
         <div class="row">
-          <strong>{kind}</strong> <Copy text={kind === "text" ? message.payload : text} />
-          <Download name={`${queue[1]}-${message.id}.${EXTENSIONS[kind]}`} load={() => payloadOf(queue, message.id)} />
+          <strong>{kind}</strong> <Copy text={kind === "text" ? message.amqp10?.body ?? message.payload : text} />
+          <Download name={`${queue[1]}-${message.id}.${extension}`} load={() => payloadOf(queue, message.id)} />
           {isTruncated && texts.cut}
         </div>
         <pre tabIndex={0}>{text}</pre>

@@ -16,13 +16,21 @@ const UNPRINTABLE_SHARE_MAX = 0.2;
 const BYTES_PER_LINE = 16;
 const PREVIEW_CHARS = 120;
 
-export function formatPayload({ payload, payload_encoding }: Pick<Message, "payload" | "payload_encoding">): FormattedPayload {
+export function formatPayload({ payload, payload_encoding, amqp10 }: Pick<Message, "payload" | "payload_encoding" | "amqp10">): FormattedPayload {
+  if (amqp10?.body !== undefined) return formatPayload({ payload: amqp10.body, payload_encoding: "string" });
   if (payload_encoding === "base64") return asHex(Uint8Array.from(atob(payload), (char) => char.charCodeAt(0)));
   if (isBinary(payload)) return asHex(new TextEncoder().encode(payload));
   const preview = escapeUnprintable(payload.slice(0, PREVIEW_CHARS));
   return isObject(payload)
     ? { kind: "JSON", text: escapeUnprintable(indentJson(payload)), preview }
     : { kind: "text", text: escapeUnprintable(payload), preview };
+}
+
+/** Those of an AMQP 1.0 message are as its publisher set them, in place of the binary header that stores them. */
+export function propertiesOf<M extends Pick<Message, "properties" | "amqp10">>({ properties, amqp10 }: M): M["properties"] {
+  if (amqp10 === undefined) return properties;
+  const { "x-amqp10": _original, ...headers } = properties.headers ?? {};
+  return { ...properties, ...amqp10.properties, headers };
 }
 
 /** Writes `\x1b` or `\u202e` where a browser would draw an empty box, or nothing. */
