@@ -103,6 +103,11 @@ class ClientConnection(ABC):
         "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
+    @property
+    def protocol_label(self) -> str:
+        """Its label `protocol` in RabbitMQ's metrics, fixed before it enters a vhost. "": it has none of its own."""
+        return ""
+
     def __init__(
         self, node: NodeInterface, conn: int, peer: str, core: ProtocolCore, budget_bytes: int
     ) -> None:

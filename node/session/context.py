@@ -120,26 +120,28 @@ class SessionContext:
             self.outputs,
             self.moves,
         )
-        self._plans: dict[tuple[str, str], PlanCache] = {}  # by vhost and user; there are few of both
+        self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label: all are few
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant
 
     def plans_of(self, session: ClientConnection, grant: Grant | RemoteGrant | None) -> PlanCache:
         """The route cache for a client's publishes. Clients without a grant share that of their user."""
-        vhost = session.vhost
+        vhost, label = session.vhost, session.protocol_label
         if grant is not None:
-            account = partial(self.counters.published, vhost)
+            account = partial(self.counters.published, label, vhost)
             self.evict_plans(session)
             plans = self._token_plans[session.conn] = ExpiringPlanCache(
                 account, self.node.now_ms, grant.ends_s * 1000
             )
             return plans
-        return self.shared_plans(vhost, session.user)
+        return self.shared_plans(vhost, session.user, label)
 
-    def shared_plans(self, vhost: str, user: str) -> PlanCache:
+    def shared_plans(self, vhost: str, user: str, label: str = "") -> PlanCache:
         """The route cache of a user. That of the user "" is for callers that check permissions themselves."""
-        plans = self._plans.get((vhost, user))
+        plans = self._plans.get((vhost, user, label))
         if plans is None:
-            plans = self._plans[vhost, user] = PlanCache(partial(self.counters.published, vhost))
+            plans = self._plans[vhost, user, label] = PlanCache(
+                partial(self.counters.published, label, vhost)
+            )
         return plans
 
     def evict_plans(self, session: ClientConnection) -> None:

@@ -5,6 +5,7 @@ thousand. Counters start with the process and only rise. Rates come from samples
 seconds. Those of a channel are taken only when it is queried, because a node may have 100,000 idle channels.
 """
 
+from collections import Counter
 from collections.abc import Callable, Hashable, Mapping
 from operator import attrgetter
 from typing import ClassVar, Final, TypeVar
@@ -99,16 +100,17 @@ class NodeCounters:
 
     Attributes:
         vhosts: by name. All messages of the node are in one of them.
+        protocols: the part of them that each `protocol_label` has.
         exchanges: by vhost and name.
         queues: by uid.
         churn: how often something was opened or closed, declared or deleted here.
         sizes: of the published messages, with their headers, in bytes. Those of a run count with their mean.
-        publishers: open channels that have published something.
+        publishers: open channels that have published something, by `protocol_label`.
     """
 
     __slots__ = (
-        "_next_ms", "_now_ms", "_samples_per_tick", "_unsampled", "churn", "collect", "exchanges", "publishers",
-        "queues", "sizes", "vhosts",
+        "_collect_routes", "_labelled", "_next_ms", "_now_ms", "_samples_per_tick", "_unsampled", "churn", "exchanges",
+        "protocols", "publishers", "queues", "sizes", "vhosts",
     )  # fmt: skip
 
     def __init__(self, now_ms: int, collect: Callable[[], None]) -> None:
@@ -117,8 +119,10 @@ class NodeCounters:
         self.queues: dict[int, Traffic] = {}
         self.churn = Churn(now_ms)
         self.sizes = Histogram(SIZES_BYTES)
-        self.publishers = 0
-        self.collect = collect
+        self.protocols: dict[str, Counter[str]] = {}
+        self.publishers: Counter[str] = Counter()
+        self._labelled: dict[tuple[str, str], Traffic] = {}  # by label and vhost, since the last `collect`
+        self._collect_routes = collect
         self._now_ms = self._next_ms = now_ms
         self._unsampled: list[Traffic] = []
         self._samples_per_tick = 0
@@ -126,12 +130,27 @@ class NodeCounters:
     def vhost(self, name: str) -> Traffic:
         return self._of(self.vhosts, name)
 
+    def of_clients(self, label: str, vhost: str) -> Traffic:
+        """Where the clients of a vhost count. A label costs them nothing: `collect` books their counts twice."""
+        return self._of(self._labelled, (label, vhost)) if label else self.vhost(vhost)
+
+    def collect(self) -> None:
+        """Bring all counters up to date."""
+        self._collect_routes()
+        for (label, vhost), new in self._labelled.items():
+            of_protocol, of_vhost = self.protocols.setdefault(label, Counter()), self.vhost(vhost)
+            for kind, count in zip(new.kinds, new.read(new), strict=True):
+                if count:
+                    of_protocol[kind] += count
+                    setattr(of_vhost, kind, getattr(of_vhost, kind) + count)
+                    setattr(new, kind, 0)
+
     def queue(self, uid: int) -> Traffic:
         return self._of(self.queues, uid)
 
-    def published(self, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
+    def published(self, label: str, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
         """Count messages that were published to an exchange and routed to these queues."""
-        for traffic in (self._of(self.exchanges, (vhost, exchange)), self.vhost(vhost)):
+        for traffic in (self._of(self.exchanges, (vhost, exchange)), self.of_clients(label, vhost)):
             traffic.publish += count
             traffic.publish_out += count * len(uids)
         for uid in uids:

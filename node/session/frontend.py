@@ -7,6 +7,7 @@ The shell passes in its events, and then takes all output of the turn at once. N
 turn depends on its runs and effects, and not on the number of connections.
 """
 
+from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Any
 
@@ -331,6 +332,11 @@ class Frontend:
     @property
     def consumer_count(self) -> int:
         return len(self._context.consumers.by_id)
+
+    def consumers_by_label(self) -> Counter[str]:
+        return Counter(
+            [each.writer.session.protocol_label for each in self._context.consumers.by_id.values()]
+        )
 
     @property
     def pending_bytes(self) -> int:

@@ -101,7 +101,7 @@ def enter(session: ClientSession, vhost: str) -> None:
     """From now on the client is in its vhost, and counts as connected."""
     context = session.context
     session.vhost = vhost
-    session.traffic = context.counters.vhost(vhost)
+    session.traffic = context.counters.of_clients(session.protocol_label, vhost)
     context.counters.churn.connection_created += 1
     client_events.connection_created(session)
     context.throttles.apply_limits(session)

@@ -3,6 +3,7 @@
 Those join every series with rabbitmq_identity_info, which identifies the node.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
@@ -21,16 +22,17 @@ from node.session.counters import Counted
 
 PREFIX: Final = "rabbitmq_"
 
-_PROTOCOL: Final = {"protocol": "amqp091"}
-_QUEUES: Final = {**_PROTOCOL, "queue_type": "rabbit_quorum_queue"}
+_UNLABELLED: Final = "amqp091"
+"""The `protocol` of clients without a label of their own. Releases have counted MQTT here, too."""
+_QUEUES: Final = {"queue_type": "rabbit_quorum_queue"}
 
-_GLOBAL: Final = (
-    ("received", "Messages received from publishers.", _PROTOCOL, ("publish",)),
-    ("received_confirm", "Messages received from publishers in confirm mode.", _PROTOCOL, ("publish_confirm",)),
-    ("confirmed", "Messages confirmed to publishers.", _PROTOCOL, ("confirm",)),
-    ("routed", "Messages routed to queues, once for each queue.", _PROTOCOL, ("publish_out",)),
-    ("unroutable_returned", "Unroutable messages returned to publishers.", _PROTOCOL, ("return_unroutable",)),
-    ("unroutable_dropped", "Unroutable messages dropped.", _PROTOCOL, ("drop_unroutable",)),
+_GLOBAL: Final[tuple[tuple[str, str, dict[str, str], tuple[str, ...]], ...]] = (
+    ("received", "Messages received from publishers.", {}, ("publish",)),
+    ("received_confirm", "Messages received from publishers in confirm mode.", {}, ("publish_confirm",)),
+    ("confirmed", "Messages confirmed to publishers.", {}, ("confirm",)),
+    ("routed", "Messages routed to queues, once for each queue.", {}, ("publish_out",)),
+    ("unroutable_returned", "Unroutable messages returned to publishers.", {}, ("return_unroutable",)),
+    ("unroutable_dropped", "Unroutable messages dropped.", {}, ("drop_unroutable",)),
     ("delivered", "Messages delivered.", _QUEUES, ("deliver", "deliver_no_ack", "get", "get_no_ack")),
     ("redelivered", "Messages redelivered.", _QUEUES, ("redeliver",)),
     ("delivered_consume_auto_ack", "Messages delivered to auto-ack consumers.", _QUEUES, ("deliver_no_ack",)),
@@ -40,7 +42,7 @@ _GLOBAL: Final = (
     ("get_empty", "Times that basic.get found no message.", _QUEUES, ("get_empty",)),
     ("acknowledged", "Messages acked by consumers.", _QUEUES, ("ack",)),
 )  # fmt: skip
-"""`rabbitmq_global_messages_..._total`: name, help, labels, and what is counted."""
+"""`rabbitmq_global_messages_..._total`: name, help, labels besides `protocol`, and what is counted."""
 
 _OF_CHANNELS: Final = (
     ("messages_published", "publish"), ("messages_confirmed", "confirm"), ("messages_acked", "ack"),
@@ -105,10 +107,7 @@ def node_families(managed: ManagedNode, queues: dict[str, int], *, is_aggregated
     yield _gauge("channels", "Open channels.", frontend.channel_count)
     yield _gauge("consumers", "Consumers connected to this node.", frontend.consumer_count)
     yield _gauge("channel_consumers", "Consumers connected to this node.", frontend.consumer_count)
-    yield _gauge("global_consumers", "Consumers connected to this node.", frontend.consumer_count, _PROTOCOL)
-    yield _gauge(
-        "global_publishers", "Open channels that have published.", frontend.counters.publishers, _PROTOCOL
-    )
+    yield from _clients_by_protocol(core)
     yield _gauge("queues", "Queues that this node leads.", queues["queues"])
     if is_aggregated:
         for name, count in queues.items():
@@ -148,12 +147,32 @@ def _peers(managed: ManagedNode) -> Iterator[Family]:
     yield links
 
 
+def _clients_by_protocol(core: NodeCore) -> Iterator[Family]:
+    frontend, counters = core.frontend, core.frontend.counters
+    consumers = (
+        frontend.consumers_by_label() if counters.protocols else Counter({"": frontend.consumer_count})
+    )
+    for name, text, counts in (
+        ("consumers", "Consumers connected to this node.", consumers),
+        ("publishers", "Open channels that have published.", counters.publishers),
+    ):
+        family = GaugeMetricFamily(f"{PREFIX}global_{name}", text, labels=["protocol"])
+        for label in ("", *counters.protocols):
+            family.add_metric([label or _UNLABELLED], counts[label])
+        yield family
+
+
 def _messages(core: NodeCore) -> Iterator[Family]:
     counters, now_ms = core.frontend.counters, core.now_ms()
     counted = add([traffic.counted(now_ms) for traffic in counters.vhosts.values()])
+    unlabelled = Counter({kind: _count(counted, kind) for kind in counted})
+    for counts in counters.protocols.values():
+        unlabelled -= counts
     for name, text, labels, kinds in _GLOBAL:
-        total = sum([_count(counted, kind) for kind in kinds])
-        yield _counter(f"global_messages_{name}", text, total, labels)
+        family = CounterMetricFamily(f"{PREFIX}global_messages_{name}", text, labels=["protocol", *labels])
+        for protocol, counts in {_UNLABELLED: unlabelled, **counters.protocols}.items():
+            family.add_metric([protocol, *labels.values()], sum([counts[kind] for kind in kinds]))
+        yield family
     for name, kind in _OF_CHANNELS:
         yield _counter(
             f"channel_{name}", "Total over all channels since the node started.", _count(counted, kind)
@@ -203,7 +222,5 @@ def _gauge(name: str, text: str, value: float, labels: dict[str, str] | None = N
     return family
 
 
-def _counter(name: str, text: str, value: float, labels: dict[str, str] | None = None) -> Family:
-    family = CounterMetricFamily(PREFIX + name, text, labels=list(labels or ()))
-    family.add_metric(list((labels or {}).values()), value)
-    return family
+def _counter(name: str, text: str, value: float) -> Family:
+    return CounterMetricFamily(PREFIX + name, text, value)

@@ -157,7 +157,7 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
         """Remove a channel that has ended, and free what the groups hold for it."""
         if self.channels.pop(channel.id, None) is None:
             return
-        self.context.counters.publishers -= channel.traffic.publish > 0
+        self.context.counters.publishers[self.protocol_label] -= channel.traffic.publish > 0
         channel.free(is_awaited=False)
         self._forget_channel(channel)
         self._finish_when_done()

@@ -135,7 +135,7 @@ def _refuse(
 def _count(publisher: Publisher, published: int, first_seq: int) -> None:
     traffic = publisher.traffic
     if not traffic.publish:
-        publisher.session.context.counters.publishers += 1
+        publisher.session.context.counters.publishers[publisher.session.protocol_label] += 1
     traffic.publish += published
     session = publisher.session
     if first_seq:
