@@ -1,0 +1,1 @@
+"""Messages from each of the four protocols to each, on Warren and on RabbitMQ."""
