@@ -155,6 +155,12 @@ class Amqp10(Client):
             "body": message.body,
         }
 
+    def accept(self) -> bytes:
+        """The next message as it is encoded."""
+        transfer, message = self._wait(self.TRANSFER)
+        self._send(self.DISPOSITION, [True, transfer[1], None, True, Described(Ulong(self.ACCEPTED), [])])
+        return message
+
     def _attach(self, source: str | None = None, target: str | None = None) -> None:
         termini = Described(Ulong(self.SOURCE), [source]), Described(Ulong(self.TARGET), [target])
         self._send(

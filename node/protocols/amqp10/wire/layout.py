@@ -91,7 +91,7 @@ def cut_body(message: bytes, sections: Sections) -> tuple[bytes, bytes]:
 
 def restore_body(original: bytes, body: bytes) -> bytes:
     """The inverse of `cut_body`. The result is not checked. Raises ValueError if the two do not fit together."""
-    parts = []
+    parts: list[bytes] = []
     pos = taken = 0
     has_data = False
     while pos < len(original):
