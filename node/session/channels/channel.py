@@ -403,11 +403,15 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     def _finish_when_done(self) -> Script:
         """End the channel once its publishes and requeues are applied: after the answer, they are in their queues."""
-        self._is_leaving = True
         self.free(is_awaited=True)
+        yield from self._await_in_flight()
+        self._finish()
+
+    def _await_in_flight(self) -> Script:
+        """The channel must end next."""
+        self._is_leaving = True
         if self.in_flight:
             yield
-        self._finish()
 
     def _finish(self) -> None:
         self.wire.finish()

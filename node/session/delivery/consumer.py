@@ -515,6 +515,12 @@ class ClientConsumer:
         """
         return commands.detach(request_id, self.id) + self._rewind(0)
 
+    def release_all(self) -> None:
+        """Before `leaving`: return what the client holds, so that it does not count as failed either."""
+        if self.unacked and not self.reads_stream:
+            self.close_window()
+            self._submit(commands.requeue(self.id, [(1, self.read_ahead.next_id - 1)], failed=False))
+
     def leaving(self) -> commands.Parts:
         """Make the commands that precede the end of the session, so that unsent messages do not count as failed."""
         # The consumer must not be assigned the same messages again. If it uses acks, it stays attached. So the next

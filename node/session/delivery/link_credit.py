@@ -49,7 +49,7 @@ class LinkCredit:
     """
 
     __slots__ = (
-        "_consumer", "_drain_rounds", "_flows", "_is_syncing", "_link", "_peak", "_session", "presettled",
+        "_consumer", "_drain_rounds", "_flows", "_had_credit", "_is_syncing", "_link", "_peak", "_session", "presettled",
         "timer_due_ms",
     )  # fmt: skip
 
@@ -59,6 +59,7 @@ class LinkCredit:
         self._consumer: ClientConsumer | None = None
         self._peak = 0  # the largest window that was needed since the last poll; 0: there was no credit
         self._flows = 0
+        self._had_credit = False  # after the last flow or delivery
         self._drain_rounds = 0
         self._is_syncing = False  # a round of the drain waits for the group
         self.presettled: tuple[int, int] | None = None
@@ -71,17 +72,21 @@ class LinkCredit:
 
     @property
     def credit(self) -> int:
-        return self._link.sendable
+        """The consumer asks when it has messages. Another link may have used up what this one could send."""
+        sendable = self._link.sendable
+        if not sendable:
+            self._poll()
+        return sendable
 
     def start(self, consumer: ClientConsumer) -> None:
-        self._consumer = consumer
+        self._consumer, self._had_credit = consumer, True
         self.update()
 
     def update(self) -> None:
-        """The client has set its credit."""
+        """The client has set its credit. If it has taken that back, it is not about to renew it."""
         self._flows += 1
         consumer = self._live_consumer()
-        if consumer is not None and not self._link.credit:
+        if consumer is not None and self._had_credit and not self._link.credit:
             consumer.close_window()
         self.resume()
 
@@ -90,7 +95,10 @@ class LinkCredit:
         if (consumer := self._live_consumer()) is None:
             return
         self._widen(consumer)
-        self.flush()
+        if consumer.read_ahead.count:
+            consumer.flush()
+            if consumer.writer is None:
+                return
         if self._link.sendable and not consumer.read_ahead.count:
             consumer.submit_blocking_acks()
         self._advance(consumer)
@@ -108,8 +116,7 @@ class LinkCredit:
         """That gives no credit."""
 
     def flush(self) -> None:
-        if self._consumer is not None and self._consumer.read_ahead.count:
-            self._consumer.flush()
+        """It follows `settled`, so no more can be sent."""
 
     def on_timer(self, _now_ms: int) -> None:
         if (consumer := self._live_consumer()) is None:
@@ -140,7 +147,7 @@ class LinkCredit:
             window += window // 4
         if window > NARROW_WINDOW and self._session.context.pressure.is_low_on_memory:
             window = NARROW_WINDOW  # as for a consumer without a prefetch
-            self._session.context.timers.after(POLL_MS, self)
+            self._poll()
         consumer.resize(window)
 
     def _advance(self, consumer: ClientConsumer) -> None:
@@ -150,11 +157,12 @@ class LinkCredit:
             self._end_drain(consumer)
         elif link.is_draining and link.sendable and not (self._is_syncing or consumer.read_ahead.count):
             self._session.requests.run(self._drain_round, consumer, session=self._session)
-        if (
-            self.timer_due_ms == NEVER_MS
-            and consumer.state is not PARKED
-            and (link.is_draining or not link.sendable)
-        ):
+        self._had_credit = link.credit > 0
+        if consumer.state is not PARKED and (link.is_draining or not link.sendable):
+            self._poll()
+
+    def _poll(self) -> None:
+        if self.timer_due_ms == NEVER_MS:
             self._session.context.timers.after(POLL_MS, self)
 
     def _drain_round(self, runner: Runner, consumer: ClientConsumer) -> Script:
@@ -185,3 +193,4 @@ class LinkCredit:
         self._drain_rounds = 0
         consumer.close_window()
         self._link.drained()
+        self._session.touch()

@@ -1,0 +1,1 @@
+"""What the requests of AMQP 1.0 do in the broker. Each link is a `ClientChannel`."""

@@ -1,0 +1,125 @@
+"""A link on which the client consumes: one consumer, whose limit is the link's credit."""
+
+from collections.abc import Callable
+from typing import Final
+
+from node.broker.effects import PartlyLost, Slice
+from node.broker.metadata.accounts.permissions import resource_name
+from node.errors import ContentTooLarge
+from node.limits import NAME_BYTES_MAX
+from node.message.channel_events import Request
+from node.protocols.amqp10.connection.events import CreditChange
+from node.protocols.amqp10.connection.outgoing import OutgoingLink
+from node.protocols.amqp10.session.link import LinkChannel, OnEnd
+from node.protocols.amqp10.session.termini import Terminus
+from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
+from node.protocols.amqp10.wire.performatives import Modified
+from node.session.channels.consume import consume
+from node.session.channels.holder import ConsumerOptions
+from node.session.client import ClientSession
+from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.delivery_times import DeliveryTimes
+from node.session.delivery.link_credit import LinkCredit
+from node.session.lookup import query_state
+from node.session.pending_requests import Script
+
+UNSETTLED_RUNS_SCANNED_MAX: Final = 1000
+"""Bounds the search for a link's oldest delivery."""
+_FLOW = CreditChange.FLOW  # enum attribute access is slow
+
+
+class ConsumingLink(LinkChannel):
+    """`on_held` is called when its frames have to wait for the session window."""
+
+    __slots__ = ("_credit", "_on_held", "_sent_at")
+
+    wire: OutgoingLink
+
+    def __init__(
+        self, session: ClientSession, wire: OutgoingLink, on_end: OnEnd, on_held: Callable[[], None]
+    ) -> None:
+        super().__init__(session, wire, on_end)
+        self.limit = self._credit = LinkCredit(session, wire)
+        self._on_held = on_held
+        self._sent_at = DeliveryTimes()
+
+    def _attach(self, terminus: Terminus, /) -> Script:
+        attach, is_settled = self.wire.attach, self.wire.is_presettled
+        outbound = yield from terminus.open_source(attach.source, is_settled=is_settled, properties=attach.properties)
+        tag = attach.name[:NAME_BYTES_MAX]
+        options = ConsumerOptions(outbound.arguments, no_ack=is_settled, filter=outbound.filter)
+        yield from consume(self, outbound.queue, tag, options)
+        source = terminus.attached(outbound)
+        self.address, self.queue = source.address, outbound.queue
+        self.wire.accept(source, attach.target)
+        self.session.touch()
+        self._credit.start(self.consumers[tag])
+
+    def execute(self, method: CreditChange | ClientConsumer, /) -> None:
+        if method is _FLOW:
+            self._credit.update()
+        elif isinstance(method, ClientConsumer):
+            self.run(self._detach_cancelled(method))
+        else:
+            self._credit.resume()
+
+    # Deliveries
+
+    def write(self, consumer: ClientConsumer, piece: Slice) -> None:
+        """A message that is too large for the client ends the link, and stays in its queue."""
+        try:
+            super().write(consumer, piece)
+        except ContentTooLarge as error:
+            if piece.count > 1:  # those before it are sent
+                raise PartlyLost(piece, piece.count // 2) from None
+            consumer.read_ahead.put_back(piece)
+            self.fail(error)
+
+    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - an override
+        wire, unsettled = self.wire, self.wire.windows.unsettled
+        _, _, _, count, first_id, redelivered, attempts = piece
+        self.count_output(
+            wire.send_records(
+                data, offset, count, holder=holder, first_id=first_id, redelivered=redelivered, attempts=attempts
+            )
+        )
+        if wire.is_presettled:
+            self._credit.presettled = piece.ids
+        elif (now_ms := self.session.node.now_ms()) >= self._sent_at.next_ms:
+            self._sent_at.note(unsettled.next_tag - count, now_ms, unsettled.oldest_tag)
+        if wire.windows.held_handle is not None:
+            self._on_held()
+
+    @property
+    def has_unacked(self) -> bool:
+        return self.wire.unsettled_count > 0
+
+    def held_since_ms(self) -> dict[int, int]:
+        oldest = self.wire.windows.unsettled.oldest_tags(UNSETTLED_RUNS_SCANNED_MAX) if self.has_unacked else {}
+        return {holder: self._sent_at.of(oldest[holder]) for holder in self.holders if holder in oldest}
+
+    # The end
+
+    def cancelled(self, consumer: ClientConsumer) -> None:
+        super().cancelled(consumer)
+        self.handle(Request(self.wire, consumer))
+
+    def _detach_cancelled(self, consumer: ClientConsumer) -> Script:
+        """Only the group can tell why: a queue leaves the metadata later."""
+        queue = resource_name("queue", self.queue, self.session.vhost)
+        if (yield from query_state(self, consumer.group, consumer.uid)) is None:
+            raise Amqp10Error(Condition.RESOURCE_DELETED, f"{queue} is deleted")
+        raise Amqp10Error(
+            Condition.DETACH_FORCED, f"{queue} has cancelled the consumer, as it does after the consumer timeout"
+        )
+
+    def free(self, *, is_awaited: bool) -> None:
+        """Unsettled deliveries have failed only if the connection breaks, or the source's default outcome says so.
+
+        Clients take hundreds in advance. Those must not reach their delivery limit because links come and go.
+        """
+        default = self.wire.default_outcome
+        if not self.session.ended and not (isinstance(default, Modified) and default.delivery_failed):
+            for consumer in self.consumers.values():
+                consumer.release_all()
+        super().free(is_awaited=is_awaited)

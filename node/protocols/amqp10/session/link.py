@@ -1,0 +1,57 @@
+"""What all kinds of link share. A link is a channel: its events keep their order, and an error ends only the link."""
+
+from abc import abstractmethod
+from collections.abc import Callable
+from typing import Any
+
+from node.broker.effects import Slice
+from node.protocols.amqp10.connection.link import Link
+from node.protocols.amqp10.session.termini import Terminus
+from node.session.channels.channel import ClientChannel
+from node.session.client import ClientSession
+from node.session.pending_requests import Script
+
+OnEnd = Callable[[ClientChannel], None]
+
+
+class LinkChannel(ClientChannel):
+    """`address` and `queue` are those in effect, for the API."""
+
+    __slots__ = ("_terminus", "address", "queue")
+
+    wire: Link
+
+    def __init__(self, session: ClientSession, wire: Link, on_end: OnEnd) -> None:
+        super().__init__(session, wire, type(self).execute, on_end)
+        self._terminus: Terminus | None = None
+        self.address: str | None = None
+        self.queue = ""
+
+    def open(self) -> None:
+        self._terminus = Terminus(self)
+        self.run(self._attach(self._terminus))
+
+    @abstractmethod
+    def _attach(self, terminus: Terminus, /) -> Script:
+        """Accept the link, or refuse it by raising."""
+
+    @abstractmethod
+    def execute(self, method: Any, /) -> None:
+        """Execute a `Request`. A link sends itself one for what must follow all earlier events."""
+
+    def free(self, *, is_awaited: bool) -> None:
+        super().free(is_awaited=is_awaited)
+        terminus, self._terminus = self._terminus, None
+        if terminus is not None:
+            terminus.close()
+
+    def _subject(self) -> str:
+        return f"link '{self.wire.attach.name}' in vhost '{self.session.vhost}'"
+
+    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
+        """Only a link with a consumer needs it."""
+        raise NotImplementedError
+
+    @property
+    def has_unacked(self) -> bool:
+        return False

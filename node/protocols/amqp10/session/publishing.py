@@ -1,0 +1,123 @@
+"""A link on which the client publishes: its credit, and the outcome of each message.
+
+Credit is renewed as messages get their outcomes. So whatever delays confirms also slows the publisher, while its acks
+are still read. Credit counts no bytes and is never taken back, so the bounds of `BackPressure` apply as well.
+"""
+
+from collections.abc import Iterator
+from typing import Final
+
+from node.broker.metadata.accounts.permissions import resource_name
+from node.errors import AmqpError, NotFound
+from node.message.channel_events import ChannelEvent, Publish, Request
+from node.protocols.amqp10.connection.incoming import IncomingLink
+from node.protocols.amqp10.session.link import LinkChannel, OnEnd
+from node.protocols.amqp10.session.termini import Inbound, Terminus
+from node.protocols.amqp10.wire.codec import to_runs
+from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
+from node.protocols.amqp10.wire.performatives import RELEASED, Outcome, Rejected, error_of
+from node.session.client import ClientSession
+from node.session.pending_requests import Script
+
+CREDIT_MAX: Final = 8192
+"""A link's credit and its messages without an outcome, together. A quarter is renewed at a time."""
+
+
+class PublishingLink(LinkChannel):
+    """It is its own `Outcomes`. `unconfirmed` counts the messages that wait for one."""
+
+    __slots__ = ("_inbound", "_is_blocked", "_is_doomed", "unconfirmed")
+
+    wire: IncomingLink
+
+    def __init__(self, session: ClientSession, wire: IncomingLink, on_end: OnEnd) -> None:
+        super().__init__(session, wire, on_end)
+        self.outcomes = self
+        self.unconfirmed = 0
+        self._inbound: Inbound | None = None
+        self._is_blocked = False
+        self._is_doomed = False  # its target is gone, and its detach waits for earlier events
+
+    def _attach(self, terminus: Terminus, /) -> Script:
+        inbound = self._inbound = yield from terminus.open_target(self.wire.attach.target)
+        self.address, self.queue = inbound.target.address, inbound.queue
+        self.wire.accept(self.wire.attach.source, inbound.target)
+        self._renew_credit()
+        self.session.touch()
+
+    def events_of(self, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
+        """The bursts of transfers. A wrong message is rejected; if the client has settled it, it ends the link."""
+        assert self._inbound is not None, "credit is granted after the attach"
+        if first_seq:
+            self.unconfirmed += len(messages)
+        start = 0
+        while start < len(messages):
+            runs, end, error = to_runs(messages, start, self._inbound.destination)
+            if runs:
+                yield Publish(self.wire, runs, first_seq and first_seq + start)
+            if error is not None and not first_seq:
+                yield Request(self.wire, error)
+                return
+            if error is not None:
+                self._settle(first_seq + end, first_seq + end, Rejected(error_of(error)))
+            start = end + 1
+        if not first_seq:
+            self._renew_credit()
+
+    def execute(self, error: AmqpError, /) -> None:
+        self.run(self._fail_when_confirmed(error))
+
+    def _fail_when_confirmed(self, error: AmqpError) -> Script:
+        yield from self._await_in_flight()
+        raise error
+
+    # Outcomes
+
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        super().confirm(ranges, ok=ok)
+        for first_seq, last_seq in ranges:
+            self.unconfirmed -= last_seq - first_seq + 1
+        self._renew_credit()
+
+    def unroutable(self, first_seq: int, last_seq: int) -> None:
+        self._settle(first_seq, last_seq, RELEASED)
+        self._detach_from_queue()
+
+    def send_returned(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - an override
+        """The client has settled these unroutable messages."""
+        self._detach_from_queue()
+
+    def refused(self, first_seq: int, last_seq: int, error: AmqpError) -> None:
+        self._settle(first_seq, last_seq, Rejected(error_of(error)))
+        if isinstance(error, NotFound) and self.address is not None:
+            self._detach(NotFound(error.text))
+
+    def _settle(self, first_seq: int, last_seq: int, outcome: Outcome) -> None:
+        self.unconfirmed -= last_seq - first_seq + 1
+        self.wire.settle(first_seq, last_seq, outcome)
+        self._renew_credit()
+        self.session.touch()
+
+    def _detach_from_queue(self) -> None:
+        """If the target is a queue, only its deletion makes a message unroutable."""
+        if self.queue:
+            queue = resource_name("queue", self.queue, self.session.vhost)
+            self._detach(Amqp10Error(Condition.RESOURCE_DELETED, f"{queue} is deleted"))
+
+    def _detach(self, error: AmqpError) -> None:
+        assert self.is_busy, "only a script that has awaited the metadata finds that a target is gone"
+        if not self._is_doomed:
+            self._is_doomed = True
+            self.handle(Request(self.wire, error))
+
+    # Credit
+
+    def set_blocked(self, *, is_blocked: bool) -> None:
+        self._is_blocked = is_blocked
+        self._renew_credit()
+
+    def _renew_credit(self) -> None:
+        credit = CREDIT_MAX - self.unconfirmed
+        if credit - self.wire.credit >= CREDIT_MAX // 4 and not self._is_blocked and self._inbound is not None:
+            self.wire.grant(credit)
+            self.session.touch()

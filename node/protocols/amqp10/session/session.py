@@ -1,0 +1,239 @@
+"""The broker's side of one AMQP 1.0 connection: its login, and a channel for each link."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any
+
+from node.errors import AmqpError, ResourceError
+from node.message.channel_events import ChannelClosed, ChannelClosing
+from node.message.field_types import Table
+from node.protocols.amqp10.connection.connection import Connection, State
+from node.protocols.amqp10.connection.events import (
+    Attached,
+    ConnectionClosed,
+    ConnectionClosing,
+    Grown,
+    Login,
+    Opened,
+    Transfers,
+)
+from node.protocols.amqp10.connection.handshake import Amqp10Options
+from node.protocols.amqp10.connection.incoming import IncomingLink
+from node.protocols.amqp10.connection.link import Link
+from node.protocols.amqp10.connection.outgoing import OutgoingLink
+from node.protocols.amqp10.session.addresses import MANAGEMENT
+from node.protocols.amqp10.session.arguments import to_table
+from node.protocols.amqp10.session.consuming import ConsumingLink
+from node.protocols.amqp10.session.link import LinkChannel
+from node.protocols.amqp10.session.link_pair import ReplyLink, RequestLink
+from node.protocols.amqp10.session.publishing import PublishingLink
+from node.protocols.amqp10.session.stats import session_row
+from node.protocols.amqp10.wire.performatives import Target
+from node.session import login
+from node.session.channels.channel import ClientChannel
+from node.session.channels.session import SessionWithChannels
+from node.session.client import Handshake, Kind, Row
+from node.session.context import SessionContext
+from node.session.flow_control import charges
+from node.session.interfaces import LoginRefused
+from node.session.pending_requests import Runner, Script
+from node.session.stats import connection_row
+
+_LINK = charges.CHANNEL._replace(what="link")
+
+
+@dataclass(slots=True)
+class _LinkGroup:
+    """The links of one AMQP session, by their ids. For limits and events they are one channel, which has `id`."""
+
+    id: int
+    links: dict[int, LinkChannel]
+
+
+class Amqp10Session(SessionWithChannels[LinkChannel]):
+    """The `ClientSession` of AMQP 1.0. `default_vhost` is for a client that names none."""
+
+    __slots__ = ("_default_vhost", "_held_bytes", "_link_groups", "_properties", "_timeout_s")
+
+    core: Connection
+    keeps_original = True
+    protocol_label = "amqp10"
+
+    def __init__(
+        self,
+        context: SessionContext,
+        conn: int,
+        *,
+        peer: str,
+        is_loopback: bool,
+        certified_user: str | None = None,
+        options: Amqp10Options | None = None,
+        default_vhost: str = "/",
+    ) -> None:
+        options = options or Amqp10Options()
+        if (cluster_name := context.node.metadata.parameters.cluster_name()) and cluster_name.isprintable():
+            options = replace(options, properties={**options.properties, "cluster_name": cluster_name})
+        core = Connection(options, context.node.now_ms(), certified_user)
+        super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
+        self._default_vhost = default_vhost
+        self._timeout_s = options.idle_ms // 1000
+        self._properties: Table = {}
+        self._link_groups: dict[int, _LinkGroup] = {}  # by channel number
+        self._held_bytes = 0  # the part of `unread_bytes` that waits for session windows
+
+    # Events
+
+    def handle(self, received: Iterable[Any]) -> None:
+        if self._held_bytes:
+            self._count_held()
+        super().handle(self._translated(received))
+
+    def _translated(self, received: Iterable[Any]) -> Iterator[object]:
+        for event in received:
+            if type(event) is not Transfers:
+                yield event
+            elif event.link.session is not None:
+                yield from event.link.session.events_of(event.messages, event.first_seq)
+
+    def _control(self, event: object) -> None:
+        match event:
+            case Attached(link):
+                self._attach(link)
+            case ChannelClosing(link) if link.session is not None:
+                link.session.handle(event)
+            case ChannelClosed(link) if link.session is not None:
+                link.session.lose()
+            case Grown(size_bytes):
+                self._take(_LINK._replace(size_bytes=size_bytes))
+            case Login(mechanism, user, password):
+                self.requests.run(self._log_in, login.Credentials(mechanism, user, password), session=self)
+            case Opened(vhost):
+                self.requests.run(self._open, self._default_vhost if vhost is None else vhost, session=self)
+            case ConnectionClosing(error):
+                self._leave(is_clean=error is None)
+            case ConnectionClosed(reason):
+                if not self.vhost:
+                    self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
+                self._abandon_or_lose()
+
+    def _abandon_or_lose(self) -> None:
+        """A core that is not closed yet gives the client a moment to read why."""
+        if self.core.closing or self.channels:
+            self.lose()
+        else:
+            self._abandon()
+
+    def _take(self, charge: charges.Charge) -> bool:
+        """False: memory is short, and the connection is closed."""
+        if refusal := self.context.memory.take(self, charge):
+            self.fail(ResourceError(refusal))
+        return not refusal
+
+    # The login
+
+    def _log_in(self, runner: Runner, credentials: login.Credentials) -> Script:
+        try:
+            yield from login.authenticate(runner, self, credentials, charges.LOGIN)
+        except login.LoginFailed:
+            self.core.login_refused()
+        except ResourceError as error:
+            self.fail(error)
+        else:
+            self.core.login_accepted()
+        self._read_on()
+
+    def _open(self, runner: Runner, vhost: str) -> Script:
+        for name, value in (self.core.peer_open.properties or {}).items():
+            with suppress(AmqpError):  # they are only shown
+                self._properties |= to_table({name: value})
+        if not self._take(charges.LOGIN.with_table(self._properties)):
+            return
+        try:
+            yield from self.enter(runner, vhost)
+        except AmqpError as error:
+            error.drop_traceback()
+            self.fail(error)
+        else:
+            self.core.open_accepted()
+            self._read_on()
+
+    def _read_on(self) -> None:
+        self.receive(b"")
+        self._set_timer()
+
+    # Links
+
+    def _attach(self, wire: IncomingLink | OutgoingLink) -> None:
+        if not self._take(_LINK):
+            return
+        group = self._link_groups.get(wire.number)
+        if group is None:
+            if error := self.admit_channel():
+                self.fail(error)
+                return
+            group = self._link_groups[wire.number] = _LinkGroup(self.node.next_id(), {})
+            self.count_channel(group.id, wire.number)
+        link = self._new_link(wire)
+        wire.session = self.channels[link.id] = group.links[link.id] = link
+        link.open()
+
+    def _new_link(self, wire: IncomingLink | OutgoingLink) -> LinkChannel:
+        source, target = wire.attach.source, wire.attach.target
+        if isinstance(wire, OutgoingLink):
+            kind = ReplyLink if source is not None and source.address == MANAGEMENT else ConsumingLink
+            return kind(self, wire, self.channel_closed, self._count_held)
+        if isinstance(target, Target) and target.address == MANAGEMENT:
+            return RequestLink(self, wire, self.channel_closed, self._partner_of)
+        return PublishingLink(self, wire, self.channel_closed)
+
+    def _partner_of(self, wire: Link) -> ReplyLink | None:
+        for link in self._link_groups[wire.number].links.values():
+            if isinstance(link, ReplyLink) and link.wire.attach.name == wire.attach.name:
+                return link
+        return None
+
+    def _forget_channel(self, channel: ClientChannel) -> None:
+        self.context.memory.release(self, _LINK)
+        self._count_held()
+        number = channel.wire.number
+        del self._link_groups[number].links[channel.id]
+        if not self._link_groups[number].links:
+            self.uncount_channel(self._link_groups.pop(number).id, number)
+
+    # Flow control
+
+    def notify_blocked(self, reason: str | None) -> bool:
+        """A blocked client gets no new credit."""
+        for link in self.channels.values():
+            if isinstance(link, PublishingLink):
+                link.set_blocked(is_blocked=reason is not None)
+        return True
+
+    def set_unread(self, size_bytes: int) -> None:
+        """Frames that wait for a session window take memory like those that wait for the socket."""
+        self._held_bytes = 0 if self.ended else self.core.held_bytes
+        super().set_unread(size_bytes + self._held_bytes)
+
+    def _count_held(self) -> None:
+        if self.core.held_bytes != self._held_bytes and not self.ended:
+            self.set_unread(self.unread_bytes - self._held_bytes)
+            if self.writable and self.stalled:
+                self.context.stalled[self.conn] = self
+
+    # Stats
+
+    @property
+    def handshake(self) -> Handshake:
+        core = self.core
+        return Handshake("{1,0}", core.mechanism, self._properties, self._timeout_s, core.frame_max, core.channel_max)
+
+    def rows(self, kind: Kind) -> Iterable[Row]:
+        core = self.core
+        if kind == "connections":
+            row = connection_row(self, "AMQP 1-0", len(core.sessions), is_closing=core.state is not State.RUNNING)
+            return [row | {"container_id": core.peer_open.container_id}]
+        return (row | {"channel_number": 0} for row in self.consumer_rows()) if kind == "consumers" else ()
+
+    def session_rows(self) -> Iterable[Row]:
+        return map(session_row, list(self.core.sessions.values()))

@@ -1,0 +1,48 @@
+"""AMQP 1.0 on a node: it has the ports and the settings of AMQP 0-9-1."""
+
+import sys
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from node import __version__
+from node.config.settings import Config
+from node.runtime.protocols.amqp091 import AMQP
+from node.runtime.protocols.client_protocol import ClientProtocol, SharedPorts
+
+if TYPE_CHECKING:
+    from node.net.client_socket import SessionFactory
+
+EMULATED_VERSION: Final = "4.2.0"
+"""RabbitMQ's clients refuse other products and versions below 4, and need 4.2 for direct replies."""
+
+
+def amqp10_sessions(config: Config, node_name: str) -> "SessionFactory":
+    from node.protocols.amqp10.connection.handshake import Amqp10Options  # noqa: PLC0415
+    from node.protocols.amqp10.session.session import Amqp10Session  # noqa: PLC0415
+
+    options = Amqp10Options(
+        container_id=node_name,
+        properties={
+            "product": "RabbitMQ",
+            "version": EMULATED_VERSION,
+            "information": f"Warren {__version__}",
+            "platform": f"Python {sys.version_info.major}.{sys.version_info.minor}",
+            "cluster_name": config.cluster_name,
+            "node": node_name,
+        },
+        frame_max=config.frame_size_bytes_max,
+        channel_max=config.channels_max,
+        heartbeat_s=config.heartbeat_s,
+        message_size_bytes_max=config.message_size_bytes_max,
+        anonymous_user=config.anonymous_user,
+        takes_passwords=config.amqp_password_login,
+    )
+    return partial(Amqp10Session, options=options, default_vhost=config.default_vhost)
+
+
+AMQP10: Final = ClientProtocol(
+    "AMQP 1.0",
+    (),
+    lambda config, core, _port: amqp10_sessions(config, core.node_name),
+    shares=SharedPorts(AMQP.ports, headers=tuple(b"AMQP%c\x01\x00\x00" % layer for layer in (0, 2, 3))),
+)
