@@ -26,7 +26,6 @@ from node.protocols.amqp091.connection.confirms import Confirms
 from node.protocols.amqp091.connection.content import IMMEDIATE, Assembly, AssemblyBudget, parse_publish
 from node.protocols.amqp091.connection.events import Event
 from node.protocols.amqp091.connection.states import ChannelState
-from node.protocols.amqp091.connection.unacked import UnackedWindow, merged, unknown_tag
 from node.protocols.amqp091.wire.methods import (
     BasicAck,
     BasicNack,
@@ -40,6 +39,7 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, METHOD, PUBLISH, Item
+from node.protocols.unacked import UnackedWindow, merged, unknown_tag
 
 _BODY_LENGTH: Final = slice(4, 8)
 """The body length in a record."""

@@ -37,8 +37,6 @@ from node.protocols.amqp091.connection.events import (
     Open,
 )
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.heartbeats import FRAME as HEARTBEAT_FRAME
-from node.protocols.amqp091.connection.heartbeats import Heartbeats
 from node.protocols.amqp091.connection.receive_buffer import ReceiveBuffer, frame_end
 from node.protocols.amqp091.connection.states import (
     CONNECTION_STEPS,
@@ -63,7 +61,9 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from node.protocols.amqp091.wire.scan_items import BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item
+from node.protocols.heartbeats import Heartbeats
 
+HEARTBEAT_FRAME = b"\x08\x00\x00\x00\x00\x00\x00\xce"
 _RUNNING, _CLOSED = ConnectionState.RUNNING, ConnectionState.CLOSED  # enum attribute access is slow
 _STREAMING = (ConnectionState.RUNNING, ConnectionState.LEAVING, ConnectionState.CLOSING)
 _HEARTBEATING = (ConnectionState.OPENED, ConnectionState.RUNNING, ConnectionState.LEAVING)

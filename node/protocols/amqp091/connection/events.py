@@ -10,8 +10,8 @@ from typing import Protocol
 from node.errors import AmqpError
 from node.message.channel_events import ChannelEvent, ChannelHandle
 from node.protocols.amqp091.connection.confirms import Confirms
-from node.protocols.amqp091.connection.unacked import UnackedWindow
 from node.protocols.amqp091.wire.methods import Method
+from node.protocols.unacked import UnackedWindow
 
 
 class AmqpHandle(ChannelHandle, Protocol):

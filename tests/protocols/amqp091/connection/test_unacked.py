@@ -2,7 +2,7 @@
 
 import random
 
-from node.protocols.amqp091.connection.unacked import UnackedWindow
+from node.protocols.unacked import UnackedWindow
 
 
 def test_record_joins_consecutive_deliveries_of_one_consumer() -> None:

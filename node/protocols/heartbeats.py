@@ -3,11 +3,7 @@
 Clients check for traffic once an interval. So the node sends one after half an interval.
 """
 
-from typing import Final
-
 from node.limits import HEARTBEATS_MISSED_MAX, NEVER_MS
-
-FRAME: Final = b"\x08\x00\x00\x00\x00\x00\x00\xce"
 
 
 class Heartbeats:
