@@ -52,6 +52,13 @@ times its length on its way, and what is not bounded by the node's memory needs 
 SUBMITTED_BYTES_MAX: Final = 256 * 1024 * 1024
 """Published by all clients and not applied yet. More would not make the node faster, but confirms later."""
 
+AMQP10_LINKS_MAX: Final = 1024
+"""Of one session. When its window opens, each is looked at."""
+AMQP10_WINDOW_FRAMES: Final = 16_384
+"""The incoming window of a session. It is renewed at half, and bounds nothing: credit and the input budget do."""
+AMQP10_IDLE_MS_MIN: Final = 100
+"""The shortest idle time that a client may ask for: it gets two frames in each."""
+
 MQTT_CONNECT_BYTES_MAX: Final = 256 * 1024
 """A CONNECT with its will, each of whose fields may have 64 KiB. Its sender is not authenticated yet."""
 MQTT_EARLY_BYTES_MAX: Final = 4 * 1024 * 1024

@@ -4,8 +4,9 @@ A field without a default is mandatory. A null or missing field has its default,
 are ignored. Fields hold plain values: the annotation knows the type on the wire.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import MISSING, dataclass, fields
+from sys import getsizeof
 from typing import Annotated, Any, ClassVar, NamedTuple, TypeVar, dataclass_transform, get_args, get_origin
 
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, DecodeError
@@ -77,6 +78,22 @@ def to_described(value: Composite) -> Described:
         if item != default:
             count = len(items)
     return Described(Ulong(value.CODE), items[:count])
+
+
+def memory_bytes(value: Any) -> int:
+    """What a decoded value takes with all that is in it, which may be 60 times its encoding."""
+    parts: Iterable[Any] = ()
+    if isinstance(value, Composite):
+        parts = [part for name, _, default in value.FIELDS if (part := getattr(value, name)) is not default]
+    elif isinstance(value, Described):
+        parts = value.descriptor, value.value
+    elif isinstance(value, dict):
+        parts = *value, *value.values()
+    elif isinstance(value, Array):
+        parts = *value, *value.descriptors
+    elif isinstance(value, list | tuple):
+        parts = value
+    return getsizeof(value) + sum(map(memory_bytes, parts))
 
 
 def _form_of(annotation: Any) -> _Form:

@@ -21,7 +21,6 @@ class Condition(StrEnum):
     FRAME_SIZE_TOO_SMALL = "amqp:frame-size-too-small"
     CONNECTION_FORCED = "amqp:connection:forced"
     FRAMING_ERROR = "amqp:connection:framing-error"
-    WINDOW_VIOLATION = "amqp:session:window-violation"
     HANDLE_IN_USE = "amqp:session:handle-in-use"
     UNATTACHED_HANDLE = "amqp:session:unattached-handle"
     DETACH_FORCED = "amqp:link:detach-forced"

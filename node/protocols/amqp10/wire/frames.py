@@ -39,6 +39,11 @@ def encode_frame(channel: int, body: Composite, payload: bytes = b"") -> bytes:
     )
 
 
+def needed_bytes(start: bytes) -> int:
+    """How many bytes must be there until a frame's header can be checked, or after that until it is whole."""
+    return int.from_bytes(start[:4]) if len(start) >= HEADER_BYTES else HEADER_BYTES
+
+
 def frame_size(data: bytes, offset: int, bytes_max: int) -> int:
     """Check the header at `offset`, whose frame need not be whole. Raises FrameError."""
     size: int
@@ -58,10 +63,15 @@ def decode_frame(data: bytes, offset: int = 0) -> Frame:
     start, end = offset + 4 * words, offset + size
     if start == end:
         return Frame(channel, None)
-    value, start = decode(data, start, end)
+    return Frame(channel, *decode_body(data[start:end], frame_type))
+
+
+def decode_body(data: bytes, frame_type: int = _AMQP) -> tuple[Any, bytes]:
+    """The performative and the payload of a frame that is not empty. Raises Amqp10Error."""
+    value, end = decode(data)
     body = from_described(value, _BODIES[frame_type])
     if body is None:
         raise DecodeError("the body of a frame is no performative")
-    if start < end and type(body) is not p.Transfer:
+    if end < len(data) and type(body) is not p.Transfer:
         raise DecodeError(f"a frame has bytes behind its {body.NAME}")
-    return Frame(channel, body, data[start:end])
+    return body, data[end:]

@@ -1,0 +1,74 @@
+"""The events that a `Connection` returns, in the order of the client's frames.
+
+A link is a `ChannelHandle`, so the events of node/message/channel_events.py are about links: `Settle`, `Request` with
+a `CreditChange`, `ChannelClosing` and `ChannelClosed`. The core handles sessions by itself.
+"""
+
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Generic, TypeVar
+
+from node.errors import AmqpError
+
+L = TypeVar("L")
+
+
+@dataclass(slots=True)
+class Login:
+    """Answer with `login_accepted`, `login_refused` or `fail`."""
+
+    mechanism: str
+    user: str
+    password: str
+
+
+@dataclass(slots=True)
+class Opened:
+    """Answer with `open_accepted` or `fail`. `vhost` is None if the client names none."""
+
+    vhost: str | None
+
+
+@dataclass(slots=True)
+class Grown:
+    """Sessions and links take so much more memory than ever before. Charge it until the connection ends."""
+
+    size_bytes: int
+
+
+@dataclass(slots=True)
+class Attached(Generic[L]):
+    """Answer with the link's `accept` or `fail`. Its other events may come before that, except `Transfers`."""
+
+    link: L
+
+
+@dataclass(slots=True)
+class Transfers(Generic[L]):
+    """Whole encoded messages, with confirm numbers from `first_seq` on. 0: the client has settled them."""
+
+    link: L
+    messages: list[bytes]
+    first_seq: int
+
+
+class CreditChange(Enum):
+    """The method of a `Request` of an outgoing link."""
+
+    FLOW = auto()  # the client has set the credit, or drains it
+    WINDOW = auto()  # the session can send again
+
+
+@dataclass(slots=True)
+class ConnectionClosing:
+    """Answer with `finish` when all earlier events are answered. `error` is None if the client has closed."""
+
+    error: AmqpError | None
+    reason: str
+
+
+@dataclass(slots=True)
+class ConnectionClosed:
+    """No event follows. `reason` is for the log."""
+
+    reason: str

@@ -1,0 +1,157 @@
+"""A link on which the client sends: its credit, and the frames of a message that is not whole yet."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from node.errors import ContentTooLarge, ResourceError
+from node.limits import ASSEMBLY_MESSAGES_MAX
+from node.protocols.amqp10.connection.events import Transfers
+from node.protocols.amqp10.connection.link import ACTIVE, Link
+from node.protocols.amqp10.connection.serial import unwrap
+from node.protocols.amqp10.connection.windows import Windows
+from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
+from node.protocols.amqp10.wire.performatives import SEND_SETTLED, Attach, Flow, TransactionalState, Transfer
+
+TAG_BYTES_MAX = 32
+"""Section 2.8.7."""
+
+
+@dataclass(slots=True)
+class _Partial:
+    delivery_id: int
+    is_settled: bool = False
+    reserved_bytes: int = 0
+    data: bytearray = field(default_factory=bytearray)
+
+
+class IncomingLink(Link):
+    """A delivery takes its credit when it is whole. A SoftError from a `receive` method ends the link."""
+
+    __slots__ = ("_partial",)
+
+    def __init__(self, windows: Windows, attach: Attach, on_end: Callable[[Link], None]) -> None:
+        super().__init__(windows, attach, on_end)
+        self.delivery_count = attach.initial_delivery_count or 0
+        self._partial: _Partial | None = None
+
+    def grant(self, credit: int) -> None:
+        """Raise the credit to so many messages. It is never taken back, since transfers may be on their way."""
+        if credit > self.credit and self.state is ACTIVE:
+            self.credit = credit
+            self.send_flow()
+
+    def receive_flow(self, flow: Flow) -> None:
+        """A sender may give up credit by advancing its count. It gets as much again."""
+        count = self.delivery_count
+        if flow.delivery_count is not None and self._partial is None:
+            self.delivery_count = max(count, unwrap(flow.delivery_count, near=count))
+        if flow.echo or self.delivery_count != count:
+            self.send_flow()
+
+    def receive_burst(self, first_id: int, payloads: list[bytes], *, is_settled: bool) -> None:
+        """Take transfers without `more`. Those before a refused one still count."""
+        if self._partial is not None:
+            self.receive_transfer(Transfer(self.handle, first_id, settled=is_settled), payloads.pop(0))
+            first_id += 1
+        bytes_max, count = self.windows.shared.message_bytes_max, min(len(payloads), self.credit)
+        if count and max(map(len, payloads)) > bytes_max:
+            count = min(count, next(at for at, payload in enumerate(payloads) if len(payload) > bytes_max))
+        if count:
+            self._emit(first_id, payloads[:count], is_settled=is_settled)
+        if count < len(payloads):
+            self._check_room(len(payloads[count]))
+
+    def receive_transfer(self, transfer: Transfer, payload: bytes) -> None:
+        _check_supported(transfer)
+        partial = self._partial_for(transfer)
+        self._check_room(0 if transfer.aborted else len(partial.data) + len(payload))
+        if transfer.aborted:  # the broker never learns of it, so its credit is renewed here
+            self._drop_partial()
+            self.delivery_count += 1
+            self.send_flow()
+            return
+        partial.data += payload
+        partial.is_settled |= bool(transfer.settled)
+        if transfer.more:
+            self._reserve(partial)
+        else:
+            self._drop_partial()
+            self._emit(partial.delivery_id, [bytes(partial.data)], is_settled=partial.is_settled)
+
+    def end(self) -> None:
+        self._drop_partial()
+        super().end()
+
+    def _partial_for(self, transfer: Transfer) -> _Partial:
+        if self._partial is None:
+            if transfer.delivery_id is None or transfer.delivery_tag is None:
+                raise Amqp10Error(
+                    Condition.INVALID_FIELD, "a delivery begins without delivery-id or delivery-tag"
+                )
+            self._partial = _Partial(transfer.delivery_id)
+        elif transfer.delivery_id not in (None, self._partial.delivery_id):
+            raise Amqp10Error(
+                Condition.INVALID_FIELD, f"delivery {self._partial.delivery_id} is not complete"
+            )
+        return self._partial
+
+    def _check_room(self, size_bytes: int) -> None:
+        if not self.credit:
+            raise Amqp10Error(Condition.TRANSFER_LIMIT_EXCEEDED, "the link has no credit")
+        if size_bytes > (bytes_max := self.windows.shared.message_bytes_max):
+            raise ContentTooLarge(f"a message has more than {bytes_max} bytes")
+
+    def _emit(self, first_id: int, messages: list[bytes], *, is_settled: bool) -> None:
+        self.credit -= len(messages)
+        self.delivery_count += len(messages)
+        is_settled = is_settled or self.attach.snd_settle_mode == SEND_SETTLED
+        self.windows.shared.events.append(Transfers(self, messages, 0 if is_settled else first_id + 1))
+
+    def _reserve(self, partial: _Partial) -> None:
+        """Reserve the whole message early: clients that each hold a part of the input budget could not finish."""
+        if len(partial.data) <= partial.reserved_bytes:
+            return
+        shared = self.windows.shared
+        size_bytes = min(max(len(partial.data), _announced_bytes(partial.data)), shared.message_bytes_max)
+        shared.partial_bytes += size_bytes - partial.reserved_bytes
+        partial.reserved_bytes = size_bytes
+        if shared.partial_bytes > (bytes_max := ASSEMBLY_MESSAGES_MAX * shared.message_bytes_max):
+            raise ResourceError(
+                f"the unfinished messages of this connection have more than {bytes_max} bytes"
+            )
+
+    def _drop_partial(self) -> None:
+        if self._partial is not None:
+            self.windows.shared.partial_bytes -= self._partial.reserved_bytes
+            self._partial = None
+
+
+def _check_supported(transfer: Transfer) -> None:
+    if transfer.resume:
+        raise Amqp10Error(Condition.NOT_IMPLEMENTED, "link recovery is not supported")
+    if type(transfer.state) is TransactionalState:
+        raise Amqp10Error(Condition.NOT_IMPLEMENTED, "transactions are not supported")
+    if transfer.message_format:
+        raise Amqp10Error(
+            Condition.NOT_IMPLEMENTED, f"message-format {transfer.message_format} is not supported"
+        )
+    if transfer.rcv_settle_mode and not transfer.settled:
+        raise Amqp10Error(Condition.INVALID_FIELD, "the link has the rcv-settle-mode first")
+    if len(transfer.delivery_tag or b"") > TAG_BYTES_MAX:
+        raise Amqp10Error(Condition.INVALID_FIELD, f"a delivery-tag has more than {TAG_BYTES_MAX} bytes")
+
+
+_SECTIONS_SCANNED_MAX = 8
+_DESCRIPTOR_BYTES = {b"\x00\x53": 3, b"\x00\x80": 10}
+
+
+def _announced_bytes(start: bytearray) -> int:
+    """Where the last section ends that has begun, as far as that is easy to see. No frame tells a message's size."""
+    end = 0
+    for _ in range(_SECTIONS_SCANNED_MAX):
+        at = end + _DESCRIPTOR_BYTES.get(bytes(start[end : end + 2]), len(start))
+        if at + 5 > len(start):
+            break
+        width = 0 if start[at] < 0xA0 else 4 if start[at] & 0x10 else 1
+        end = at + 1 + width + int.from_bytes(start[at + 1 : at + 1 + width])
+    return end

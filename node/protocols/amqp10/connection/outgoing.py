@@ -1,0 +1,136 @@
+"""A link on which the client receives: its credit, drain and deliveries (section 2.6.7)."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+from node.errors import ContentTooLarge
+from node.message.channel_events import Request
+from node.protocols.amqp10.connection.events import CreditChange
+from node.protocols.amqp10.connection.link import ACTIVE, ENDED, Link
+from node.protocols.amqp10.connection.serial import MASK, remaining
+from node.protocols.amqp10.connection.windows import Windows
+from node.protocols.amqp10.wire.codec import transfer_frames
+from node.protocols.amqp10.wire.performatives import RELEASED, SEND_SETTLED, Attach, Flow, Outcome
+from node.protocols.amqp10.wire.reference import message_frames
+
+
+class OutgoingLink(Link):
+    """A `CreditedLink`.
+
+    Attributes:
+        is_presettled: deliveries are sent settled. The broker may set it before `accept`.
+        default_outcome: of a delivery that the client settles without one.
+        unsettled_count: deliveries for which a `Settle` may come.
+    """
+
+    __slots__ = (
+        "_holders",
+        "_wants_drain",
+        "default_outcome",
+        "is_draining",
+        "is_presettled",
+        "unsettled_count",
+    )
+
+    def __init__(self, windows: Windows, attach: Attach, on_end: Callable[[Link], None]) -> None:
+        super().__init__(windows, attach, on_end)
+        self.is_presettled = attach.snd_settle_mode == SEND_SETTLED
+        self.default_outcome: Outcome = (attach.source.default_outcome if attach.source else None) or RELEASED
+        self.is_draining = False
+        self.unsettled_count = 0
+        self._wants_drain = False  # as the client's last flow said, also when the drain is over
+        self._holders: list[int] = []
+
+    @property
+    def sendable(self) -> int:
+        """How many messages may be sent, in one or more calls. Ask again when another link has sent."""
+        return min(self.credit, self.windows.room) if self._is_answered and self.state is ACTIVE else 0
+
+    def send_records(
+        self,
+        data: bytes,
+        offset: int,
+        count: int,
+        *,
+        holder: int,
+        first_id: int,
+        redelivered: bool,
+        attempts: int,
+    ) -> int:
+        """Deliver stored messages. `Settle` names them by `holder` (0: never) and ids from `first_id` on.
+
+        Returns the bytes of their frames. Raises ContentTooLarge, and sends none, if one is too large for the client.
+        """
+        if self.state is ENDED:
+            return 0
+        windows, unsettled = self.windows, self.windows.unsettled
+        frames, frame_count, largest_bytes = transfer_frames(
+            data, offset, count, self.number, self.handle, unsettled.next_tag & MASK, self.is_presettled, redelivered,
+            attempts, windows.shared.frame_max,
+        )  # fmt: skip
+        self._send(frames, frame_count=frame_count, count=count, largest_bytes=largest_bytes)
+        if self.is_presettled or not holder:
+            unsettled.skip(count)
+        else:
+            unsettled.record(holder, first_id, count)
+            self.unsettled_count += count
+            if holder not in windows.handles:
+                windows.handles[holder] = self.handle
+                self._holders.append(holder)
+        return len(frames)
+
+    def send_message(self, message: bytes) -> int:
+        """As `send_records`, for one encoded message whose outcome does not matter."""
+        if self.state is ENDED:
+            return 0
+        unsettled, frame_max = self.windows.unsettled, self.windows.shared.frame_max
+        frames = message_frames(
+            message, self.number, self.handle, unsettled.next_tag & MASK, self.is_presettled, frame_max
+        )
+        self._send(b"".join(frames), frame_count=len(frames), count=1, largest_bytes=len(message))
+        unsettled.skip(1)
+        return sum(map(len, frames))
+
+    def _send(self, frames: bytes, *, frame_count: int, count: int, largest_bytes: int) -> None:
+        assert count <= self.credit, "the broker sends what is `sendable`"
+        bytes_max = self.attach.max_message_size
+        if bytes_max and largest_bytes > bytes_max:
+            raise ContentTooLarge(
+                f"a message has {largest_bytes} bytes, and the link's max-message-size is {bytes_max}"
+            )
+        self.credit -= count
+        self.delivery_count += count
+        self.windows.send(self.handle, frames, frame_count)
+
+    def drained(self) -> None:
+        """No more messages are there: use up the credit, and tell the client."""
+        self.delivery_count += self.credit
+        self.credit, self.is_draining = 0, False
+        self.send_flow()
+
+    def receive_flow(self, flow: Flow) -> None:
+        if flow.link_credit is not None:
+            self.credit = remaining(flow.link_credit, seen=flow.delivery_count or 0, sent=self.delivery_count)
+        self.is_draining = self._wants_drain = flow.drain
+        self.windows.shared.events.append(Request(self, CreditChange.FLOW))
+        if flow.echo and not flow.drain:  # clients take any answer for the end of their drain
+            self.send_flow()
+
+    def end(self) -> None:
+        windows = self.windows
+        for holder in self._holders:
+            del windows.handles[holder]
+            if self.unsettled_count:
+                windows.unsettled.drop(holder)
+        if windows.held_handle == self.handle:
+            windows.drop_held()
+        self.unsettled_count, self.is_draining = 0, False
+        super().end()
+
+    def _answer(self) -> Attach:
+        answer = super()._answer()
+        return replace(answer, snd_settle_mode=SEND_SETTLED) if self.is_presettled else answer
+
+    def _flow_fields(self) -> dict[str, Any]:
+        return {"drain": self._wants_drain}

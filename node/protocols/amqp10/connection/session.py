@@ -1,0 +1,283 @@
+"""One AMQP session: it finds the link of each frame, and splits dispositions by link (section 2.5).
+
+A SoftError from one of its methods ends the session, and a HardError the connection.
+"""
+
+from collections.abc import Callable
+from enum import Enum, auto
+
+from node.errors import AmqpError, FrameError, SoftError
+from node.limits import AMQP10_LINKS_MAX, AMQP10_WINDOW_FRAMES
+from node.message.channel_events import ACKED, Deliveries, Disposition, Request, Settle
+from node.protocols.amqp10.connection.events import Attached, CreditChange
+from node.protocols.amqp10.connection.incoming import IncomingLink
+from node.protocols.amqp10.connection.link import ACTIVE, LEAVING, Link
+from node.protocols.amqp10.connection.outgoing import OutgoingLink
+from node.protocols.amqp10.connection.serial import HALF, MASK
+from node.protocols.amqp10.connection.shared import Shared
+from node.protocols.amqp10.connection.windows import OUTGOING_WINDOW, Windows
+from node.protocols.amqp10.wire import performatives as p
+from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
+
+SESSION_BYTES = 4 << 10
+HANDLE_BYTES = 512
+"""What they are charged. A link is also charged its `attach`."""
+_REFUSAL_BYTES = 64
+"""The most that an `attach` without termini has, besides its name."""
+
+
+class SessionState(Enum):
+    MAPPED = auto()
+    END_RECEIVED = auto()  # its links are leaving; then it answers
+    FAILING = auto()  # its links are leaving; then it sends the error
+    DISCARDING = auto()  # it waits for the client's `end`
+    UNMAPPED = auto()
+
+
+MAPPED, END_RECEIVED, FAILING, DISCARDING, UNMAPPED = SessionState
+
+
+class Session:
+    """It answers `begin` at once, on the client's channel number. `on_end` gets that number when it is free."""
+
+    __slots__ = ("_detached", "_error", "_handle_max", "_on_end", "links", "state", "windows")
+
+    def __init__(self, shared: Shared, channel: int, begin: p.Begin, on_end: Callable[[int], object]) -> None:
+        self.state = MAPPED
+        self.windows = Windows(shared, channel, begin)
+        self.links: dict[int, Link] = {}
+        self._detached: set[int] = (
+            set()
+        )  # by the server; frames for them are ignored until the client's detach
+        self._handle_max = min(begin.handle_max, AMQP10_LINKS_MAX - 1)
+        self._error: p.Error | None = None
+        self._on_end = on_end
+        shared.keep(SESSION_BYTES)
+        self.windows.write(
+            p.Begin(
+                remote_channel=channel,
+                next_outgoing_id=0,
+                incoming_window=AMQP10_WINDOW_FRAMES,
+                outgoing_window=OUTGOING_WINDOW,
+                handle_max=self._handle_max,
+            )
+        )
+
+    def receive(self, body: object, payload: bytes) -> None:
+        match body:
+            case p.End():
+                self._receive_end()
+            case _ if self.state is not MAPPED:
+                pass
+            case p.Flow():
+                self._receive_flow(body)
+            case p.Transfer():
+                self._receive_transfer(body, payload)
+            case p.Disposition(role=p.RECEIVER):  # that of a sender changes nothing: the server settles first
+                self._receive_disposition(body)
+            case p.Attach():
+                self._receive_attach(body)
+            case p.Detach():
+                self._receive_detach(body)
+
+    # Links
+
+    def _receive_attach(self, attach: p.Attach) -> None:
+        handle, shared = attach.handle, self.windows.shared
+        if handle > self._handle_max:
+            raise FrameError(f"handle {handle} is above handle-max, which is {self._handle_max}")
+        if len(attach.name.encode()) + _REFUSAL_BYTES > shared.frame_max:
+            raise Amqp10Error(Condition.FRAME_SIZE_TOO_SMALL, "the name of a link does not fit into a frame")
+        if shared.leaving:
+            self._finish_predecessors(attach)
+        if handle in self.links or handle in self._detached:
+            raise Amqp10Error(Condition.HANDLE_IN_USE, f"handle {handle} is in use")
+        shared.keep(HANDLE_BYTES)
+        kind = OutgoingLink if attach.role is p.RECEIVER else IncomingLink
+        link = self.links[handle] = kind(self.windows, attach, self._link_ended)
+        if refusal := _refusal_of(attach):
+            link.fail(refusal)
+        else:
+            shared.events.append(Attached(link))
+
+    def _finish_predecessors(self, attach: p.Attach) -> None:
+        """A client may use a handle or a name again without waiting. The old link's `detach` must go first."""
+        for link in [link for link in self.links.values() if link.state is LEAVING]:
+            if link.handle == attach.handle or (link.attach.name, link.attach.role) == (
+                attach.name,
+                attach.role,
+            ):
+                link.finish_early()
+
+    def _receive_detach(self, detach: p.Detach) -> None:
+        link = self._link(detach.handle)
+        if link is None:
+            self._detached.remove(detach.handle)
+            self.windows.shared.keep(-HANDLE_BYTES)
+        else:
+            link.peer_detach = detach
+            link.leave(None)
+
+    def _link(self, handle: int) -> Link | None:
+        link = self.links.get(handle)
+        if link is None and handle not in self._detached:
+            raise Amqp10Error(Condition.UNATTACHED_HANDLE, f"no link has the handle {handle}")
+        return link
+
+    def _link_ended(self, link: Link) -> None:
+        del self.links[link.handle]
+        if link.peer_detach is None:
+            self._detached.add(link.handle)
+        else:
+            self.windows.shared.keep(-HANDLE_BYTES)
+        self._end_when_done()
+
+    def _receive_flow(self, flow: p.Flow) -> None:
+        windows = self.windows
+        link = None if flow.handle is None else self._link(flow.handle)
+        was_closed, held_handle = not windows.room, windows.held_handle
+        windows.update(flow)
+        if held_handle is not None:
+            self.links[held_handle].send_owed_flow()
+        if was_closed and windows.room:
+            self._resume_links()
+        if link is not None and link.state is ACTIVE:
+            link.receive_flow(flow)
+        elif flow.handle is None and flow.echo:
+            windows.write_flow()
+
+    def _resume_links(self) -> None:
+        """The first link may take the whole window, so it is the last next time."""
+        waiting = [link for link in self.links.values() if type(link) is OutgoingLink and link.sendable]
+        self.windows.shared.events += [Request(link, CreditChange.WINDOW) for link in waiting]
+        if waiting:
+            self.links[waiting[0].handle] = self.links.pop(waiting[0].handle)
+
+    # Transfers
+
+    def receive_burst(self, handle: int, first_id: int, payloads: list[bytes], *, is_settled: bool) -> None:
+        if link := self._receiver(handle, len(payloads)):
+            try:
+                link.receive_burst(first_id, payloads, is_settled=is_settled)
+            except SoftError as error:
+                error.drop_traceback()
+                link.leave(error)
+
+    def _receive_transfer(self, transfer: p.Transfer, payload: bytes) -> None:
+        if link := self._receiver(transfer.handle, 1):
+            try:
+                link.receive_transfer(transfer, payload)
+            except SoftError as error:
+                error.drop_traceback()
+                link.leave(error)
+
+    def _receiver(self, handle: int, frame_count: int) -> IncomingLink | None:
+        """Count transfers, and find their link. None: it is ending."""
+        self.windows.count_received(frame_count)
+        link = self._link(handle)
+        if link is None or link.state is not ACTIVE:
+            return None
+        if type(link) is not IncomingLink:
+            raise Amqp10Error(Condition.ILLEGAL_STATE, f"the client is the receiver of handle {handle}")
+        return link
+
+    # Dispositions
+
+    def _receive_disposition(self, body: p.Disposition) -> None:
+        if isinstance(body.state, p.TransactionalState):
+            raise Amqp10Error(Condition.NOT_IMPLEMENTED, "transactions are not supported")
+        outcome = None if isinstance(body.state, p.Received) else body.state
+        if outcome is None and not body.settled:
+            return
+        self.settle(body.first, body.first if body.last is None else body.last, outcome)
+        if not body.settled:  # the client waits for the server to settle first
+            state = None if outcome is None else type(outcome)()
+            self.windows.write(p.Disposition(p.SENDER, body.first, body.last, settled=True, state=state))
+
+    def settle(self, first: int, last: int, outcome: p.Outcome | None) -> None:
+        """Settle the deliveries in a range that are unsettled. The work does not depend on its width."""
+        windows, width = self.windows, (last - first) & MASK
+        if width >= HALF:
+            raise Amqp10Error(
+                Condition.INVALID_FIELD, f"a disposition ends at {last}, before its first id {first}"
+            )
+        by_handle: dict[int, Deliveries] = {}
+        for run in windows.take_unsettled(first, width):
+            by_handle.setdefault(windows.handles[run[0]], []).append(run)
+        for handle, deliveries in by_handle.items():
+            link = self.links[handle]
+            assert type(link) is OutgoingLink, "it has sent them"
+            link.unsettled_count -= sum([last_id - first_id + 1 for _, first_id, last_id in deliveries])
+            if link.state is ACTIVE:
+                windows.shared.events.append(
+                    Settle(link, _effect_of(outcome or link.default_outcome), deliveries)
+                )
+
+    # The end
+
+    def fail(self, error: AmqpError) -> None:
+        self._error = p.error_of(error)
+        self._leave(FAILING)
+
+    def _receive_end(self) -> None:
+        if self.state is DISCARDING:
+            self._unmap()
+        elif self.state is not END_RECEIVED:
+            self._leave(END_RECEIVED)
+
+    def _leave(self, state: SessionState) -> None:
+        self.state = state
+        for link in self.links.values():
+            link.leave(None)
+        self._end_when_done()
+
+    def finish_early(self) -> None:
+        """The client has sent `end`, and uses the channel again without waiting for the answer."""
+        for link in list(self.links.values()):
+            link.finish_early()
+
+    def _end_when_done(self) -> None:
+        if self.links or self.state is MAPPED:
+            return
+        self.windows.shared.write_outcomes()
+        self.windows.write(p.End(self._error))
+        if self.state is FAILING:
+            self.state = DISCARDING
+        else:
+            self._unmap()
+
+    def _unmap(self) -> None:
+        self.state = UNMAPPED
+        self.windows.shared.keep(-SESSION_BYTES - HANDLE_BYTES * len(self._detached))
+        self._on_end(self.windows.channel)
+
+    def lose(self) -> None:
+        """The connection has ended."""
+        self.state = UNMAPPED
+        self.windows.unsettled.take_all()
+        for link in self.links.values():
+            link.end()
+        self.links.clear()
+
+
+def _refusal_of(attach: p.Attach) -> Amqp10Error | None:
+    if type(attach.target) is p.Coordinator:
+        return Amqp10Error(Condition.NOT_IMPLEMENTED, "transactions are not supported")
+    if attach.unsettled or attach.incomplete_unsettled:
+        return Amqp10Error(Condition.NOT_IMPLEMENTED, "link recovery is not supported")
+    if attach.snd_settle_mode > p.SEND_MIXED or attach.rcv_settle_mode > p.SETTLE_SECOND:
+        return Amqp10Error(Condition.INVALID_FIELD, "there is no such settle mode")
+    if attach.rcv_settle_mode == p.SETTLE_SECOND and attach.snd_settle_mode != p.SEND_SETTLED:
+        return Amqp10Error(Condition.NOT_IMPLEMENTED, "rcv-settle-mode second is not supported")
+    return None
+
+
+def _effect_of(outcome: p.Outcome) -> Disposition:
+    match outcome:
+        case p.Accepted():
+            return ACKED
+        case p.Rejected() | p.Modified(undeliverable_here=True):
+            return Disposition.REJECT
+        case p.Modified(delivery_failed=True):
+            return Disposition.REQUEUE
+    return Disposition.RELEASE

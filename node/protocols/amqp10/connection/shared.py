@@ -1,0 +1,69 @@
+"""What the sessions and links of one connection share: output, events, the time, and counts of memory."""
+
+import struct
+from operator import itemgetter
+
+from node.message.channel_events import ChannelHandle
+from node.protocols.amqp10.connection.events import Grown
+from node.protocols.amqp10.wire.frames import FRAME_BYTES_MIN, encode_frame
+from node.protocols.amqp10.wire.performatives import ACCEPTED, RECEIVER, Disposition, Outcome
+
+_ACCEPTANCE = struct.Struct(">IBBH8sIBI5s")
+_BEFORE_FIRST, _UINT, _AFTER_LAST = b"\x00\x53\x15\xc0\x11\x05\x41\x70", 0x70, b"\x41\x00\x53\x24\x45"
+_POSITION = itemgetter(0, 1)
+
+
+class Shared:
+    """The part of a `Connection` that its sessions and links write to.
+
+    Attributes:
+        frame_max: the largest frame that is sent.
+        outcomes: not yet written: the channel, the first and last delivery id, and their outcome.
+        leaving: the deadlines of the links that wait for `finish`, the earliest first.
+        partial_bytes: the expected size of all messages that have begun to arrive.
+        held_bytes: of transfers that wait for the window of their session.
+    """
+
+    __slots__ = (
+        "_kept_bytes", "_peak_bytes", "chunks", "events", "frame_max", "held_bytes", "leaving", "message_bytes_max",
+        "now_ms", "outcomes", "partial_bytes",
+    )  # fmt: skip
+
+    def __init__(self, *, message_bytes_max: int, now_ms: int) -> None:
+        self.message_bytes_max = message_bytes_max
+        self.now_ms = now_ms
+        self.frame_max = FRAME_BYTES_MIN
+        self.chunks: list[bytes] = []
+        self.events: list[object] = []
+        self.outcomes: list[tuple[int, int, int, Outcome]] = []
+        self.leaving: dict[ChannelHandle, int] = {}
+        self.partial_bytes = self.held_bytes = self._kept_bytes = self._peak_bytes = 0
+
+    def keep(self, size_bytes: int) -> None:
+        """Count the memory of a session or link; at its end, with a minus."""
+        self._kept_bytes += size_bytes
+        if self._kept_bytes > self._peak_bytes:
+            self.events.append(Grown(self._kept_bytes - self._peak_bytes))
+            self._peak_bytes = self._kept_bytes
+
+    def write_outcomes(self) -> None:
+        """Write one disposition for each range, across links. They must precede `detach`, `end` and `close`."""
+        if not self.outcomes:
+            return
+        (channel, first, last, outcome), *others = sorted(self.outcomes, key=_POSITION)
+        self.outcomes.clear()
+        for other in others:
+            if other[0] == channel and other[1] == last + 1 and other[3] is outcome:
+                last = other[2]
+            else:
+                self.chunks.append(_disposition(channel, first, last, outcome))
+                channel, first, last, outcome = other
+        self.chunks.append(_disposition(channel, first, last, outcome))
+
+
+def _disposition(channel: int, first: int, last: int, outcome: Outcome) -> bytes:
+    if outcome is ACCEPTED:
+        return _ACCEPTANCE.pack(
+            _ACCEPTANCE.size, 2, 0, channel, _BEFORE_FIRST, first, _UINT, last, _AFTER_LAST
+        )
+    return encode_frame(channel, Disposition(RECEIVER, first, last, settled=True, state=outcome))

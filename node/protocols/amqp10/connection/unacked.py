@@ -1,0 +1,225 @@
+"""The delivery tags of a channel that the client has not acknowledged, and the message behind each tag.
+
+They are kept as runs: (first_tag, last_tag, consumer, first_id). Within a run, tags and ids rise together. So an ack
+takes the same short time for any number of messages. Only an ack in the middle must search for its run and cut it (AMQP
+1.8.3.13).
+"""
+
+from bisect import bisect_left, bisect_right
+from operator import itemgetter
+from typing import Final, TypeAlias
+
+from node.errors import PreconditionFailed
+
+Run: TypeAlias = tuple[int, int, int, int]
+Deliveries: TypeAlias = list[tuple[int, int, int]]
+"""(consumer, first_id, last_id), both ends included."""
+
+_FIRST_TAG: Final = itemgetter(0)
+_LAST_TAG: Final = itemgetter(1)
+_SETTLED_RUNS_MAX: Final = 64
+
+
+class UnackedWindow:
+    """The unacknowledged deliveries of one channel, in the order of their tags. `count` says how many there are."""
+
+    __slots__ = ("_head", "_runs", "_uncommitted", "count", "next_tag")
+
+    def __init__(self, first_tag: int = 1) -> None:
+        self._runs: list[Run] = []
+        self._head = 0  # the runs before this index are settled; they are deleted together, now and then
+        # What the open transaction has settled; None: no transactions.
+        self._uncommitted: list[Run] | None = None
+        self.count = 0
+        self.next_tag = first_tag
+
+    @property
+    def is_transactional(self) -> bool:
+        """Whether the channel works in transactions. Then acks take effect with the commit."""
+        return self._uncommitted is not None
+
+    @property
+    def oldest_tag(self) -> int:
+        """The first tag that is not acknowledged; the next one if there is none."""
+        return self._runs[self._head][0] if self.count else self.next_tag
+
+    def oldest_tags(self, runs_max: int) -> dict[int, int]:
+        """The first tag that each consumer has not acknowledged, as far as it is in the first `runs_max` runs."""
+        oldest: dict[int, int] = {}
+        for first_tag, _, consumer, _ in self._runs[self._head : self._head + runs_max]:
+            oldest.setdefault(consumer, first_tag)
+        return oldest
+
+    def begin(self) -> None:
+        """Begin a transaction. If there was one before, it is committed."""
+        self._uncommitted = []
+
+    def roll_back(self) -> None:
+        """Take back all acks since `begin`. The client can acknowledge the deliveries again."""
+        assert self._uncommitted is not None, "begin has been called"
+        uncommitted, self._uncommitted = self._uncommitted, []
+        if uncommitted:
+            runs = self._runs[self._head :] + uncommitted
+            runs.sort()
+            self._runs, self._head = _joined(runs), 0
+            self.count += sum([last - first + 1 for first, last, _, _ in uncommitted])
+
+    def record(self, consumer: int, first_id: int, count: int) -> int:
+        """Add `count` deliveries to one consumer. Their ids follow without gaps. Returns the tag of the first one."""
+        first_tag = self.next_tag
+        self.next_tag += count
+        self.count += count
+        runs = self._runs
+        if len(runs) > self._head:
+            run_first, run_last, run_consumer, run_first_id = runs[-1]
+            if (
+                run_consumer == consumer
+                and run_last + 1 == first_tag
+                and run_first_id + first_tag - run_first == first_id
+            ):
+                runs[-1] = (run_first, run_last + count, consumer, run_first_id)
+                return first_tag
+        runs.append((first_tag, first_tag + count - 1, consumer, first_id))
+        return first_tag
+
+    def skip(self, count: int) -> int:
+        """Use `count` tags for deliveries that need no acknowledgement. Returns the first tag."""
+        first_tag = self.next_tag
+        self.next_tag += count
+        return first_tag
+
+    def take_through(self, tag: int) -> Deliveries:
+        """Take all deliveries up to `tag`. 0 means all there are. Raises 406 if `tag` itself is not unacknowledged."""
+        if tag == 0:
+            if self._uncommitted is not None:
+                self._uncommitted += self._runs[self._head :]
+            return self.take_all()
+        at = self._index_of(tag)
+        if at is None:
+            raise unknown_tag(tag)
+        if self._uncommitted is not None:
+            self._uncommitted += self._runs[self._head : at]
+        taken = [
+            (consumer, first_id, first_id + last - first)
+            for first, last, consumer, first_id in self._runs[self._head : at]
+        ]
+        self.count -= sum(last_id - first_id + 1 for _, first_id, last_id in taken)
+        self._head = at
+        first, _, consumer, first_id = self._runs[at]
+        self._cut(at, first, tag)
+        taken.append((consumer, first_id, first_id + tag - first))
+        return merged(taken)
+
+    def take(self, first_tag: int, last_tag: int) -> tuple[Deliveries, int | None]:
+        """Take the deliveries from `first_tag` to `last_tag`. Each of them should be unacknowledged.
+
+        The client has acknowledged them one by one. So if a tag is unknown, the deliveries before it are still taken.
+        The unknown tag is returned, too.
+        """
+        if self.count and self._uncommitted is None:
+            first, last, consumer, first_id = self._runs[-1]
+            if first == first_tag and last == last_tag and self.count == last - first + 1:
+                # The client settles all its messages. A client with a prefetch of 1 always does.
+                self._runs.clear()
+                self._head = self.count = 0
+                return [(consumer, first_id, first_id + last - first)], None
+        taken: Deliveries = []
+        tag = first_tag
+        while tag <= last_tag:
+            at = self._index_of(tag)
+            if at is None:
+                return merged(taken), tag
+            first, last, consumer, first_id = self._runs[at]
+            until = min(last, last_tag)
+            self._cut(at, tag, until)
+            taken.append((consumer, first_id + tag - first, first_id + until - first))
+            tag = until + 1
+        return merged(taken), None
+
+    def take_within(self, first_tag: int, last_tag: int) -> Deliveries:
+        """Take those deliveries in a range that are unacknowledged. The work does not depend on its width."""
+        runs = self._runs
+        start = bisect_left(runs, first_tag, lo=self._head, key=_LAST_TAG)
+        stop = bisect_right(runs, last_tag, lo=start, key=_FIRST_TAG)
+        taken: Deliveries = []
+        for first, last, consumer, first_id in runs[start:stop]:
+            low, high = max(first, first_tag), min(last, last_tag)
+            self._cut(bisect_left(runs, low, lo=self._head, key=_LAST_TAG), low, high)
+            taken.append((consumer, first_id + low - first, first_id + high - first))
+        return merged(taken)
+
+    def drop(self, consumer: int) -> None:
+        """Forget the deliveries to a consumer."""
+        self._runs, self._head = [run for run in self._runs[self._head :] if run[2] != consumer], 0
+        self.count = sum([last - first + 1 for first, last, _, _ in self._runs])
+
+    def take_all(self) -> Deliveries:
+        """Take all unacknowledged deliveries. Those that an open transaction has settled are not among them."""
+        taken = [
+            (consumer, first_id, first_id + last - first)
+            for first, last, consumer, first_id in self._runs[self._head :]
+        ]
+        self._runs.clear()
+        self._head = 0
+        self.count = 0
+        return merged(taken)
+
+    def _index_of(self, tag: int) -> int | None:
+        at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG) - 1
+        return None if at < self._head or self._runs[at][1] < tag else at
+
+    def _cut(self, at: int, first_tag: int, last_tag: int) -> None:
+        """Remove tags from the run at index `at`. The tags before and after them stay."""
+        runs = self._runs
+        first, last, consumer, first_id = runs[at]
+        self.count -= last_tag - first_tag + 1
+        if self._uncommitted is not None:
+            self._uncommitted.append((first_tag, last_tag, consumer, first_id + first_tag - first))
+        rest = (last_tag + 1, last, consumer, first_id + last_tag + 1 - first)
+        if first < first_tag:
+            runs[at] = (first, first_tag - 1, consumer, first_id)
+            if last_tag < last:
+                runs.insert(at + 1, rest)
+        elif last_tag < last:
+            runs[at] = rest
+        elif at == self._head:
+            self._head += 1
+            self._drop_head()
+        else:
+            del runs[at]
+
+    def _drop_head(self) -> None:
+        if self._head == len(self._runs) or self._head > max(_SETTLED_RUNS_MAX, len(self._runs) // 2):
+            del self._runs[: self._head]
+            self._head = 0
+
+
+def unknown_tag(tag: int) -> PreconditionFailed:
+    """The error for a tag that was settled before, or never used."""
+    return PreconditionFailed(f"unknown delivery tag {tag}")
+
+
+def merged(taken: Deliveries) -> Deliveries:
+    """Join neighbours that belong to the same consumer."""
+    if len(taken) < 2:
+        return taken
+    joined: Deliveries = [taken[0]]
+    for consumer, first_id, last_id in taken[1:]:
+        before_consumer, before_first, before_last = joined[-1]
+        if before_consumer == consumer and before_last + 1 == first_id:
+            joined[-1] = (consumer, before_first, last_id)
+        else:
+            joined.append((consumer, first_id, last_id))
+    return joined
+
+
+def _joined(ascending: list[Run]) -> list[Run]:
+    """Join runs that follow each other without a gap."""
+    joined = [ascending[0]]
+    for run in ascending[1:]:
+        first, last, consumer, first_id = joined[-1]
+        if run[0] == last + 1 and run[2] == consumer and run[3] - first_id == run[0] - first:
+            joined[-1] = (first, run[1], consumer, first_id)
+        else:
+            joined.append(run)
+    return joined
