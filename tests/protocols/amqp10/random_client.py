@@ -1,0 +1,123 @@
+"""A seeded client for fuzzing. It keeps to the protocol, except in a share of its steps."""
+
+from collections.abc import Callable, Sequence
+from random import Random
+from typing import Any
+
+from node.protocols.amqp10.wire import performatives as p
+from node.protocols.amqp10.wire.frames import decode_frame, encode_frame, frame_size
+from tests.protocols.amqp10.client import WIDE_WINDOW, WRAP, Client, Link, Session, data_message
+from tests.protocols.amqp10.wire.random_values import damaged, random_composite
+
+_BODIES = [p.Attach, p.Flow, p.Transfer, p.Disposition] * 4 + [p.Detach, p.Begin, p.End, p.Open, p.Close]
+_OUTCOMES: list[Any] = [p.ACCEPTED] * 4 + [p.RELEASED, p.Rejected(), p.Modified(delivery_failed=True), None]
+
+
+def plain_message(rng: Random) -> bytes:
+    return data_message(rng.randbytes(rng.choice([8, 8, 8, 600, 3000])))
+
+
+class RandomClient:
+    """After its first wrong frame, it checks only that the server's frames are well formed."""
+
+    def __init__(
+        self,
+        rng: Random,
+        addresses: Sequence[str],
+        wrong_share: float,
+        message: Callable[[Random], bytes] = plain_message,
+    ) -> None:
+        self.client = Client()
+        self.sessions: list[Session] = []
+        self.links: list[Link] = []
+        self.sent: dict[tuple[Link, int], bytes] = {}
+        self.has_erred = False
+        self._rng, self._addresses, self._wrong_share, self._message = rng, addresses, wrong_share, message
+
+    def step(self) -> None:
+        rng = self._rng
+        sessions = [session for session in self.sessions if not session.is_ending]
+        links = [link for link in self.links if not link.is_detaching and link.session in sessions]
+        if not sessions or rng.random() < 0.02:
+            channel = min(set(range(len(sessions) + 1)) - {session.channel for session in sessions})
+            window, first_id = rng.choice([0, 1, 3, 50, WIDE_WINDOW]), rng.choice([0, 1, WRAP - 3])
+            self.sessions.append(self.client.begin(channel, window=window, first_id=first_id))
+        elif rng.random() < self._wrong_share:
+            self._err(rng.choice(sessions))
+        elif len(links) < 2 or rng.random() < 0.06:
+            self._attach(rng.choice(sessions))
+        elif rng.random() < 0.04:
+            link = rng.choice(links)
+            link.detach() if rng.random() < 0.8 else link.session.end()
+        elif (link := rng.choice(links)).attach.role is p.SENDER:
+            self._send(link)
+        else:
+            self._consume(link)
+
+    def _attach(self, session: Session) -> None:
+        rng = self._rng
+        address, mode = rng.choice(self._addresses), rng.choice([0, 1, 2, 2])
+        if rng.random() < 0.5:
+            link = session.sender(
+                address, snd_settle_mode=mode, initial_delivery_count=rng.choice([0, WRAP - 2])
+            )
+        else:
+            bytes_max = rng.choice([0] * 9 + [2000])
+            link = session.receiver(
+                address, rng.choice([0, 1, 20]), snd_settle_mode=mode, max_message_size=bytes_max
+            )
+        self.links.append(link)
+
+    def _send(self, link: Link) -> None:
+        rng = self._rng
+        for _ in range(min(link.credit, rng.randint(1, 4))):
+            message = self._message(rng)
+            if rng.random() < 0.1:
+                link.start(message[:10], more=True)
+                link.transfer(b"", aborted=True)
+            else:
+                is_settled = link.attach.snd_settle_mode == p.SEND_SETTLED
+                self.sent[link, link.send(message, settled=is_settled, piece_bytes=rng.choice([0, 500]))] = (
+                    message
+                )
+
+    def _consume(self, link: Link) -> None:
+        rng = self._rng
+        link.session.window = rng.choice([link.session.window] * 5 + [0, 2, 9])
+        if link.deliveries and rng.random() < 0.5:
+            first = rng.choice(link.deliveries[-5:]).id
+            link.session.settle(first, rng.choice([None, link.deliveries[-1].id]), rng.choice(_OUTCOMES))
+        elif rng.random() < 0.3:
+            link.session.flow(echo=rng.random() < 0.2)
+        else:
+            link.flow(rng.choice([0, 1, 5, 1000]), drain=rng.random() < 0.3, echo=rng.random() < 0.2)
+
+    def _err(self, session: Session) -> None:
+        rng, output = self._rng, self.client.output
+        self.has_erred = True
+        if output and rng.random() < 0.2:
+            output[-1] = damaged(rng, output[-1])
+            return
+        body = random_composite(rng, rng.choice(_BODIES), rng.choice([0.1, 0.5]))
+        if hasattr(body, "handle") and rng.random() < 0.9:
+            known = [
+                link.attach.handle for link in self.links if link.session is session and not link.is_detaching
+            ]
+            handle = rng.randrange(20, 200) if type(body) is p.Attach else rng.choice(known or [0])
+            object.__setattr__(body, "handle", handle)
+        output.append(
+            encode_frame(session.channel, body, self._message(rng) if type(body) is p.Transfer else b"")
+        )
+
+    def receive_data(self, data: bytes) -> None:
+        """`data` has whole frames."""
+        if not self.has_erred:
+            self.client.receive_data(data)
+        offset = 0
+        while offset < len(data):
+            if data.startswith(b"AMQP", offset):
+                offset += 8
+                continue
+            error = getattr(decode_frame(data, offset).body, "error", None)
+            assert error is None or error.condition != "amqp:internal-error", error
+            offset += frame_size(data, offset, len(data) - offset)
