@@ -83,6 +83,15 @@ MQTT_TOPIC_ALIASES_MAX: Final = 64
 MQTT_CONNACK_TIMEOUT_MS: Final = 300_000
 """From CONNECT to CONNACK. When a whole fleet returns at once, a login may wait for minutes."""
 
+STOMP_HEAD_BYTES_MAX: Final = 64 * 1024
+STOMP_HEADERS_MAX: Final = 1_000
+"""Of one frame. As properties, they still fit into one frame for an AMQP consumer."""
+STOMP_SUBSCRIPTIONS_MAX: Final = 10_000
+"""Of one connection, with its temporary queues, and with ended ones whose messages it still holds."""
+STOMP_TRANSACTIONS_MAX: Final = 1_000
+STOMP_LOGIN_TIMEOUT_MS: Final = MQTT_CONNACK_TIMEOUT_MS
+"""From CONNECT to CONNECTED: browsers return all at once, too."""
+
 HANDSHAKE_TIMEOUT_MS: Final = 10_000
 """From the connect to connection.open-ok, so that silent sockets do not pile up."""
 REQUEST_TIMEOUT_MS: Final = 10_000

@@ -56,6 +56,7 @@ class Publish:
     channel: ChannelHandle
     runs: list[PublishedRun]
     first_seq: int
+    details: Any = None  # only its protocol knows what they are
 
 
 @dataclass(slots=True)

@@ -96,13 +96,20 @@ def delete_exchange(script: Sequencer[Any], name: str, *, if_unused: bool) -> Sc
 
 
 def declare_queue(
-    script: Sequencer[Any], name: str, arguments: Table, *, durable: bool, exclusive: bool, auto_delete: bool
+    script: Sequencer[Any],
+    name: str,
+    arguments: Table,
+    *,
+    durable: bool,
+    exclusive: bool,
+    auto_delete: bool,
+    is_server_named: bool = False,
 ) -> Generator[None, Any, tuple[str, QueueState]]:
     """Returns the name, which the node chooses if it is empty, and the state of the queue."""
     session, node = script.session, script.session.node
     if name.startswith(direct_reply.QUEUE):
         return name, (yield from inspect_queue(script, name))
-    is_server_named = not name
+    is_server_named = is_server_named or not name
     name = name or generate_name(session, str(arguments.get("x-name-prefix", SERVER_NAME_PREFIX)))
     yield from require_access(script, "configure", "queue", name)
     yield from _check_dead_letters(script, name, arguments)
@@ -167,6 +174,13 @@ def delete_queue(
         raise rejection_error(session, value, name)
     yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
     return value if isinstance(value, int) else 0
+
+
+def forget_if_ended(script: Sequencer[Any], name: str) -> Script:
+    """If an auto-delete queue has ended in its group, delete it from the metadata now, ahead of the reconciler."""
+    record = script.session.node.metadata.topology.queue(script.session.vhost, name)
+    if record and record.auto_delete and (yield from query_state(script, record.group, record.uid)) is None:
+        yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
 
 
 def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
