@@ -32,6 +32,9 @@ class UnackedWindow:
         self.count = 0
         self.next_tag = 1
 
+    def __contains__(self, tag: int) -> bool:
+        return self._index_of(tag) is not None
+
     @property
     def is_transactional(self) -> bool:
         """Whether the channel works in transactions. Then acks take effect with the commit."""

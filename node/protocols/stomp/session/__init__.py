@@ -1,0 +1,1 @@
+"""Executes the events of a STOMP connection with the scripts of node/session/."""

@@ -1,0 +1,211 @@
+"""The one channel of a STOMP connection: it declares the queues of SENDs, writes MESSAGEs, and ends at an error."""
+
+from collections import defaultdict
+from collections.abc import Callable
+from typing import Final
+
+from node.broker.effects import Slice
+from node.errors import AmqpError, InternalError
+from node.message.channel_events import ChannelEvent, Publish, Request
+from node.message.codec import totals
+from node.message.published_run import parse_destination
+from node.protocols.stomp.connection.connection import Connection
+from node.protocols.stomp.connection.events import (
+    Abort,
+    Commit,
+    Extend,
+    OpenTempQueue,
+    SendDetails,
+    Step,
+    Subscribe,
+    Unsubscribe,
+)
+from node.protocols.stomp.connection.subscriptions import Subscriptions
+from node.protocols.stomp.session.destinations import shared_queue
+from node.protocols.stomp.wire.errors import FrameRefused, StompError
+from node.protocols.stomp.wire.frames import Headers, flag_in
+from node.protocols.stomp.wire.messages import message_frames
+from node.session.channels.channel import ClientChannel
+from node.session.channels.transaction import Transaction
+from node.session.client import ClientSession
+from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.delivery_times import DeliveryTimes
+from node.session.destinations import ensure_queue
+from node.session.flow_control.accounting import EVENT_BYTES
+from node.session.pending_requests import Script
+
+HEADER_BYTES: Final = 100
+"""What a header of a waiting frame is charged beside its text."""
+
+
+class StompChannel(ClientChannel):
+    """The `head` of a consumer is the prefix of its subscription.
+
+    Args:
+        leave: ends the connection when all that is in flight has its answer.
+
+    Attributes:
+        bound_tags: of the subscriptions to exchanges, which have queues of their own.
+    """
+
+    __slots__ = (
+        "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "sent_at", "subscriptions",
+        "transactions",
+    )  # fmt: skip
+
+    wire: Connection
+
+    def __init__(
+        self,
+        session: ClientSession,
+        wire: Connection,
+        subscriptions: Subscriptions,
+        *,
+        prefetch: int,
+        start: Callable[["StompChannel", Step], None],
+        leave: Callable[[], None],
+        on_end: Callable[[ClientChannel], None],
+    ) -> None:
+        super().__init__(session, wire, start, on_end)
+        self.subscriptions = subscriptions
+        self.default_prefetch = prefetch
+        self.leave = leave
+        self.bound_tags: set[str] = set()
+        self.transactions: dict[bytes, Transaction] = {}
+        self.sent_at: defaultdict[bytes, DeliveryTimes] = defaultdict(DeliveryTimes)
+        self._seq = 0  # of the running event, for `Connection.blame`
+        self._receipt_bytes = 0
+
+    # Events
+
+    def _dispatch(self, event: ChannelEvent) -> None:
+        self.transaction = None
+        if type(event) is Publish:
+            queues, name = event.details
+            self._seq, self.transaction = event.first_seq, self.transactions.get(name)
+            if queues and (at := self._first_without_queue(event)) is not None:
+                self.run(self._declare_within(event, at))
+                return
+        elif type(event) is Request:
+            self._seq = event.method.last_seq
+        super()._dispatch(event)
+
+    def _first_without_queue(self, burst: Publish) -> int | None:
+        """Each burst looks, so a queue that was deleted is declared again."""
+        find, vhost = self.session.node.metadata.topology.queue, self.session.vhost
+        missing = {args for args in burst.details.queues if find(vhost, args[2:-1].decode()) is None}
+        return next((at for at, run in enumerate(burst.runs) if run[0] in missing), None) if missing else None
+
+    def _declare_within(self, burst: Publish, at: int) -> Script:
+        """Publish the runs before `at`, and declare the queue of that one. The rest is the next event."""
+        before, args = burst.runs[:at], burst.runs[at][0]
+        headers = burst.details.queues.pop(args)
+        rest = Publish(
+            self.wire, burst.runs[at:], burst.first_seq and burst.first_seq + totals(before)[0], burst.details
+        )
+        self.session.charge(self._waiting_bytes(rest))
+        self._waiting.appendleft(rest)
+        yield from self._publish_when_current(before, 0, burst.first_seq)
+        options = shared_queue(headers, durable=flag_in(headers, b"durable", default=True))
+        yield from ensure_queue(self, parse_destination(args).routing_key, options)
+
+    def _waiting_bytes(self, event: ChannelEvent) -> int:
+        match event:
+            case Publish(details=SendDetails(queues, name)):
+                return EVENT_BYTES + sum(map(_size_of, queues.values())) + len(name or b"")
+            case Request(method=Step(Subscribe(frame) | Unsubscribe(frame))):
+                return EVENT_BYTES + _size_of(frame.headers)
+            case Request(method=Step(Extend(text) | Commit(text) | Abort(text) | OpenTempQueue(text))):
+                return EVENT_BYTES + len(text)
+        return EVENT_BYTES
+
+    # Answers
+
+    def done(self, step: Step) -> None:
+        self.wire.confirm([(step.first_seq, step.last_seq)])
+        self.session.touch()
+        self.charge_receipts()
+
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        super().confirm(ranges, ok=ok)
+        self.charge_receipts()
+        if not ok and self.wire.is_failing and not self.is_silenced:
+            self.leave()
+
+    def charge_receipts(self) -> None:
+        """Receipts that wait count for back-pressure: one slow shard holds back all behind it."""
+        size_bytes = 0 if self.is_silenced else self.wire.receipts.size_bytes
+        more_bytes, self._receipt_bytes = size_bytes - self._receipt_bytes, size_bytes
+        if more_bytes > 0:
+            self.session.charge(more_bytes)
+        elif more_bytes:
+            self.session.release(-more_bytes)
+
+    def fail(self, error: AmqpError) -> None:
+        error.drop_traceback()
+        if isinstance(error, FrameRefused):
+            self.wire.refuse(error, self._seq)
+            self.session.touch()
+            self.charge_receipts()
+        elif self.is_silenced or self.is_busy or isinstance(error, InternalError):  # busy: a timeout
+            self.session.fail(error)
+        else:
+            self.wire.blame(error, self._seq)
+            self.leave()
+
+    def _subject(self) -> str:
+        return f"a destination in vhost '{self.session.vhost}'"
+
+    def end(self) -> None:
+        for transaction in self.transactions.values():
+            transaction.clear()
+        super().end()
+        self.charge_receipts()
+
+    # Deliveries
+
+    @property
+    def has_unacked(self) -> bool:
+        return any(each.unacked.count for each in self.subscriptions.by_prefix.values())
+
+    def held_since_ms(self) -> dict[int, int]:
+        return {
+            consumer.id: self.sent_at[consumer.head].of(unacked.oldest_tag)
+            for consumer in self.consumers.values()
+            if (unacked := self.subscriptions.by_prefix[consumer.head].unacked).count
+        }
+
+    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
+        subscription, count = self.subscriptions.by_prefix[head], piece.count
+        unacked, template = subscription.unacked, subscription.template
+        number = unacked.record(holder, piece.first_id, count) if holder else unacked.skip(count)
+        self._write(message_frames(data, offset, count, template, number, is_redelivered=piece.redelivered))
+        if holder and (now_ms := self.session.node.now_ms()) >= self.sent_at[head].next_ms:
+            self.sent_at[head].note(number, now_ms, unacked.oldest_tag)
+
+    def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
+        subscription = self.subscriptions.by_prefix[consumer.head]
+        number = subscription.unacked.skip(count)
+        self._write(message_frames(packed, 0, count, subscription.template, number, is_redelivered=False))
+        for traffic in self.holders[consumer.id].traffic:
+            traffic.deliver_no_ack += count
+
+    def _write(self, frames: list[bytes]) -> None:
+        self.wire.send(frames)
+        self.count_output(sum(map(len, frames)))
+
+    def cancelled(self, consumer: ClientConsumer) -> None:
+        """Clients subscribe again only on a new connection, so this one ends."""
+        queue = self.holders[consumer.id].queue
+        super().cancelled(consumer)
+        text = (
+            f"The server has canceled a subscription: queue '{queue}' is deleted, or an ack has timed out.\n"
+        )
+        subscription_id = self.subscriptions.by_prefix[consumer.head].id
+        if not self.wire.is_leaving:
+            self.wire.blame(StompError("Server cancelled subscription", text, subscription_id), 0)
+            self.leave()
+
+
+def _size_of(headers: Headers) -> int:
+    return sum([HEADER_BYTES + len(name) + len(value) for name, value in headers.items()])

@@ -1,0 +1,66 @@
+"""Executes the steps of a connection, each when all before it have taken effect."""
+
+from node.broker.queues import commands
+from node.errors import AmqpError
+from node.protocols.stomp.connection.events import (
+    Abort,
+    AwaitSettled,
+    Commit,
+    Disconnect,
+    Extend,
+    OpenTempQueue,
+    Step,
+    Subscribe,
+    Unsubscribe,
+)
+from node.protocols.stomp.session.channel import StompChannel
+from node.protocols.stomp.session.subscribing import open_temp_queue, subscribe, unsubscribe
+from node.session.channels.commit import commit
+from node.session.channels.transaction import Transaction
+from node.session.pending_requests import Runner, Script
+
+
+def start(channel: StompChannel, step: Step) -> None:
+    match step.action:
+        case AmqpError() as error:
+            channel.fail(error)
+        case Disconnect():
+            channel.leave()
+        case AwaitSettled(deliveries):
+            group = channel.holders[deliveries[0][0]].group  # one frame concerns one subscription
+            channel.session.requests.run(_await_settled, channel, step, group, session=channel.session)
+        case _:
+            channel.run(_execute(channel, step))
+
+
+def _execute(channel: StompChannel, step: Step) -> Script:
+    transactions = channel.transactions
+    match step.action:
+        case Subscribe(frame):
+            yield from subscribe(channel, frame)
+        case Unsubscribe(frame):
+            yield from unsubscribe(channel, frame)
+        case OpenTempQueue(destination, queue):
+            yield from open_temp_queue(channel, destination, queue)
+        case Extend(name, size_bytes):
+            if name not in transactions:
+                transactions[name] = Transaction(channel.session)
+            transactions[name].keep([], size_bytes)
+            transactions[name].check()
+        case Commit(name, settled):
+            transactions[name].settled += settled  # `Extend` has charged them
+            yield from commit(channel, transactions[name])
+            del transactions[name]
+        case Abort(name):
+            transactions.pop(name).clear()
+    channel.done(step)
+
+
+def _await_settled(runner: Runner, channel: StompChannel, step: Step, group: int) -> Script:
+    """It runs beside the later frames, so a receipt on each ACK does not cost a round each."""
+    channel.in_flight += 1
+    channel.session.context.consumers.submit_settlements(group)
+    channel.session.node.submit(group, commands.sync_point(runner.request(group)))
+    yield
+    channel.done(step)
+    channel.answer_received()

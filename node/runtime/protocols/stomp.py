@@ -1,0 +1,58 @@
+"""STOMP on a node: its ports, and its options from the settings."""
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from node import __version__
+from node.config.settings import Config
+from node.net.websocket.endpoint import Endpoint
+from node.protocols.stomp.options import StompOptions
+from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
+
+if TYPE_CHECKING:
+    from node.core import NodeCore
+    from node.net.client_socket import SessionFactory
+
+
+def _sessions(config: Config, _core: "NodeCore", port: ClientPort) -> "SessionFactory":
+    from node.protocols.stomp.session.session import StompSession  # noqa: PLC0415
+
+    user = config.stomp_anonymous_user
+    options = StompOptions(
+        server=f"Warren/{__version__}",
+        is_websocket=port.websocket is not None,
+        body_bytes_max=config.message_size_bytes_max,
+        anonymous_login=(user, config.stomp_anonymous_password) if user else None,
+        logs_in_by_certificate=config.stomp_certificate_login,
+        vhost=config.stomp_vhost,
+        prefetch=config.default_prefetch,
+        heartbeat_ms_min=config.stomp_heartbeat_s_min * 1000,
+    )
+    return partial(StompSession, options=options)
+
+
+def web_endpoint(config: Config) -> Endpoint:
+    return Endpoint(
+        "STOMP",
+        subprotocols=("v12.stomp", "v11.stomp", "v10.stomp"),
+        origins=config.web_stomp_origins,
+        first_bytes=(b"CONNECT", b"STOMP"),
+        logs_in_by_certificate=config.stomp_certificate_login,
+        origins_setting="web_stomp_origins",
+        tls_setting="web_stomps",
+        plain_settings=("stomp", "stomps"),
+        has_text=True,
+        needs_subprotocol=False,
+    )
+
+
+STOMP: Final = ClientProtocol(
+    "STOMP",
+    (
+        ClientPort("stomp", "stomp"),
+        ClientPort("stomps", "stomp/ssl", has_tls=True),
+        ClientPort("web_stomp", "http/web-stomp", websocket=web_endpoint),
+        ClientPort("web_stomps", "https/web-stomp", websocket=web_endpoint, has_tls=True),
+    ),
+    _sessions,
+)
