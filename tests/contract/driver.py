@@ -77,6 +77,7 @@ class Dialect(NamedTuple):
         column: its heading in the table of guarantees.
         variant: tells it from the others of its column.
         is_long: its tests have the mark `long`. Each column has one dialect without it.
+        needs_credit: a client may publish only after the node has allowed it.
     """
 
     protocol: str
@@ -84,6 +85,7 @@ class Dialect(NamedTuple):
     new_driver: Callable[[], Driver]
     variant: str = ""
     is_long: bool = False
+    needs_credit: bool = False
 
     def __str__(self) -> str:
         return f"{self.column} {self.variant}".strip().replace(" ", "-")

@@ -1,8 +1,10 @@
 """What a client has sent counts, although it is gone before the node gets to it."""
 
+import pytest
+
 from node.broker.metadata.records import Scope
 from tests.contract.broker import Broker
-from tests.contract.driver import Login, Message
+from tests.contract.driver import Dialect, Login, Message
 
 PADDING = bytes(2_000)
 
@@ -23,7 +25,9 @@ def say_all_and_hang_up(broker: Broker, login: Login, body: bytes) -> None:
     hasty.hang_up()
 
 
-def test_publish_right_behind_the_login_arrives(start) -> None:
+def test_publish_right_behind_the_login_arrives(start, dialect: Dialect) -> None:
+    if dialect.needs_credit:
+        pytest.skip("the protocol forbids that")
     broker = start(3)
     witness = broker.subscriber(node=2)
     say_all_and_hang_up(broker, broker.login(), b"reading")

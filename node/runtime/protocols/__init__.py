@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from node.config.addresses import Address
 from node.config.settings import Config
 from node.runtime.protocols.amqp091 import AMQP
+from node.runtime.protocols.amqp10 import AMQP10
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 from node.runtime.protocols.mqtt import MQTT
 
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from node.net.client_socket import SessionFactory
     from node.session.service import Service
 
-PROTOCOLS: Final = {"amqp091": AMQP, "mqtt": MQTT}
+PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT}
 """By the name of its package in node/protocols/."""
 
 

@@ -49,8 +49,8 @@ class LinkCredit:
     """
 
     __slots__ = (
-        "_consumer", "_drain_rounds", "_flows", "_had_credit", "_is_syncing", "_link", "_peak", "_session", "presettled",
-        "timer_due_ms",
+        "_consumer", "_drain_rounds", "_flows", "_had_credit", "_is_syncing", "_link", "_peak", "_session",
+        "presettled", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(self, session: ClientSession, link: CreditedLink) -> None:

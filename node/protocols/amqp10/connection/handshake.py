@@ -43,6 +43,7 @@ class Amqp10Options:
     heartbeat_s: int = HEARTBEAT_S_DEFAULT
     message_size_bytes_max: int = MESSAGE_SIZE_BYTES_MAX_DEFAULT
     anonymous_user: str = ""
+    takes_passwords: bool = True
 
     @property
     def frame_bytes_max(self) -> int:
@@ -56,7 +57,7 @@ class Amqp10Options:
 
 def mechanisms(options: Amqp10Options, certified_user: str | None) -> tuple[str, ...]:
     """ANONYMOUS is last, because some clients take the first that they know."""
-    offered = {PLAIN: True, EXTERNAL: certified_user, ANONYMOUS: options.anonymous_user}
+    offered = {PLAIN: options.takes_passwords, EXTERNAL: certified_user, ANONYMOUS: options.anonymous_user}
     return tuple(name for name, is_offered in offered.items() if is_offered)
 
 
@@ -66,7 +67,7 @@ def login_of(options: Amqp10Options, certified_user: str | None, mechanism: str,
         return Login(mechanism, certified_user, "")
     if mechanism == ANONYMOUS and options.anonymous_user:
         return Login(mechanism, options.anonymous_user, "")
-    if mechanism != PLAIN:
+    if mechanism != PLAIN or not options.takes_passwords:
         raise AccessRefused(f"the SASL mechanism {mechanism!r} is not offered")
     try:
         _, user, password = response.decode().split("\0")

@@ -40,7 +40,7 @@ MAPPED, END_RECEIVED, FAILING, DISCARDING, UNMAPPED = SessionState
 class Session:
     """It answers `begin` at once, on the client's channel number. `on_end` gets that number when it is free."""
 
-    __slots__ = ("_detached", "_error", "_handle_max", "_on_end", "links", "state", "windows")
+    __slots__ = ("_detached", "_error", "_on_end", "handle_max", "links", "state", "windows")
 
     def __init__(self, shared: Shared, channel: int, begin: p.Begin, on_end: Callable[[int], object]) -> None:
         self.state = MAPPED
@@ -49,7 +49,7 @@ class Session:
         self._detached: set[int] = (
             set()
         )  # by the server; frames for them are ignored until the client's detach
-        self._handle_max = min(begin.handle_max, AMQP10_LINKS_MAX - 1)
+        self.handle_max = min(begin.handle_max, AMQP10_LINKS_MAX - 1)
         self._error: p.Error | None = None
         self._on_end = on_end
         shared.keep(SESSION_BYTES)
@@ -59,7 +59,7 @@ class Session:
                 next_outgoing_id=0,
                 incoming_window=AMQP10_WINDOW_FRAMES,
                 outgoing_window=OUTGOING_WINDOW,
-                handle_max=self._handle_max,
+                handle_max=self.handle_max,
             )
         )
 
@@ -84,8 +84,8 @@ class Session:
 
     def _receive_attach(self, attach: p.Attach) -> None:
         handle, shared = attach.handle, self.windows.shared
-        if handle > self._handle_max:
-            raise FrameError(f"handle {handle} is above handle-max, which is {self._handle_max}")
+        if handle > self.handle_max:
+            raise FrameError(f"handle {handle} is above handle-max, which is {self.handle_max}")
         if len(attach.name.encode()) + _REFUSAL_BYTES > shared.frame_max:
             raise Amqp10Error(Condition.FRAME_SIZE_TOO_SMALL, "the name of a link does not fit into a frame")
         if shared.leaving:

@@ -32,19 +32,30 @@ class Windows:
     """
 
     __slots__ = (
-        "_announced_id", "_held", "_next_incoming_id", "_unsent_tag", "channel", "handles", "held_handle",
-        "next_outgoing_id", "room", "shared", "unsettled",
+        "_announced_id",
+        "_held",
+        "_unsent_tag",
+        "channel",
+        "handles",
+        "held_handle",
+        "next_incoming_id",
+        "next_outgoing_id",
+        "remote_outgoing_window",
+        "room",
+        "shared",
+        "unsettled",
     )  # fmt: skip
 
     def __init__(self, shared: Shared, channel: int, begin: Begin) -> None:
         self.shared = shared
         self.channel = channel
         self.room = begin.incoming_window
+        self.remote_outgoing_window = begin.outgoing_window
         self.next_outgoing_id = 0
         self.held_handle: int | None = None
         self.unsettled = UnackedWindow(first_tag=0)
         self.handles: dict[int, int] = {}
-        self._next_incoming_id = self._announced_id = begin.next_outgoing_id
+        self.next_incoming_id = self._announced_id = begin.next_outgoing_id
         self._held: deque[bytes] = deque()
         self._unsent_tag = 0  # while frames are held: the first delivery of which none has gone
 
@@ -52,10 +63,10 @@ class Windows:
         self.shared.chunks.append(encode_frame(self.channel, body))
 
     def write_flow(self, **of_link: Any) -> None:
-        self._announced_id = self._next_incoming_id
+        self._announced_id = self.next_incoming_id
         self.write(
             Flow(
-                next_incoming_id=self._next_incoming_id & MASK,
+                next_incoming_id=self.next_incoming_id & MASK,
                 incoming_window=AMQP10_WINDOW_FRAMES,
                 next_outgoing_id=self.next_outgoing_id & MASK,
                 outgoing_window=OUTGOING_WINDOW,
@@ -65,11 +76,12 @@ class Windows:
 
     def count_received(self, frame_count: int) -> None:
         """The server's window never closes: link credit and the socket slow a publisher down."""
-        self._next_incoming_id += frame_count
-        if 2 * (self._next_incoming_id - self._announced_id) >= AMQP10_WINDOW_FRAMES:
+        self.next_incoming_id += frame_count
+        if 2 * (self.next_incoming_id - self._announced_id) >= AMQP10_WINDOW_FRAMES:
             self.write_flow()
 
     def update(self, flow: Flow) -> None:
+        self.remote_outgoing_window = flow.outgoing_window
         self.room = remaining(
             flow.incoming_window, seen=flow.next_incoming_id or 0, sent=self.next_outgoing_id
         )

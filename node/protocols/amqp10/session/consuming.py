@@ -45,7 +45,9 @@ class ConsumingLink(LinkChannel):
 
     def _attach(self, terminus: Terminus, /) -> Script:
         attach, is_settled = self.wire.attach, self.wire.is_presettled
-        outbound = yield from terminus.open_source(attach.source, is_settled=is_settled, properties=attach.properties)
+        outbound = yield from terminus.open_source(
+            attach.source, is_settled=is_settled, properties=attach.properties
+        )
         tag = attach.name[:NAME_BYTES_MAX]
         options = ConsumerOptions(outbound.arguments, no_ack=is_settled, filter=outbound.filter)
         yield from consume(self, outbound.queue, tag, options)
@@ -80,7 +82,13 @@ class ConsumingLink(LinkChannel):
         _, _, _, count, first_id, redelivered, attempts = piece
         self.count_output(
             wire.send_records(
-                data, offset, count, holder=holder, first_id=first_id, redelivered=redelivered, attempts=attempts
+                data,
+                offset,
+                count,
+                holder=holder,
+                first_id=first_id,
+                redelivered=redelivered,
+                attempts=attempts,
             )
         )
         if wire.is_presettled:
@@ -95,7 +103,9 @@ class ConsumingLink(LinkChannel):
         return self.wire.unsettled_count > 0
 
     def held_since_ms(self) -> dict[int, int]:
-        oldest = self.wire.windows.unsettled.oldest_tags(UNSETTLED_RUNS_SCANNED_MAX) if self.has_unacked else {}
+        oldest = (
+            self.wire.windows.unsettled.oldest_tags(UNSETTLED_RUNS_SCANNED_MAX) if self.has_unacked else {}
+        )
         return {holder: self._sent_at.of(oldest[holder]) for holder in self.holders if holder in oldest}
 
     # The end
@@ -110,7 +120,8 @@ class ConsumingLink(LinkChannel):
         if (yield from query_state(self, consumer.group, consumer.uid)) is None:
             raise Amqp10Error(Condition.RESOURCE_DELETED, f"{queue} is deleted")
         raise Amqp10Error(
-            Condition.DETACH_FORCED, f"{queue} has cancelled the consumer, as it does after the consumer timeout"
+            Condition.DETACH_FORCED,
+            f"{queue} has cancelled the consumer, as it does after the consumer timeout",
         )
 
     def free(self, *, is_awaited: bool) -> None:

@@ -95,7 +95,11 @@ class RequestLink(_PairedLink):
     wire: IncomingLink
 
     def __init__(
-        self, session: ClientSession, wire: IncomingLink, on_end: OnEnd, partner_of: Callable[[Link], ReplyLink | None]
+        self,
+        session: ClientSession,
+        wire: IncomingLink,
+        on_end: OnEnd,
+        partner_of: Callable[[Link], ReplyLink | None],
     ) -> None:
         super().__init__(session, wire, on_end)
         self._partner_of = partner_of
@@ -114,9 +118,13 @@ class RequestLink(_PairedLink):
     def _answer(self, call: _Call) -> Script:
         replies = call.replies
         if replies is None:
-            raise Amqp10Error(Condition.PRECONDITION_FAILED, f"no link of this name receives from {MANAGEMENT}")
+            raise Amqp10Error(
+                Condition.PRECONDITION_FAILED, f"no link of this name receives from {MANAGEMENT}"
+            )
         if len(replies.unsent) >= WAITING_REPLIES_MAX:
-            raise Amqp10Error(Condition.RESOURCE_LIMIT_EXCEEDED, f"{WAITING_REPLIES_MAX} replies wait for credit")
+            raise Amqp10Error(
+                Condition.RESOURCE_LIMIT_EXCEEDED, f"{WAITING_REPLIES_MAX} replies wait for credit"
+            )
         reply = yield from answer(self, call.message)
         if call.seq:
             self.wire.confirm([(call.seq, call.seq)])

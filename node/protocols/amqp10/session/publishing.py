@@ -118,6 +118,10 @@ class PublishingLink(LinkChannel):
 
     def _renew_credit(self) -> None:
         credit = CREDIT_MAX - self.unconfirmed
-        if credit - self.wire.credit >= CREDIT_MAX // 4 and not self._is_blocked and self._inbound is not None:
+        if (
+            credit - self.wire.credit >= CREDIT_MAX // 4
+            and not self._is_blocked
+            and self._inbound is not None
+        ):
             self.wire.grant(credit)
             self.session.touch()

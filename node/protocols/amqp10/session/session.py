@@ -226,12 +226,16 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
     @property
     def handshake(self) -> Handshake:
         core = self.core
-        return Handshake("{1,0}", core.mechanism, self._properties, self._timeout_s, core.frame_max, core.channel_max)
+        return Handshake(
+            "{1,0}", core.mechanism, self._properties, self._timeout_s, core.frame_max, core.channel_max
+        )
 
     def rows(self, kind: Kind) -> Iterable[Row]:
         core = self.core
         if kind == "connections":
-            row = connection_row(self, "AMQP 1-0", len(core.sessions), is_closing=core.state is not State.RUNNING)
+            row = connection_row(
+                self, "AMQP 1-0", len(core.sessions), is_closing=core.state is not State.RUNNING
+            )
             return [row | {"container_id": core.peer_open.container_id}]
         return (row | {"channel_number": 0} for row in self.consumer_rows()) if kind == "consumers" else ()
 
