@@ -5,7 +5,7 @@ takes the same short time for any number of messages. Only an ack in the middle 
 1.8.3.13).
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from operator import itemgetter
 from typing import Final, TypeAlias
 
@@ -16,6 +16,7 @@ Deliveries: TypeAlias = list[tuple[int, int, int]]
 """(consumer, first_id, last_id), both ends included."""
 
 _FIRST_TAG: Final = itemgetter(0)
+_LAST_TAG: Final = itemgetter(1)
 _SETTLED_RUNS_MAX: Final = 64
 
 
@@ -24,13 +25,13 @@ class UnackedWindow:
 
     __slots__ = ("_head", "_runs", "_uncommitted", "count", "next_tag")
 
-    def __init__(self) -> None:
+    def __init__(self, first_tag: int = 1) -> None:
         self._runs: list[Run] = []
         self._head = 0  # the runs before this index are settled; they are deleted together, now and then
         # What the open transaction has settled; None: no transactions.
         self._uncommitted: list[Run] | None = None
         self.count = 0
-        self.next_tag = 1
+        self.next_tag = first_tag
 
     def __contains__(self, tag: int) -> bool:
         return self._index_of(tag) is not None
@@ -137,6 +138,23 @@ class UnackedWindow:
             taken.append((consumer, first_id + tag - first, first_id + until - first))
             tag = until + 1
         return merged(taken), None
+
+    def take_within(self, first_tag: int, last_tag: int) -> Deliveries:
+        """Take those deliveries in a range that are unacknowledged. The work does not depend on its width."""
+        runs = self._runs
+        start = bisect_left(runs, first_tag, lo=self._head, key=_LAST_TAG)
+        stop = bisect_right(runs, last_tag, lo=start, key=_FIRST_TAG)
+        taken: Deliveries = []
+        for first, last, consumer, first_id in runs[start:stop]:
+            low, high = max(first, first_tag), min(last, last_tag)
+            self._cut(bisect_left(runs, low, lo=self._head, key=_LAST_TAG), low, high)
+            taken.append((consumer, first_id + low - first, first_id + high - first))
+        return merged(taken)
+
+    def drop(self, consumer: int) -> None:
+        """Forget the deliveries to a consumer."""
+        self._runs, self._head = [run for run in self._runs[self._head :] if run[2] != consumer], 0
+        self.count = sum([last - first + 1 for first, last, _, _ in self._runs])
 
     def take_all(self) -> Deliveries:
         """Take all unacknowledged deliveries. Those that an open transaction has settled are not among them."""

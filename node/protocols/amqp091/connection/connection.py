@@ -36,8 +36,8 @@ from node.protocols.amqp091.connection.events import (
     NewSecret,
     Open,
 )
+from node.protocols.amqp091.connection.frame_ends import frame_end, needed_bytes
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.receive_buffer import ReceiveBuffer, frame_end
 from node.protocols.amqp091.connection.states import (
     CONNECTION_STEPS,
     ENDED,
@@ -62,6 +62,7 @@ from node.protocols.amqp091.wire.methods import (
 )
 from node.protocols.amqp091.wire.scan_items import BODY, ERROR, HEADER, HEARTBEAT, METHOD, Item
 from node.protocols.heartbeats import Heartbeats
+from node.protocols.receive_buffer import ReceiveBuffer
 
 HEARTBEAT_FRAME = b"\x08\x00\x00\x00\x00\x00\x00\xce"
 _RUNNING, _CLOSED = ConnectionState.RUNNING, ConnectionState.CLOSED  # enum attribute access is slow
@@ -122,7 +123,7 @@ class Connection:
         self.channels = self._shared.channels
         # So a run of several messages never has one that is too large: only single ones need the check.
         self._run_bytes_max = min(options.run_bytes_max, options.message_size_bytes_max)
-        self._buffer = ReceiveBuffer()
+        self._buffer = ReceiveBuffer(needed_bytes)
         self._close_reason: CloseReason | None = None
         self._discards_input = False
         self._heartbeats = Heartbeats()

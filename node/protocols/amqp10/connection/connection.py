@@ -20,8 +20,6 @@ from node.message.channel_events import ChannelClosed
 from node.protocols.amqp10.connection import handshake
 from node.protocols.amqp10.connection.events import ConnectionClosed, ConnectionClosing, Opened
 from node.protocols.amqp10.connection.handshake import Amqp10Options
-from node.protocols.amqp10.connection.heartbeats import Heartbeats
-from node.protocols.amqp10.connection.receive_buffer import ReceiveBuffer
 from node.protocols.amqp10.connection.session import END_RECEIVED, MAPPED, Session
 from node.protocols.amqp10.connection.shared import Shared
 from node.protocols.amqp10.wire import frames
@@ -30,6 +28,8 @@ from node.protocols.amqp10.wire.codec import scan
 from node.protocols.amqp10.wire.composites import Composite
 from node.protocols.amqp10.wire.frames import AMQP_HEADER, HEADER_BYTES, SASL_HEADER
 from node.protocols.amqp10.wire.scan_items import ERROR, FRAME, TRANSFERS, Item
+from node.protocols.heartbeats import Heartbeats
+from node.protocols.receive_buffer import ReceiveBuffer
 
 
 class State(Enum):

@@ -12,10 +12,10 @@ from node.limits import AMQP10_WINDOW_FRAMES
 from node.message.channel_events import Deliveries
 from node.protocols.amqp10.connection.serial import HALF, MASK, remaining, unwrap
 from node.protocols.amqp10.connection.shared import Shared
-from node.protocols.amqp10.connection.unacked import UnackedWindow
 from node.protocols.amqp10.wire.composites import Composite
 from node.protocols.amqp10.wire.frames import decode_frame, encode_frame
 from node.protocols.amqp10.wire.performatives import Begin, Flow
+from node.protocols.unacked import UnackedWindow
 
 OUTGOING_WINDOW = HALF - 1
 """No limit, also for clients that read it as a signed number."""
