@@ -26,6 +26,7 @@ from node.protocols.amqp10.wire import frames
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.codec import scan
 from node.protocols.amqp10.wire.composites import Composite
+from node.protocols.amqp10.wire.errors import Condition, condition_of
 from node.protocols.amqp10.wire.frames import AMQP_HEADER, HEADER_BYTES, SASL_HEADER
 from node.protocols.amqp10.wire.scan_items import ERROR, FRAME, TRANSFERS, Item
 from node.protocols.heartbeats import Heartbeats
@@ -314,6 +315,8 @@ class Connection:
             try:
                 session.receive(body, payload)
             except SoftError as error:
+                if condition_of(error) is Condition.HANDLE_IN_USE:  # it closes the connection (section 2.7.3)
+                    raise
                 session.fail(error)
 
     def _session(self, channel: int) -> Session:

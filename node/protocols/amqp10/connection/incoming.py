@@ -10,7 +10,7 @@ from node.protocols.amqp10.connection.link import ACTIVE, Link
 from node.protocols.amqp10.connection.serial import unwrap
 from node.protocols.amqp10.connection.windows import Windows
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
-from node.protocols.amqp10.wire.performatives import SEND_SETTLED, Attach, Flow, TransactionalState, Transfer
+from node.protocols.amqp10.wire.performatives import Attach, Flow, TransactionalState, Transfer
 
 TAG_BYTES_MAX = 32
 """Section 2.8.7."""
@@ -104,7 +104,6 @@ class IncomingLink(Link):
     def _emit(self, first_id: int, messages: list[bytes], *, is_settled: bool) -> None:
         self.credit -= len(messages)
         self.delivery_count += len(messages)
-        is_settled = is_settled or self.attach.snd_settle_mode == SEND_SETTLED
         self.windows.shared.events.append(Transfers(self, messages, 0 if is_settled else first_id + 1))
 
     def _reserve(self, partial: _Partial) -> None:

@@ -155,12 +155,12 @@ class Link(ABC):
     def receive_flow(self, flow: Flow) -> None: ...
 
     def leave(self, error: AmqpError | None) -> None:
-        """End once the broker has answered all earlier events."""
+        """End once the broker has answered all earlier events. With an error in the event, it would not await outcomes."""
         if self.state is ACTIVE:
             shared = self.windows.shared
             self.state, self._error = LEAVING, error
             shared.leaving[self] = shared.now_ms + LEAVING_TIMEOUT_MS
-            shared.events.append(ChannelClosing(self, error))
+            shared.events.append(ChannelClosing(self, None))
 
     def finish_early(self) -> None:
         """End a leaving link without the broker's answers. Its earlier requests still take effect."""

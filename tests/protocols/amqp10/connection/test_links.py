@@ -49,7 +49,7 @@ def test_unsupported_attach_ends_only_its_link(fields: dict[str, Any], condition
 @pytest.mark.parametrize(
     ("fields", "end"),
     [
-        ({"handle": 0}, "end(handle-in-use)"),
+        ({"handle": 0}, "close(handle-in-use)"),
         ({"handle": AMQP10_LINKS_MAX}, "close(framing-error)"),
         ({"name": "n" * 500}, "end(frame-size-too-small)"),
     ],
