@@ -15,13 +15,14 @@ from node.runtime.protocols.amqp091 import AMQP
 from node.runtime.protocols.amqp10 import AMQP10
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 from node.runtime.protocols.mqtt import MQTT
+from node.runtime.protocols.stomp import STOMP
 
 if TYPE_CHECKING:
     from node.core import NodeCore
     from node.net.client_socket import SessionFactory
     from node.session.service import Service
 
-PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT}
+PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP}
 """By the name of its package in node/protocols/."""
 
 
