@@ -23,13 +23,13 @@ NODES = 3
 NODES_MAX = 9
 PROCESSES_MAX = 4
 PROCESS_PORT_STEP = 10
+STOMP_OFFSET = 1
 AMQP_OFFSET = 10
 HTTP_OFFSET = 20
 MQTT_OFFSET = 30
-STOMP_OFFSET = 40
 WEB_STOMP_OFFSET = 50
 CLUSTER_OFFSET = 60
-"""Where the ports of the first node lie in the cluster's block."""
+"""Where the ports of the first node lie in the cluster's block. Its metrics take 40."""
 READY_S_MAX = 90.0
 STOP_S_MAX = 30.0
 SETTLED_S = 2.0
