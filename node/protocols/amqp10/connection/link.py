@@ -155,7 +155,7 @@ class Link(ABC):
     def receive_flow(self, flow: Flow) -> None: ...
 
     def leave(self, error: AmqpError | None) -> None:
-        """End once the broker has answered all earlier events. With an error in the event, it would not await outcomes."""
+        """End once the broker has answered all earlier events. Told of the error, it would not await outcomes."""
         if self.state is ACTIVE:
             shared = self.windows.shared
             self.state, self._error = LEAVING, error
