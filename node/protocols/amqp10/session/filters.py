@@ -75,6 +75,8 @@ def _by_kind(filter_set: dict[Any, Any]) -> dict[str, Any]:
             )
         if kind in values:
             raise invalid_field(f"a source can have only one {kind}")
+        if described.value is None:
+            raise invalid_field(f"{kind} needs a value")
         values[kind] = described.value
     return values
 

@@ -136,6 +136,8 @@ class Terminus:
         path = addresses.parse_source(source.address or "", is_topic=_is_topic(source))
         if path.exchange and is_kept:
             raise _unsupported("durable and shared subscriptions are not supported: bind a queue instead")
+        if any(filters):  # a queue would take the name of the stream that is meant
+            path = path._replace(kind=PathKind.EXISTING_QUEUE)
         record = yield from (self._subscribe(path) if path.exchange else self._find(path))
         if any(filters) and not record.settings.is_stream:
             raise _unsupported(f"only streams have filters, and '{source.address}' is none")

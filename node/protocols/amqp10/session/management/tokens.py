@@ -1,5 +1,6 @@
 """The request that renews the token of a connection."""
 
+from contextlib import suppress
 from http import HTTPStatus
 from typing import Any
 
@@ -9,7 +10,7 @@ from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.session.management.bodies import Handling
 from node.session import login
 from node.session.client import ClientSession
-from node.session.pending_requests import Runner, Script
+from node.session.pending_requests import NoReply, Runner, Script
 from node.session.sequencer import Sequencer
 from node.session.token_scopes import Grant
 
@@ -21,7 +22,7 @@ def put(script: Sequencer[Any], body: Any) -> Handling:
         raise invalid_field("the body must be the token, as binary")
     if session.waiting_login is not None:
         raise PreconditionFailed("the token before this one is not checked yet")
-    if isinstance(session.grant, Grant):
+    if isinstance(session.grant, Grant) and not session.ended:
         request_id = script.request(METADATA_GROUP, has_deadline=False)
         session.requests.run(_renew, session, body.decode("latin-1"), request_id, session=session)
         yield
@@ -31,7 +32,8 @@ def put(script: Sequencer[Any], body: Any) -> Handling:
 def _renew(runner: Runner, session: ClientSession, token: str, request_id: int) -> Script:
     """A script of the connection, because the link may end before the token is checked."""
     try:
-        yield from login.renew_token(runner, session, token)
+        with suppress(NoReply):  # the client has gone, and its link must go on to its end
+            yield from login.renew_token(runner, session, token)
     except login.LoginFailed:
         session.fail(AccessRefused("the new token was refused"))
     else:
