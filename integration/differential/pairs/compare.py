@@ -11,7 +11,19 @@ RECORDED = Path(__file__).with_name("rabbitmq.json")
 """What RabbitMQ 4.2 has delivered, for the test that runs without it."""
 
 _TITLES = {"amqp091": "0-9-1", "amqp10": "1.0", "mqtt": "MQTT", "stomp": "STOMP"}
-REASONS = {}
+REASONS = {
+    "unreadable": r"\S+ \S+ failure = (not delivered|malformed) / -",
+    "extra header": r"(\w+>amqp091 \S+ header:x-(amqp10|mqtt-properties)|mqtt>amqp10 \S+ \w+:x-correlation-id) = - / .*",
+    "reserved header": r"\S+ forged \w+:x-amqp10 = .* / -",
+    "frame headers": r"stomp>\S+ \S+ header:(content-length|receipt) = .* / -",
+    "numbers": r"\w+>(mqtt numbers header:double = .* / \['1.5'\]|stomp numbers \S+ = - / '-?\d')",
+    "null": r"amqp091>mqtt numbers header:null = \[''\] / -",
+    "long value": r"amqp091>amqp10 long-value header:a = b'v.* / 'v.*",
+    "long name": r"(amqp10>mqtt|mqtt>amqp10) long-name header:n.* / -",
+    "transient": r"amqp10>amqp091 empty delivery_mode = - / 1",
+    "no body": r"amqp10>\w+ no-body failure = refused / -",
+    "bad string": r"amqp10>\w+ not-utf8 failure = .* / refused",
+}
 """The rows of the table of differences in docs/protocols.md. Each pattern matches the text of a `Difference`."""
 
 
