@@ -56,6 +56,10 @@ class StompSession(SessionWithChannels[StompChannel]):
         return "Web STOMP" if self._options.is_websocket else "STOMP"
 
     @property
+    def protocol_label(self) -> str:
+        return f"STOMP {self.core.agreement.version}"
+
+    @property
     def handshake(self) -> Handshake:
         version, _, receive_ms = self.core.agreement
         term = f"{{'{self._protocol}',\"{version}\"}}"

@@ -1,0 +1,56 @@
+"""The metrics and the HTTP API know the clients of each protocol."""
+
+from collections import Counter
+from collections.abc import Callable
+from urllib.parse import quote
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from tests.contract.broker import USER, VHOST, Broker
+from tests.contract.driver import Dialect
+from tests.management.api.client import Response
+from tests.management.api.simulated import apis_of
+
+Get = Callable[[str], Response]
+LABELS = {"amqp10": "amqp10", "stomp": "STOMP 1."}
+"""How the label `protocol` begins, if it is not amqp091."""
+
+
+@pytest.fixture
+def get(broker: Broker) -> Get:
+    """Asks a node whose user has sent two messages to itself, and acked them."""
+    api, listener = apis_of(broker)[1], broker.shells[1].listener
+    api.here.socket_of, api.here.name_of = listener.socket_stats, listener.name_of
+    client = broker.subscriber(user=USER)
+    for _ in range(2):
+        client.publish()
+    client.ack()
+    return lambda path: broker.loop.run_until_complete(api.request("GET", path))
+
+
+def test_messages_count_once_under_their_protocol_and_in_their_vhost(get: Get, dialect: Dialect) -> None:
+    assert get(f"vhosts/{VHOST}").json["message_stats"]["publish"] == 2
+    counts: Counter[str] = Counter()
+    for family in text_string_to_metric_families(get("../metrics").body.decode()):
+        for sample in family.samples:
+            if sample.name.startswith("rabbitmq_global_") and sample.value:
+                assert sample.labels["protocol"].startswith(LABELS.get(dialect.protocol, "amqp091")), sample
+                counts[family.name.removeprefix("rabbitmq_global_")] += int(sample.value)
+    kinds = ("received", "confirmed", "delivered", "acknowledged")
+    assert {kind: counts[f"messages_{kind}"] for kind in kinds} == dict.fromkeys(kinds, 2)
+    if dialect.protocol in LABELS:
+        assert (counts["consumers"], counts["publishers"], counts["messages_routed"]) == (1, 1, 2)
+
+
+def test_only_amqp_1_0_has_sessions(get: Get, dialect: Dialect) -> None:
+    (connection,) = get("connections").json
+    answer = get(f"connections/{quote(connection['name'], safe='')}/sessions")
+    assert get("connections/nobody/sessions").status == 404
+    if dialect.protocol != "amqp10":
+        assert (answer.status, answer.json["reason"]) == (400, "connection does not use AMQP 1.0")
+        return
+    links = [link for session in answer.json for link in session["outgoing_links"] if link["queue_name"]]
+    assert [(link["queue_name"], link["delivery_count"]) for link in links] == [
+        (get("consumers").json[0]["queue"]["name"], 2)
+    ]
