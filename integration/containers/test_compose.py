@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import threading
@@ -22,12 +23,13 @@ from docker.models.containers import Container
 from integration.containers.engine import ROOT, new_name
 from integration.harness import claim_ports, wait_for
 from integration.helpers.failover_scenario import Client, confirming, declare, drain, send
+from integration.helpers.raw_stomp import stomp_over
 from integration.mqtt.across import pass_messages
 
 pytestmark = pytest.mark.timeout(1200)
 
 DIRECTORY = ROOT / "deploy/compose"
-PORTS = {"AMQP": 0, "HTTP": 1000, "MQTT": 2000, "WEB_MQTT": 3000}
+PORTS = {"AMQP": 0, "HTTP": 1000, "MQTT": 2000, "WEB_MQTT": 3000, "STOMP": 4000, "WEB_STOMP": 4005}
 
 
 def tool() -> list[str]:
@@ -93,6 +95,13 @@ class Project:
         """Between clients of each founder, over TCP and WebSocket, without a login."""
         firsts = {"mqtt": self.base + PORTS["MQTT"], "ws": self.base + PORTS["WEB_MQTT"]}
         pass_messages(*(f"{scheme}://127.0.0.1:{firsts[scheme] + i}" for scheme in firsts for i in range(3)))
+
+    def log_in_over_stomp(self) -> None:
+        for kind in ("STOMP", "WEB_STOMP"):
+            for offset in range(3):
+                sock = socket.create_connection(("127.0.0.1", self.base + PORTS[kind] + offset))
+                with stomp_over(sock, is_web=kind.startswith("WEB")) as client:
+                    assert client.login() == "CONNECTED"
 
 
 def _node_name(container: Container) -> str:
@@ -176,9 +185,9 @@ def publishing(project: Project) -> Iterator[None]:
     print(f"confirmed {sum(map(len, sent.values()))}, lost 0, longest wait for a confirm {gap_s:.2f} s")
 
 
-@pytest.mark.parametrize("more_files", [["mqtt.yml"]], ids=["mqtt"])
+@pytest.mark.parametrize("more_files", [["mqtt.yml", "stomp.yml"]], ids=["protocols"])
 def test_scales_from_three_to_five_and_back(project: Project) -> None:
-    """The script knows nothing of mqtt.yml, and leaves the founders as that file made them."""
+    """The script knows nothing of the further files, and leaves the founders as those made them."""
 
     def founders() -> list[str]:
         return [project.nodes()[name].attrs["State"]["StartedAt"] for name in ("n1", "n2", "n3")]
@@ -188,6 +197,7 @@ def test_scales_from_three_to_five_and_back(project: Project) -> None:
         project.scale(5)
         assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3", "n4", "n5"]
         project.pass_mqtt_messages()
+        project.log_in_over_stomp()
         project.scale(3)
         assert sorted(project.members()) == sorted(project.nodes()) == ["n1", "n2", "n3"]
     assert founders() == before

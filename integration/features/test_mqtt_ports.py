@@ -5,60 +5,20 @@ import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Any, NamedTuple
 
 import pytest
 from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 
-from integration.harness import HOST, Cluster, Node, wait_for
-from node.net.tls.ca import CertificateAuthority
+from integration.features.four_ports import PROXY, WAIT_S, Broker, listeners, running
+from integration.harness import HOST
 
-ABOVE = {"mqtt": 3000, "mqtts": 3001, "web_mqtt": 4000, "web_mqtts": 4001}
-"""How far each port lies above that for AMQP."""
-PROXY = "127.0.0.2"
-WAIT_S = 10.0
-
-
-class Broker(NamedTuple):
-    node: Node
-    ca: CertificateAuthority
-
-    def port(self, setting: str) -> int:
-        return self.node.amqp + ABOVE[setting]
-
-    def connection(self, client_id: str) -> dict[str, Any]:
-        def find() -> dict[str, Any] | None:
-            rows = self.node.api("GET", "connections")
-            return next((row for row in rows if row["client_properties"].get("client_id") == client_id), None)
-
-        return wait_for(find, WAIT_S)
+SETTINGS = listeners("mqtt")
 
 
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Broker]:
-    directory = tmp_path_factory.mktemp("mqtt-ports")
-    ca = CertificateAuthority(directory / "certs")
-    certificate, key = ca.make("n1", (HOST,))
-    settings = {
-        "processes": 2,
-        "cluster_port_step": 1,
-        "shards": 2,
-        "tls_certificate_file": str(certificate),
-        "tls_key_file": str(key),
-        "tls_ca_file": str(ca.file),
-        "mqtt_certificate_login": True,
-        "proxy_protocol_from": PROXY,
-        "web_mqtt_origins": "https://app.test",
-    }
-    cluster = Cluster(directory, nodes=1, settings=settings, is_relayed=False)
-    broker = Broker(cluster.nodes[0], ca)
-    with broker.node.file.open("a") as file:
-        file.writelines(f'{setting} = "{HOST}:{broker.port(setting)}"\n' for setting in ABOVE)
-    with cluster:
-        broker.node.api("PUT", "users/mia", {"password": "tea", "tags": ""})
-        broker.node.api("PUT", "permissions/%2F/mia", dict.fromkeys(("configure", "write", "read"), ".*"))
-        yield broker
+    yield from running(tmp_path_factory.mktemp("mqtt-ports"), "mqtt")
 
 
 class Device(Client):
@@ -106,12 +66,12 @@ class Device(Client):
 def test_listeners_have_the_names_of_rabbitmq(broker: Broker) -> None:
     listeners = {each["protocol"]: each["port"] for each in broker.node.api("GET", "overview")["listeners"]}
     names = ("mqtt", "mqtt/ssl", "http/web-mqtt", "https/web-mqtt")
-    assert [listeners[name] for name in names] == [broker.port(setting) for setting in ABOVE]
+    assert [listeners[name] for name in names] == [broker.port(setting) for setting in SETTINGS]
 
 
 def test_large_message_reaches_clients_of_all_ports_and_both_processes(broker: Broker) -> None:
     """The kernel chooses the process: that 24 clients all get the same one has a chance of 1 in 8 million."""
-    devices = [Device(f"all-{setting}-{number}", setting) for setting in ABOVE for number in range(6)]
+    devices = [Device(f"all-{setting}-{number}", setting) for setting in SETTINGS for number in range(6)]
     payload = bytes(range(256)) * 1200
     with ExitStack() as stack:
         for device in devices:
@@ -132,7 +92,7 @@ def test_certificate_names_the_user(broker: Broker, setting: str) -> None:
         assert reason in ("Bad user name or password", "Not authorized")
 
 
-@pytest.mark.parametrize("setting", ABOVE)
+@pytest.mark.parametrize("setting", SETTINGS)
 def test_proxy_names_the_client_and_guest_stays_local(broker: Broker, setting: str) -> None:
     with Device("anonymous", setting, "192.0.2.7").connected(broker) as reason:
         assert reason in ("Bad user name or password", "Not authorized")

@@ -22,6 +22,18 @@ def test_starts_empty(warren, round):
         assert channel.queue_declare("orders", durable=True).method.message_count == 0
         channel.basic_publish("", "orders", b"left over")
 
+def test_stomp_reaches_the_virtual_host(warren):
+    import socket
+    from websockets.sync.client import connect
+
+    login = f"CONNECT\\nhost:{warren.vhost}\\n\\n\\0"
+    with socket.create_connection((warren.host, warren.stomp_port)) as plain:
+        plain.sendall(login.encode())
+        assert plain.recv(9, socket.MSG_WAITALL) == b"CONNECTED"
+    with connect(f"ws://{warren.host}:{warren.web_stomp_port}/ws", proxy=None) as web:
+        web.send(login)
+        assert web.recv().startswith("CONNECTED")
+
 def test_mqtt_reaches_the_virtual_host(warren):
     from paho.mqtt.publish import single
 
@@ -73,7 +85,7 @@ def test_parallel_workers_get_a_broker_each_and_leave_nothing(tmp_path: Path) ->
     page = (ROOT / "docs/testing-with-pytest.md").read_text()
     (example,) = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
     done = run_pytest(tmp_path, f"import pytest\n{example}{ISOLATED}", "-p", "xdist.plugin", "-n", "2")
-    assert "6 passed" in done.stdout, done.stdout + done.stderr
+    assert "7 passed" in done.stdout, done.stdout + done.stderr
     assert len(list(tmp_path.glob("*.port"))) == 2
     assert leftovers(tmp_path) == []
 
