@@ -1,0 +1,92 @@
+"""Links on which a client publishes."""
+
+import pytest
+
+from cluster.replication.envelope import Health
+from node.protocols.amqp10.session import publishing
+from node.protocols.amqp10.wire.sections import Properties
+from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
+
+
+@pytest.fixture
+def site() -> Site:
+    site = Site()
+    site.declare()
+    return site
+
+
+@pytest.mark.parametrize("nodes", [1, 4], ids=["replica", "gateway"])
+def test_each_message_of_a_burst_has_its_own_outcome(nodes: int) -> None:
+    site = Site(nodes)
+    site.declare()
+    expected = [
+        (Properties(to=Q), "accepted"),
+        (Properties(to=Q, user_id=b"guest"), "accepted"),
+        (Properties(to=Q, user_id=b"other"), "amqp:precondition-failed"),
+        (Properties(to=Q, user_id=b"guest"), "accepted"),
+        (Properties(to="/queues/none"), "released"),
+        (Properties(to="/exchanges/none/key"), "amqp:not-found"),
+        (Properties(to="/exchanges/none/key"), "amqp:not-found"),
+        (Properties(to=Q), "accepted"),
+        (Properties(), "amqp:precondition-failed"),
+        (Properties(to=Q), "accepted"),
+    ]
+    link = site.sender(None)
+    messages = [numbered(at, properties=properties) for at, (properties, _) in enumerate(expected)]
+    assert site.outcomes(link, *messages, b"\xff") == [*[each for _, each in expected], "amqp:decode-error"]
+    assert numbers(site.receiver(99)) == [0, 1, 3, 7, 9]
+    assert (link.error, site.core.frontend.pending_bytes) == (None, 0)
+
+
+def test_outcomes_come_where_delivery_ids_wrap(site: Site) -> None:
+    link = site.sender(Q, site.session().client.begin(first_id=(1 << 32) - 2))
+    assert site.outcomes(link, *map(numbered, range(4))) == ["accepted"] * 4
+
+
+def test_full_queue_rejects(site: Site) -> None:
+    site.declare({"x-max-length": 1, "x-overflow": "reject-publish"}, name="small")
+    outcomes = site.outcomes(site.sender("/queues/small"), numbered(0), numbered(1))
+    assert outcomes == ["accepted", "amqp:resource-limit-exceeded"]
+
+
+@pytest.mark.parametrize("wrong", [b"\xff", numbered(1, properties=Properties(user_id=b"other"))], ids=["bytes", "user"])
+def test_wrong_presettled_message_ends_the_link_behind_those_before(site: Site, wrong) -> None:
+    link = site.sender()
+    for message in (numbered(0), wrong, numbered(2)):
+        link.send(message, settled=True)
+    site.until(lambda: link.error)
+    assert (numbers(site.receiver(9, session=link.session)), site.core.frontend.pending_bytes) == ([0], 0)
+
+
+@pytest.mark.parametrize("is_settled", [False, True])
+@pytest.mark.parametrize(("target", "condition"), [(Q, "amqp:resource-deleted"), ("/exchanges/x", "amqp:not-found")])
+def test_message_to_a_deleted_target_ends_the_link(site: Site, target: str, condition: str, is_settled: bool) -> None:
+    site.manage("PUT", "/exchanges/x", {"type": "fanout"})
+    link = site.sender(target)
+    site.manage("DELETE", target)
+    link.send(numbered(0), settled=is_settled)
+    site.until(lambda: link.detached)
+    assert (link.error.condition, link.session.unsettled) == (condition, {})
+
+
+def test_detach_is_answered_after_the_outcomes(site: Site) -> None:
+    link = site.sender()
+    link.send(numbered(0))
+    link.detach()
+    site.until(lambda: link.detached)
+    assert (link.error, len(link.outcomes), site.ready()) == (None, 1, 1)
+
+
+@pytest.mark.parametrize("is_settled", [False, True])
+def test_credit_is_renewed_but_not_during_an_alarm(site: Site, monkeypatch, is_settled: bool) -> None:
+    monkeypatch.setattr(publishing, "CREDIT_MAX", 8)
+    link = site.sender()
+    for shortage, credit in ((Health(0), 8), (Health.LOW_ON_DISK, 0)):
+        site.core.host.health.set_shortage(shortage)
+        site.wait(200)
+        for number in range(8):
+            link.send(numbered(number), settled=is_settled)
+        site.wait()
+        assert link.credit == credit
+    site.core.host.health.set_shortage(Health(0))
+    site.until(lambda: link.credit == 8)
