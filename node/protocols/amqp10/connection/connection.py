@@ -13,7 +13,6 @@ from node.limits import (
     INITIAL_FRAME_MAX_BYTES,
     LEAVING_TIMEOUT_MS,
     NEVER_MS,
-    SILENT_CLOSE_MS,
     UNREAD_BYTES_MAX,
 )
 from node.message.channel_events import ChannelClosed
@@ -47,7 +46,6 @@ class State(Enum):
     RUNNING = auto()
     LEAVING = auto()  # `finish`
     CLOSING = auto()  # the client's `close`
-    DISCARDING = auto()  # a moment, in which the client can read why it is closed
     CLOSED = auto()
 
 
@@ -378,7 +376,7 @@ class Connection:
         elif self.state in _IN_SASL:
             is_clients_fault = isinstance(error, SoftError | FrameError | UnexpectedFrame)
             self._write(p.SaslOutcome(p.SASL_AUTH if is_clients_fault else p.SASL_SYS_TEMP))
-            self._end(State.DISCARDING, self._shared.now_ms + SILENT_CLOSE_MS)
+            self.lose()
         elif self.state in _UNOPENED:
             if self.state is State.SECOND_HEADER:
                 self._shared.chunks.append(AMQP_HEADER)
@@ -398,10 +396,8 @@ class Connection:
     def _close(self, error: AmqpError | None) -> None:
         self._shared.write_outcomes()
         self._write(p.Close(None if error is None else p.error_of(error)))
-        if self.client_closes_first:
+        if self._discards_input:  # the shell lingers, so that the client can read why
             self.lose()
-        elif self._discards_input:
-            self._end(State.DISCARDING, self._shared.now_ms + SILENT_CLOSE_MS)
         else:
             self._end(State.CLOSING, self._shared.now_ms + CLOSE_TIMEOUT_MS)
 
@@ -410,7 +406,7 @@ class Connection:
             self.finish()
             self._shared.events.append(ConnectionClosed("what came before its end was not answered in time"))
             return
-        if self.state not in (State.CLOSING, State.DISCARDING):
+        if self.state is not State.CLOSING:
             self._shared.events.append(ConnectionClosed("handshake_timeout"))
         self.lose()
 

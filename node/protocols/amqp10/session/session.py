@@ -115,14 +115,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
             case ConnectionClosed(reason):
                 if not self.vhost:
                     self.context.outputs.append(LoginRefused(self.conn, self.user, reason))
-                self._abandon_or_lose()
-
-    def _abandon_or_lose(self) -> None:
-        """A core that is not closed yet gives the client a moment to read why."""
-        if self.core.closing or self.channels:
-            self.lose()
-        else:
-            self._abandon()
+                self.lose()
 
     def _take(self, charge: charges.Charge) -> bool:
         """False: memory is short, and the connection is closed."""

@@ -9,7 +9,6 @@ from node.limits import (
     CLOSE_TIMEOUT_MS,
     HANDSHAKE_TIMEOUT_MS,
     LEAVING_TIMEOUT_MS,
-    SILENT_CLOSE_MS,
     UNREAD_BYTES_MAX,
 )
 from node.protocols.amqp10.connection.events import (
@@ -105,7 +104,6 @@ def test_refused_login_discards_what_was_pipelined() -> None:
     peers.connected().core.login_refused()
     peers.core.login_accepted()
     assert peers.talk() == [p.SaslOutcome(p.SASL_AUTH)]
-    peers.wait(SILENT_CLOSE_MS)
     assert peers.core.closing
     assert not peers.take(Opened)
 
