@@ -5,19 +5,23 @@ client holds plus its credit. Each resize ends the read-ahead. So the window gro
 a client that soon renews its credit costs the group nothing, and one that does not is parked.
 """
 
-from typing import Final, Protocol
+from collections.abc import Generator
+from typing import Any, Final, Protocol
 
+from node.broker.effects import QueueState
 from node.broker.queues import commands
 from node.broker.queues.streams.readers import TURN_SLICES
 from node.limits import NEVER_MS
 from node.session.client import ClientSession
 from node.session.delivery.consumer import PARKED, ClientConsumer
-from node.session.delivery.read_ahead import SLOW_MS
+from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MS
 from node.session.flow_control.unlimited_prefetch import NARROW_WINDOW
 from node.session.pending_requests import Runner, Script
 
 POLL_MS: Final = SLOW_MS // 2
 """A consumer is parked when it has had no credit from one poll to the next."""
+RECALL_MS_MAX: Final = AGE_MS_MAX
+"""A drain waits so long for what others have read ahead. Their node may be dead, or the queue paused."""
 ASSIGNED_MAX: Final = NARROW_WINDOW
 """Of a larger credit, the group learns only so much at a time."""
 
@@ -49,7 +53,7 @@ class LinkCredit:
     """
 
     __slots__ = (
-        "_consumer", "_drain_rounds", "_flows", "_had_credit", "_is_syncing", "_link", "_peak", "_session",
+        "_consumer", "_drain_rounds", "_flow_ms", "_flows", "_had_credit", "_is_syncing", "_link", "_peak", "_session",
         "presettled", "timer_due_ms",
     )  # fmt: skip
 
@@ -58,7 +62,7 @@ class LinkCredit:
         self._link = link
         self._consumer: ClientConsumer | None = None
         self._peak = 0  # the largest window that was needed since the last poll; 0: there was no credit
-        self._flows = 0
+        self._flows = self._flow_ms = 0  # how many have come, and when the last
         self._had_credit = False  # after the last flow or delivery
         self._drain_rounds = 0
         self._is_syncing = False  # a round of the drain waits for the group
@@ -85,6 +89,7 @@ class LinkCredit:
     def update(self) -> None:
         """The client has set its credit. If it has taken that back, it is not about to renew it."""
         self._flows += 1
+        self._flow_ms, self._drain_rounds = self._session.node.now_ms(), 0
         consumer = self._live_consumer()
         if consumer is not None and self._had_credit and not self._link.credit:
             consumer.close_window()
@@ -174,9 +179,7 @@ class LinkCredit:
         group, flows, before = consumer.group, self._flows, consumer.assigned_count
         room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
         self._is_syncing = True
-        self._session.context.consumers.submit_settlements(group)
-        self._session.node.submit(group, commands.sync_point(runner.request(group)))
-        yield
+        is_read_ahead = yield from self._sync(runner, consumer)
         self._is_syncing = False
         if consumer.writer is None:
             return
@@ -184,13 +187,32 @@ class LinkCredit:
         self._drain_rounds += 1
         is_current = (group, flows) == (consumer.group, self._flows) and not consumer.is_rewinding
         is_exhausted = not consumer.read_ahead.count and consumer.assigned_count - before < max(few, 1)
-        if self._link.is_draining and is_current and is_exhausted:
-            self._end_drain(consumer)
-        else:
+        if not (self._link.is_draining and is_current and is_exhausted):
             self._advance(consumer)
+        elif is_read_ahead and self._session.node.now_ms() < self._flow_ms + RECALL_MS_MAX:
+            self._poll()
+        else:
+            self._end_drain(consumer)
+
+    def _sync(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, bool]:
+        """Returns whether a queue that reads ahead has ready messages. If others have those, it recalls them."""
+        node, group = self._session.node, consumer.group
+        self._session.context.consumers.submit_settlements(group)
+        node.submit(group, commands.sync_point(runner.request(group)))
+        record = node.metadata.topology.queue_by_uid(consumer.uid)
+        if (
+            record is None
+            or consumer.reads_stream
+            or record.settings.single_active
+            or not record.settings.is_plain_fifo
+        ):
+            yield
+            return False
+        node.query_queue(group, consumer.uid, runner.request(group))
+        replies = (yield), (yield)
+        return any(isinstance(each, QueueState) and each.ready and each.consumers > 1 for each in replies)
 
     def _end_drain(self, consumer: ClientConsumer) -> None:
-        self._drain_rounds = 0
         consumer.close_window()
         self._link.drained()
         self._session.touch()

@@ -46,6 +46,7 @@ class Site(SimCluster):
         self.until(self.is_placed, step_ms=50)
         self.node = self.gateways(1)[0] if nodes > 3 else 1
         self.core = self.cores[self.node]
+        self.until(lambda: 1 not in self.core.frontend.context.locator.lapsed, step_ms=50)
         self._admin = self.session(next(iter(self.replicas(1))))
         self._replies = self._admin.receiver("/management", 10_000, name="pair")
         self._requests = self.sender("/management", self._admin, name="pair")
@@ -76,7 +77,9 @@ class Site(SimCluster):
         self.until(lambda: link.credit or link.error)
         return link
 
-    def receiver(self, credit: int = 0, source: Any = Q, session: Session | None = None, **fields: Any) -> Link:
+    def receiver(
+        self, credit: int = 0, source: Any = Q, session: Session | None = None, **fields: Any
+    ) -> Link:
         link = (session or self.session()).receiver(source, credit, **fields)
         self.until(lambda: link.attached or link.error)
         self.wait()
@@ -103,7 +106,10 @@ class Site(SimCluster):
         ids = [link.send(each) for each in messages]
         self.until(lambda: not link.session.unsettled)
         states = [link.outcomes[each] for each in ids]
-        return [each.error.condition if isinstance(each, p.Rejected) else type(each).__name__.lower() for each in states]
+        return [
+            each.error.condition if isinstance(each, p.Rejected) else type(each).__name__.lower()
+            for each in states
+        ]
 
     def drain(self, link: Link, credit: int) -> None:
         answers = len(link.flows)

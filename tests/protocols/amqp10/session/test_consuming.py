@@ -7,7 +7,7 @@ import pytest
 from node.broker.queues import engine
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Header
-from node.protocols.amqp10.wire.types import Described, Symbol
+from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte
 from node.session.delivery import link_credit
 from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
@@ -76,8 +76,12 @@ def test_link_that_takes_its_credit_back_is_passed_over_at_once(site: Site) -> N
     assert sorted(numbers(other)) == [0, 1, 2, 3]
 
 
-@pytest.mark.parametrize(("mode", "is_apart"), [(p.SEND_MIXED, False), (p.SEND_MIXED, True), (p.SEND_SETTLED, False)])
-def test_credit_of_one_needs_few_rounds_and_keeps_nothing_afterwards(site: Site, mode: int, is_apart: bool) -> None:
+@pytest.mark.parametrize(
+    ("mode", "is_apart"), [(p.SEND_MIXED, False), (p.SEND_MIXED, True), (p.SEND_SETTLED, False)]
+)
+def test_credit_of_one_needs_few_rounds_and_keeps_nothing_afterwards(
+    site: Site, mode: int, is_apart: bool
+) -> None:
     site.declare(count=400)
     link, group = site.receiver(snd_settle_mode=mode), next(iter(site.replicas(1).values()))
     before = group.applied
@@ -158,7 +162,9 @@ def test_drain_brings_a_message_that_was_released_just_before(site: Site) -> Non
 def test_drain_searches_a_filtered_stream_to_its_end(site: Site) -> None:
     site.declare(STREAM)
     kinds = ["hit" if number in (150, 299) else "miss" for number in range(350)]
-    site.fill(*[numbered(at, annotations={Symbol("x-stream-filter-value"): kind}) for at, kind in enumerate(kinds)])
+    site.fill(
+        *[numbered(at, annotations={Symbol("x-stream-filter-value"): kind}) for at, kind in enumerate(kinds)]
+    )
     link = site.receiver(0, from_first(filter="hit"))
     for expected in ([150], [150, 299], [150, 299]):
         site.drain(link, 1)
@@ -198,7 +204,9 @@ def test_each_outcome_has_its_effect(site: Site) -> None:
     site.until(lambda: site.ready("dead") == 2)
 
 
-@pytest.mark.parametrize(("how", "failures"), [("detach", 0), ("end", 0), ("close", 0), ("drop", 1), ("default", 1)])
+@pytest.mark.parametrize(
+    ("how", "failures"), [("detach", 0), ("end", 0), ("close", 0), ("drop", 1), ("default", 1)]
+)
 def test_end_of_a_link_requeues_what_is_unsettled(how: str, failures: int) -> None:
     site = Site()
     site.declare(QUORUM, count=3)
@@ -231,7 +239,9 @@ def test_consumer_timeout_detaches_and_requeues(site: Site) -> None:
 
 
 @pytest.mark.parametrize(("mode", "left"), [(p.SEND_MIXED, [0, 1, 2, 3]), (p.SEND_SETTLED, [2, 3])])
-def test_message_above_the_clients_size_ends_the_link_and_stays(site: Site, mode: int, left: list[int]) -> None:
+def test_message_above_the_clients_size_ends_the_link_and_stays(
+    site: Site, mode: int, left: list[int]
+) -> None:
     site.declare()
     site.fill(numbered(0), numbered(1), numbered(2, 2000), numbered(3))
     link = site.receiver(9, max_message_size=1000, snd_settle_mode=mode)
@@ -294,7 +304,7 @@ def test_urgent_message_overtakes_while_there_is_no_credit() -> None:
     link = site.receiver(1)
     link.session.settle(0)
     site.wait(PARKED_MS)
-    site.fill(numbered(2, header=Header(priority=9)))
+    site.fill(numbered(2, header=Header(priority=Ubyte(9))))
     site.drain(link, 2)
     assert numbers(link) == [0, 2, 1]
 

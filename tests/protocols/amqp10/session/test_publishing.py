@@ -49,7 +49,9 @@ def test_full_queue_rejects(site: Site) -> None:
     assert outcomes == ["accepted", "amqp:resource-limit-exceeded"]
 
 
-@pytest.mark.parametrize("wrong", [b"\xff", numbered(1, properties=Properties(user_id=b"other"))], ids=["bytes", "user"])
+@pytest.mark.parametrize(
+    "wrong", [b"\xff", numbered(1, properties=Properties(user_id=b"other"))], ids=["bytes", "user"]
+)
 def test_wrong_presettled_message_ends_the_link_behind_those_before(site: Site, wrong) -> None:
     link = site.sender()
     for message in (numbered(0), wrong, numbered(2)):
@@ -59,8 +61,12 @@ def test_wrong_presettled_message_ends_the_link_behind_those_before(site: Site, 
 
 
 @pytest.mark.parametrize("is_settled", [False, True])
-@pytest.mark.parametrize(("target", "condition"), [(Q, "amqp:resource-deleted"), ("/exchanges/x", "amqp:not-found")])
-def test_message_to_a_deleted_target_ends_the_link(site: Site, target: str, condition: str, is_settled: bool) -> None:
+@pytest.mark.parametrize(
+    ("target", "condition"), [(Q, "amqp:resource-deleted"), ("/exchanges/x", "amqp:not-found")]
+)
+def test_message_to_a_deleted_target_ends_the_link(
+    site: Site, target: str, condition: str, is_settled: bool
+) -> None:
     site.manage("PUT", "/exchanges/x", {"type": "fanout"})
     link = site.sender(target)
     site.manage("DELETE", target)

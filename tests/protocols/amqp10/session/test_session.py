@@ -36,7 +36,9 @@ def site() -> Site:
     ],
 )
 def test_settings_decide_the_mechanisms(site: Site, mechanism, certified, settings, is_admitted) -> None:
-    sessions = amqp10_sessions(load(None, {"name": "n1", "data": "nowhere"}).model_copy(update=settings), "n1")
+    sessions = amqp10_sessions(
+        load(None, {"name": "n1", "data": "nowhere"}).model_copy(update=settings), "n1"
+    )
 
     class Configured(Peer):
         def session_type(self, core):
@@ -65,10 +67,19 @@ def test_rows_show_the_links(site: Site) -> None:
     site.sender(None, session)
     served = site.core.frontend.sessions()[-1]
     [connection], [consumer], [row] = json.loads(
-        json.dumps([list(rows) for rows in (served.rows("connections"), served.rows("consumers"), served.session_rows())])
+        json.dumps(
+            [
+                list(rows)
+                for rows in (served.rows("connections"), served.rows("consumers"), served.session_rows())
+            ]
+        )
     )
     assert (connection["protocol"], connection["user_provided_name"]) == ("AMQP 1-0", "till")
-    assert (consumer["consumer_tag"], consumer["messages_unacknowledged"], "held_since_ms" in consumer) == ("in", 2, True)
+    assert (consumer["consumer_tag"], consumer["messages_unacknowledged"], "held_since_ms" in consumer) == (
+        "in",
+        2,
+        True,
+    )
     assert [(each["queue_name"], each["credit"]) for each in row["outgoing_links"]] == [("q", 3)]
     assert [each["target_address"] for each in row["incoming_links"]] == [None]
 
@@ -92,7 +103,11 @@ def test_replies_wait_for_credit_up_to_a_bound(site: Site, monkeypatch: pytest.M
         requests.send(request(verb, Q))
     site.until(lambda: requests.detached)
     site.drain(replies, 9)
-    assert (requests.error.condition, len(replies.deliveries), site.ready()) == ("amqp:resource-limit-exceeded", 2, 2)
+    assert (requests.error.condition, len(replies.deliveries), site.ready()) == (
+        "amqp:resource-limit-exceeded",
+        2,
+        2,
+    )
 
 
 def test_request_without_a_link_for_its_reply_is_not_executed(site: Site) -> None:
@@ -107,7 +122,9 @@ def test_connection_that_ends_at_any_moment_leaves_nothing(site: Site, is_clean:
     """Not even for the garbage collector."""
 
     def alive() -> int:
-        return sum(type(each) is Amqp10Session or LinkChannel in type(each).__mro__ for each in gc.get_objects())
+        return sum(
+            type(each) is Amqp10Session or LinkChannel in type(each).__mro__ for each in gc.get_objects()
+        )
 
     frontend = site.core.frontend
     gc.disable()
