@@ -13,7 +13,7 @@ RECORDED = Path(__file__).with_name("rabbitmq.json")
 _TITLES = {"amqp091": "0-9-1", "amqp10": "1.0", "mqtt": "MQTT", "stomp": "STOMP"}
 REASONS = {
     "unreadable": r"\S+ \S+ failure = (not delivered|malformed) / -",
-    "extra header": r"(\w+>amqp091 \S+ header:x-(amqp10|mqtt-properties)|mqtt>amqp10 \S+ \w+:x-correlation-id) = - / .*",
+    "extra header": r"(\w+>amqp091 \S+ header:x-(amqp10|mqtt-properties)|mqtt>amqp10 .*:x-correlation-id) = - / .*",
     "reserved header": r"\S+ forged \w+:x-amqp10 = .* / -",
     "frame headers": r"stomp>\S+ \S+ header:(content-length|receipt) = .* / -",
     "numbers": r"\w+>(mqtt numbers header:double = .* / \['1.5'\]|stomp numbers \S+ = - / '-?\d')",

@@ -3,6 +3,7 @@
 What they raise refuses the link. A refused link leaves no queue of its own behind.
 """
 
+import re
 from collections.abc import Callable, Generator
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -39,6 +40,8 @@ OUTCOMES: Final = tuple(f"amqp:{name}:list" for name in ("accepted", "rejected",
 PRIORITY: Final = "rabbitmq:priority"
 DYNAMIC_PREFIX: Final = "amq.dyn-"
 _DELETE_ON_CLOSE: Final = Described(Ulong(0x2B), [])
+_PLAIN_TO: Final = re.compile(rb"/exchanges/(?!amq\.default/)([^/%]{1,255})/([^/%]{0,255})")
+"""An address that needs no decoding. Keys often have an id, so no cache would spare the parsing of each."""
 
 End = TypeVar("End", Source, Target)
 
@@ -209,6 +212,9 @@ def _is_topic(end: Source | Target) -> bool:
 def _by_to(to: str | None, subject: str | None) -> bytes:
     if to is None:
         raise Amqp10Error(Condition.PRECONDITION_FAILED, "the link has no address, so a message needs 'to'")
+    if plain := _PLAIN_TO.fullmatch(to.encode()):
+        exchange, key = plain.groups()
+        return b"%c%b%c%b%c" % (len(exchange), exchange, len(key), key, MANDATORY_FLAG)
     return _destination(_parse_to(to), MANDATORY_FLAG, subject)
 
 
