@@ -6,7 +6,7 @@ from typing import Any
 
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.frames import decode_frame, encode_frame, frame_size
-from tests.protocols.amqp10.client import WIDE_WINDOW, WRAP, Client, Link, Session, data_message
+from tests.protocols.amqp10.client import WIDE_WINDOW, WRAP, Client, Delivery, Link, Session, data_message
 from tests.protocols.amqp10.wire.random_values import damaged, random_composite
 
 _BODIES = [p.Attach, p.Flow, p.Transfer, p.Disposition] * 4 + [p.Detach, p.Begin, p.End, p.Open, p.Close]
@@ -31,6 +31,8 @@ class RandomClient:
         self.sessions: list[Session] = []
         self.links: list[Link] = []
         self.sent: dict[tuple[Link, int], bytes] = {}
+        self.consumed: list[Delivery] = []  # accepted or rejected
+        self.settle_modes = [p.SEND_UNSETTLED, p.SEND_SETTLED, p.SEND_MIXED, p.SEND_MIXED]
         self.has_erred = False
         self._rng, self._addresses, self._wrong_share, self._message = rng, addresses, wrong_share, message
 
@@ -56,7 +58,7 @@ class RandomClient:
 
     def _attach(self, session: Session) -> None:
         rng = self._rng
-        address, mode = rng.choice(self._addresses), rng.choice([0, 1, 2, 2])
+        address, mode = rng.choice(self._addresses), rng.choice(self.settle_modes)
         if rng.random() < 0.5:
             link = session.sender(
                 address, snd_settle_mode=mode, initial_delivery_count=rng.choice([0, WRAP - 2])
@@ -86,7 +88,11 @@ class RandomClient:
         link.session.window = rng.choice([link.session.window] * 5 + [0, 2, 9])
         if link.deliveries and rng.random() < 0.5:
             first = rng.choice(link.deliveries[-5:]).id
-            link.session.settle(first, rng.choice([None, link.deliveries[-1].id]), rng.choice(_OUTCOMES))
+            last, outcome = rng.choice([None, link.deliveries[-1].id]), rng.choice(_OUTCOMES)
+            link.session.settle(first, last, outcome)
+            if isinstance(outcome, p.Accepted | p.Rejected):
+                got = [each for one in self.links if one.session is link.session for each in one.deliveries]
+                self.consumed += [each for each in got if first <= each.id <= (last or first)]
         elif rng.random() < 0.3:
             link.session.flow(echo=rng.random() < 0.2)
         else:
