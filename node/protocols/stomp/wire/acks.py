@@ -3,10 +3,12 @@
 from typing import Final
 
 from node.errors import AmqpError
+from node.limits import STOMP_HEAD_BYTES_MAX
 from node.protocols.stomp.wire.errors import FrameRefused
-from node.protocols.stomp.wire.frames import V12, Frame, natural, read_frame, skip_gap
+from node.protocols.stomp.wire.frames import DIGITS_MAX, V12, Frame, natural, read_frame, skip_gap
 
 ID_SEPARATOR: Final = b"@@"
+_NUMBER_MAX: Final = 10**DIGITS_MAX - 1
 
 AckRange = tuple[bytes, int, int]
 """The prefix of a subscription's message ids, and the first and the last of neighbouring numbers."""
@@ -26,17 +28,35 @@ def scan_acks(data: bytes, offset: int, version: str) -> tuple[list[AckRange], i
             prefix, number = acked_id(frame, version)
         except AmqpError:
             break
+        end = skip_gap(data, frame.end)
+        last, offset = _skip_successors(data, offset, end, b"\n%b:" % _id_header(version), prefix, number)
         if ranges and ranges[-1][2] + 1 == number and ranges[-1][0] == prefix:
-            ranges[-1] = (prefix, ranges[-1][1], number)
-        else:
-            ranges.append((prefix, number, number))
-        offset = skip_gap(data, frame.end)
+            number = ranges.pop()[1]
+        ranges.append((prefix, number, last))
     return ranges, offset
+
+
+def _skip_successors(
+    data: bytes, start: int, end: int, label: bytes, prefix: bytes, number: int
+) -> tuple[int, int]:
+    """Frames that repeat the one from `start` to `end` with the next numbers need no parsing.
+
+    Returns the last number, and the offset behind its frame. `label` begins the line of the id.
+    """
+    id_at, message_id = data.index(label, start) + len(label), b"%b%d" % (prefix, number)
+    is_near_limit = end - start > STOMP_HEAD_BYTES_MAX - DIGITS_MAX
+    if is_near_limit or b"\\" in prefix or not data.startswith(message_id, id_at):
+        return number, end
+    before, after = data[start:id_at] + prefix, data[id_at + len(message_id) : end]
+    while number < _NUMBER_MAX and data.startswith(successor := b"%b%d%b" % (before, number + 1, after), end):
+        number += 1
+        end += len(successor)
+    return number, skip_gap(data, end)
 
 
 def acked_id(frame: Frame, version: str) -> tuple[bytes, int]:
     """The prefix and the number of the message that an ACK or NACK names. Raises FrameRefused."""
-    name = b"id" if version == V12 else b"message-id"
+    name = _id_header(version)
     front, separator, digits = frame.headers.get(name, b"").rpartition(ID_SEPARATOR)
     if not (separator and (number := natural(digits))):
         title = "Invalid header" if name in frame.headers else "Missing header"
@@ -44,6 +64,10 @@ def acked_id(frame: Frame, version: str) -> tuple[bytes, int]:
             title, f'"{frame.command.decode()}" must include a valid "{name.decode()}" header\n'
         )
     return front + separator, number
+
+
+def _id_header(version: str) -> bytes:
+    return b"id" if version == V12 else b"message-id"
 
 
 def _is_plain(frame: Frame) -> bool:

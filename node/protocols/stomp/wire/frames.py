@@ -24,6 +24,9 @@ _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _ESCAPE: Final = re.compile(rb"\\.?")
 _UNESCAPED: Final = {b"\\n": b"\n", b"\\r": b"\r", b"\\c": b":", b"\\\\": b"\\"}
 _NOT_PLAIN: Final = re.compile(rb"[\0\r\n:\\\x80-\xff]")
+_PLAIN: Final = _NOT_PLAIN.sub(b"", bytes(range(256)))
+_RETURN, _BACKSLASH = tuple(b"\r\\")
+"""As numbers, `in` finds them several times faster."""
 _BOOLEANS: Final = {b"true": True, b"false": False}
 
 
@@ -79,8 +82,10 @@ def read_frame(data: bytes, offset: int, version: str | None, body_bytes_max: in
 
 
 def _parse_head(head: bytes, version: str | None) -> tuple[bytes, Headers]:
-    command, *lines = head.replace(b"\r\n", b"\n").removesuffix(b"\r").split(b"\n")
-    has_escapes = b"\\" in head and version in (V11, V12)
+    if _RETURN in head:
+        head = head.replace(b"\r\n", b"\n").removesuffix(b"\r")
+    command, *lines = head.split(b"\n")
+    has_escapes = _BACKSLASH in head and version in (V11, V12)
     headers: Headers = {}
     for line in lines:
         name, colon, value = line.partition(b":")
@@ -154,6 +159,14 @@ def escape(text: bytes, version: str) -> bytes:
 
 def header_line(name: bytes, value: bytes, version: str) -> bytes:
     return b"%b:%b\n" % (escape(name, version).replace(b":", b"\\c"), escape(value, version))
+
+
+def header_lines(headers: Headers, version: str) -> bytes:
+    """Nothing needs an escape if the colon and the newline of each line are the only bytes that are not plain."""
+    lines = b"\n".join([*map(b":".join, headers.items()), b""])
+    if len(lines.translate(None, _PLAIN)) == 2 * len(headers):
+        return lines
+    return b"".join([header_line(name, value, version) for name, value in headers.items()])
 
 
 def connected_frame(version: str, *, server: str, session: str, heartbeat_ms: tuple[int, int]) -> bytes:

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from node.message.records import parts_of
-from node.protocols.stomp.wire.frames import V12, escape, header_line
+from node.protocols.stomp.wire.frames import V12, escape, header_line, header_lines
 from node.protocols.stomp.wire.properties import decode_properties
 
 
@@ -34,8 +34,7 @@ def message_frames(
         if address != last_address:
             last_address, destination = address, escape(destination_of(address), version)
         if properties != last_properties:
-            last_properties, headers = properties, decode_properties(properties)
-            lines = b"".join([header_line(name, value, version) for name, value in headers.items()])
+            last_properties, lines = properties, header_lines(decode_properties(properties), version)
         ack = b"ack:%b%d\n" % (id_prefix, number) if has_ack else b""
         frames.append(
             b"%bdestination:%b\nmessage-id:%b%d\nredelivered:%b\n%b%bcontent-length:%d\n\n%b\0\n"

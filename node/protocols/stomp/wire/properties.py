@@ -1,6 +1,7 @@
 """The headers of a frame as the properties of a stored message, and back."""
 
 import struct
+from functools import lru_cache
 from typing import Final
 
 from node.limits import NAME_BYTES_MAX
@@ -20,6 +21,8 @@ _NAMES: Final = (
 )  # fmt: skip
 _FLAGS: Final = {name: 0x8000 >> position for position, name in enumerate(_NAMES)}
 """The header of each property, in the order of their encoding. `_TABLE` stands for all other headers."""
+_POSITIONS: Final = {name: position for position, name in enumerate(_NAMES)}
+_OCTETS: Final = tuple([number.to_bytes(1) for number in range(256)])
 _NUMBER_BYTES: Final = {b"persistent": 1, b"priority": 1, b"timestamp": 8}
 _PERSISTENT: Final = 2
 _NOT_STORED: Final = frozenset((b"destination", b"content-length", b"receipt", b"transaction"))
@@ -33,64 +36,75 @@ _LENGTH: Final = struct.Struct(">I")
 
 def encode_properties(headers: Headers) -> bytes:
     """The properties of a SEND, from their flags on. Raises FrameRefused."""
-    values: dict[int, bytes] = {}  # by flag
-    fields = []
+    flags, values = 0, [b""] * len(_NAMES)
+    fields: list[bytes] = []
     for name, value in headers.items():
-        if name in _FLAGS:
-            if encoded := _encode_property(headers, name):
-                values[_FLAGS[name]] = encoded
-        elif name == b"message-id":
-            raise FrameRefused("Invalid header", "'message-id' is not allowed on 'SEND'.\n")
-        elif name not in _NOT_STORED:
-            fields.append(b"%bS%b%b" % (_short(name, name), _LENGTH.pack(len(value)), value))
+        if name in _NOT_STORED:
+            continue
+        position = _POSITIONS.get(name)
+        if position is None:
+            if name == b"message-id":
+                raise FrameRefused("Invalid header", "'message-id' is not allowed on 'SEND'.\n")
+            if len(name) > NAME_BYTES_MAX:
+                raise _too_long(name)
+            fields += _OCTETS[len(name)], name, b"S", _LENGTH.pack(len(value)), value
+            continue
+        if name in _NUMBER_BYTES:
+            values[position] = _encode_number(headers, name)
+        elif len(value) <= NAME_BYTES_MAX:
+            values[position] = _OCTETS[len(value)] + value
+        else:
+            raise _too_long(name)
+        if values[position]:
+            flags |= _FLAGS[name]
     if table := b"".join(fields):
-        values[_FLAGS[_TABLE]] = _LENGTH.pack(len(table)) + table
-    return sum(values).to_bytes(2) + b"".join([values[flag] for flag in sorted(values, reverse=True)])
+        values[_POSITIONS[_TABLE]] = _LENGTH.pack(len(table)) + table
+        flags |= _FLAGS[_TABLE]
+    return flags.to_bytes(2) + b"".join(values)
 
 
-def _encode_property(headers: Headers, name: bytes) -> bytes:
-    match name:
-        case b"persistent":
-            return _PERSISTENT.to_bytes(1) if flag_in(headers, name) else b""
-        case b"priority":
-            return number_in(headers, name, 255).to_bytes(1)
-        case b"timestamp":
-            return number_in(headers, name).to_bytes(8)
-    return _short(headers[name], name)
+def _encode_number(headers: Headers, name: bytes) -> bytes:
+    if name == b"persistent":
+        return _OCTETS[_PERSISTENT] if flag_in(headers, name) else b""
+    if name == b"priority":
+        return _OCTETS[number_in(headers, name, 255)]
+    return number_in(headers, name).to_bytes(8)
 
 
-def _short(text: bytes, name: bytes) -> bytes:
-    if len(text) > NAME_BYTES_MAX:
-        raise FrameRefused("Invalid header", f"'{quoted(name)}' has more than {NAME_BYTES_MAX} bytes.\n")
-    return b"%c%b" % (len(text), text)
+def _too_long(name: bytes) -> FrameRefused:
+    return FrameRefused("Invalid header", f"'{quoted(name)}' has more than {NAME_BYTES_MAX} bytes.\n")
 
 
 def decode_properties(properties: bytes) -> Headers:
     """The headers of a MESSAGE. A property wins over a header of its name."""
-    flags, at = int.from_bytes(properties[:2]), 2
+    at = 2
     headers: Headers = {}
-    for name, flag in _FLAGS.items():
-        if not flags & flag:
-            continue
+    for name in _names_in(properties[:at]):
         if name == _TABLE:
             table, at = read_table(properties, at, "surrogateescape")
             for key, value in table.items():
-                encoded = key.encode(errors="surrogateescape")
+                encoded = key.encode("utf-8", "surrogateescape")
                 if encoded not in _NOT_DELIVERED and (text := _as_text(value)) is not None:
                     headers.setdefault(encoded, text)
-        elif name in _NUMBER_BYTES:
-            number = int.from_bytes(properties[at : at + _NUMBER_BYTES[name]])
-            at += _NUMBER_BYTES[name]
-            if name != b"persistent":
-                headers[name] = b"%d" % number
-            elif number == _PERSISTENT:
+        elif name not in _NUMBER_BYTES:
+            start = at + 1
+            at = start + properties[at]
+            headers[name] = properties[start:at]
+        elif name == b"persistent":
+            if properties[at] == _PERSISTENT:
                 headers[name] = b"true"
+            at += 1
         else:
-            headers[name] = properties[at + 1 : at + 1 + properties[at]]
-            at += 1 + properties[at]
+            start, at = at, at + _NUMBER_BYTES[name]
+            headers[name] = b"%d" % int.from_bytes(properties[start:at])
     if b"reply-to" in headers and not headers[b"reply-to"].startswith(_DESTINATIONS):
         headers[b"reply-to"] = REPLY_QUEUE + headers[b"reply-to"]
     return headers
+
+
+@lru_cache
+def _names_in(flags: bytes) -> tuple[bytes, ...]:
+    return tuple([name for name, flag in _FLAGS.items() if int.from_bytes(flags) & flag])
 
 
 def _as_text(value: FieldValue) -> bytes | None:
