@@ -108,7 +108,7 @@ def measure_streams(run: Run) -> Results:
 def measure_protocols(run: Run) -> Results:
     if run.against not in (None, "rabbitmq"):
         raise ClusterError("AMQP 1.0 and STOMP are measured alone, or with --against rabbitmq")
-    with _clusters(run, has_stomp=True) as (ours, rival):
+    with _clusters(run, flags=protocols.RABBITMQ_FLAGS, has_stomp=True) as (ours, rival):
         return protocols.measure([*ours, rival] if isinstance(rival, RabbitMq) else ours, run.plan, run.log)
 
 
@@ -127,7 +127,7 @@ def _compare(workloads: list[Workload], run: Run) -> Results:
 
 @contextlib.contextmanager
 def _clusters(
-    run: Run, plugins: Sequence[str] = (), *, has_stomp: bool = False
+    run: Run, plugins: Sequence[str] = (), *, flags: str = "", has_stomp: bool = False
 ) -> Iterator[tuple[list[Warren], Cluster | None]]:
     """Warren with its baseline, which settle while the rival starts; and the rival."""
     with contextlib.ExitStack() as stack:
@@ -135,14 +135,14 @@ def _clusters(
             stack.enter_context(Warren(checkout=each, has_stomp=has_stomp))
             for each in dict.fromkeys([None, run.baseline])
         ]
-        rival = _start_rival(run, stack, plugins, has_stomp=has_stomp)
+        rival = _start_rival(run, stack, plugins, flags=flags, has_stomp=has_stomp)
         for cluster in ours:
             cluster.wait_until_settled()
         yield ours, rival
 
 
 def _start_rival(
-    run: Run, stack: contextlib.ExitStack, plugins: Sequence[str], *, has_stomp: bool
+    run: Run, stack: contextlib.ExitStack, plugins: Sequence[str], *, flags: str, has_stomp: bool
 ) -> Cluster | None:
     if run.against is None:
         return None
@@ -155,6 +155,7 @@ def _start_rival(
             SCRATCH / f"warren-bench-rabbitmq-{ports.base}",
             ports_from=ports.base + 10,
             plugins=plugins,
+            flags=flags,
             has_stomp=has_stomp,
         )
     )

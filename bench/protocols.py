@@ -13,10 +13,10 @@ from bench.workload import Plan
 from bench.workloads import ONE_QUEUE, THIRTY
 
 PROTOCOLS = {"amqp10": "AMQP 1.0", "stomp": "STOMP"}
-WINDOW = 150
-"""Below the 170 credits that RabbitMQ grants a link, so that it is the same on both brokers."""
+RABBITMQ_FLAGS = "-rabbit max_link_credit 1000 -rabbit max_incoming_window 1000"
+"""By default it grants 170 credits and 400 frames, so a publisher would have a smaller window than on Warren."""
 LOADS: dict[str, Settings] = {
-    f"{title}, {queues}": {**settings, "protocol": protocol, "headers": 1, "window": WINDOW}
+    f"{title}, {queues}": {**settings, "protocol": protocol, "headers": 1}
     for protocol, title in PROTOCOLS.items()
     for queues, settings in (("1 queue", ONE_QUEUE), ("30 queues", THIRTY))
 }

@@ -64,6 +64,7 @@ class RabbitMq:
         *,
         plugins: Sequence[str] = (),
         settings: Sequence[str] = (),
+        flags: str = "",
         has_mqtt: bool = False,
         has_stomp: bool = False,
     ) -> None:
@@ -75,6 +76,7 @@ class RabbitMq:
             ports_from: first of the AMQP ports; those between nodes lie 10 above, that of epmd 20 above.
             plugins: their names.
             settings: more lines of each node's rabbitmq.conf.
+            flags: of the Erlang machine, for what that file cannot set.
             has_mqtt: whether the nodes serve MQTT too, on the ports from 30 above.
             has_stomp: the same for STOMP, from 40 above.
         """
@@ -88,6 +90,7 @@ class RabbitMq:
         self._ports_from = ports_from
         self._plugins = [*plugins, *["rabbitmq_mqtt"] * has_mqtt, *["rabbitmq_stomp"] * has_stomp]
         self._settings = settings
+        self._flags = flags
         self._started: list[subprocess.Popen[bytes]] = []
 
     def pids(self) -> list[int]:
@@ -197,7 +200,7 @@ class RabbitMq:
             "RABBITMQ_LOG_BASE": str(home / "log"),
             "RABBITMQ_ENABLED_PLUGINS_FILE": str(home / "enabled_plugins"),
             "RABBITMQ_PID_FILE": str(home / "mnesia" / f"{_name(node)}.pid"),
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"-setcookie {self._cookie()}",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"-setcookie {self._cookie()} {self._flags}",
             "RABBITMQ_CTL_ERL_ARGS": f"-setcookie {self._cookie()}",
         }
 
