@@ -1,0 +1,91 @@
+"""What a transcript cannot show: faults, time, rights and limits."""
+
+import pytest
+
+from node.protocols.stomp.session import subscribing
+from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
+from tests.protocols.stomp.client import Client, assert_nothing_is_held
+
+DURABLE = "SUBSCRIBE id:d destination:/topic/t durable:true auto-delete:false ack:client"
+
+
+@pytest.mark.parametrize("line", ["SEND destination:q", "ACK id:{}", "COMMIT transaction:t", "DISCONNECT"])
+def test_receipt_waits_for_a_majority(start, line: str) -> None:
+    broker = start(3)
+    leader = broker.cores[1].host.handles[1].leader
+    client = Client(broker, leader).log_in()
+    client.say("SUBSCRIBE id:1 destination:q ack:client prefetch-count:1")
+    (message,) = client.say("SEND destination:q", "BEGIN transaction:t", "SEND destination:q transaction:t")
+    for node in {1, 2, 3} - {leader}:
+        broker.world.stall_disk(node)
+    assert client.say(line.format(message.headers["ack"]) + " receipt:r") == []
+    for node in {1, 2, 3} - {leader}:
+        broker.world.stall_disk(node, is_stalled=False)
+    broker.wait_until(lambda: bool(client.frames))
+    assert [each.command for each in client.frames] == ["RECEIPT"]
+
+
+def test_durable_subscription_and_commit_outlive_the_leader(start) -> None:
+    broker = start(3)
+    leader = broker.cores[1].host.handles[1].leader
+    client = Client(broker, leader).log_in()
+    client.say(DURABLE)
+    (first,) = client.say("SEND destination:/topic/t | acked")
+    answers = client.say(
+        "BEGIN transaction:t",
+        f"ACK id:{first.headers['ack']} transaction:t",
+        "SEND destination:/topic/t transaction:t | kept",
+        "COMMIT transaction:t receipt:r",
+    )
+    assert "RECEIPT" in [each.command for each in answers]
+    broker.world.crash(leader)
+    broker.wait(8_000)
+    assert [each.body for each in Client(broker, leader % 3 + 1).log_in().say(DURABLE)] == [b"kept"]
+
+
+def test_silent_client_is_closed_and_its_message_returns(broker: Broker, caplog) -> None:
+    silent = Client(broker)
+    silent.say(f"CONNECT login:{USER} passcode:{PASSWORD} host:{VHOST} heart-beat:1000,0")
+    silent.say("SUBSCRIBE destination:q ack:client", "SEND destination:q | one")
+    broker.wait(3_000)
+    assert (silent.link.is_open, "missed heartbeats" in caplog.text) == (False, True)
+    assert [each.body for each in Client(broker).log_in().say("SUBSCRIBE destination:q")] == [b"one"]
+
+
+def test_consumer_timeout_ends_the_connection(broker: Broker) -> None:
+    client = Client(broker).log_in()
+    client.say("SUBSCRIBE id:1 destination:q ack:client x-consumer-timeout:1000", "SEND destination:q")
+    broker.wait_until(lambda: not client.link.is_open)
+    assert [each.headers["message"] for each in client.say()] == ["Server cancelled subscription"]
+
+
+@pytest.mark.parametrize(("user", "answer"), [(USER, "CONNECTED"), ("", "ERROR")])
+def test_client_without_headers_gets_the_defaults(start, user: str, answer: str) -> None:
+    broker = start(stomp_anonymous_user=user, stomp_anonymous_password=PASSWORD, stomp_vhost=VHOST)
+    assert [each.command for each in Client(broker).say("CONNECT")] == [answer]
+
+
+@pytest.mark.parametrize("rights", [{"write": NONE}, {"read": "^amq"}, {"read": "^stomp"}], ids=str)
+def test_forbidden_subscription_leaves_no_queue(broker: Broker, rights: dict[str, str]) -> None:
+    broker.permit(**rights)
+    assert [each.headers["message"] for each in Client(broker).log_in().say(DURABLE)] == ["access_refused"]
+    assert list(broker.cores[1].metadata.topology.queues(VHOST)) == []
+
+
+@pytest.mark.parametrize(
+    "line", ["SUBSCRIBE id:{} destination:p", "SEND destination:q reply-to:/temp-queue/{}"]
+)
+def test_subscriptions_are_bounded(broker: Broker, monkeypatch, line: str) -> None:
+    monkeypatch.setattr(subscribing, "STOMP_SUBSCRIPTIONS_MAX", 2)
+    client = Client(broker).log_in()
+    assert client.say(line.format(1), line.format(2)) == []
+    assert [each.headers["message"] for each in client.say(line.format(3))] == ["resource_error"]
+
+
+def test_receipts_count_for_the_size_of_a_transaction(broker: Broker) -> None:
+    client = Client(broker).log_in()
+    count = broker.session_options().connection_bytes_max // 60_000 + 2
+    client.say("BEGIN transaction:t", *[f"SEND destination:q transaction:t receipt:{'r' * 60_000}"] * count)
+    broker.wait_until(lambda: not client.link.is_open)
+    assert [each.headers["message"] for each in client.say()] == ["content_too_large"]
+    assert_nothing_is_held(broker)
