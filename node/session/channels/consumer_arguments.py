@@ -68,7 +68,7 @@ class ConsumerArguments(NamedTuple):
         if not isinstance(unfiltered, bool):
             raise self._invalid("x-stream-match-unfiltered", f'"expected bool, got {type_name(unfiltered)}"')
         if unfiltered:
-            values.add(None)
+            values |= {None, b""}
         return partial(codec.match_header, name=FILTER_HEADER, values=frozenset(values))
 
     def _invalid(self, key: str, reason: str) -> PreconditionFailed:

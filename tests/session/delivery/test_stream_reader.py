@@ -192,13 +192,13 @@ def test_priority_get_and_a_name_too_many_are_refused(monkeypatch: pytest.Monkey
     [
         ({"filter": "a"}, [0, 4]),
         ({"filter": ["b", "a"]}, [0, 1, 4]),
-        ({"filter": "b", "match_unfiltered": True}, [1, 2]),
+        ({"filter": "b", "match_unfiltered": True}, [1, 2, 5]),
         ({"filter": "c"}, []),
-        ({"match_unfiltered": True}, [0, 1, 2, 3, 4]),
+        ({"match_unfiltered": True}, [0, 1, 2, 3, 4, 5]),
     ],
 )
 def test_filter_is_exact(broker: Loopback, arguments: dict[str, Any], wanted: list[int]) -> None:
-    publish_values(writer(broker), ["a", "b", None, "ab", "a"])
+    publish_values(writer(broker), ["a", "b", None, "ab", "a", ""])
     assert drain(broker, reader(broker, 1, offset="first", **arguments)) == wanted
     assert offsets(reader(broker, no_ack=True, offset="first", **arguments)) == wanted
 
