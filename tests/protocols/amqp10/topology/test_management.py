@@ -7,7 +7,7 @@ import pytest
 
 from node.protocols.amqp10.session.management.requests import REQUEST_BYTES_MAX
 from node.protocols.amqp10.wire import performatives as p
-from node.protocols.amqp10.wire.sections import Message, Properties, value_body
+from node.protocols.amqp10.wire.sections import Message, Properties, encode_message, value_body
 from node.protocols.amqp10.wire.types import Array, Symbol, Uint, Ulong
 from node.protocols.amqp091.wire import methods as m
 from tests.protocols.amqp10.topology.application import Application, refusal, values
@@ -132,6 +132,14 @@ def test_message_that_is_no_request_is_answered_unless_it_is_too_large() -> None
     assert refusal(app.requests) == "link:message-size-exceeded"
 
 
+def test_null_body_may_come_before_the_properties() -> None:
+    app = Application()
+    request = Message(properties=Properties(subject="DELETE", to="/queues/q", reply_to="$me"))
+    app.requests.send(b"\x00\x53\x77\x40" + encode_message(request))
+    app.flush()
+    assert values(app.replies) == [{"message_count": 0}]
+
+
 def test_new_token_brings_its_scopes() -> None:
     app = Application(broker_for("read:*/*"), TOKEN)
     app.broker.tokens[NEXT] = identity("write:*/*")
@@ -160,12 +168,20 @@ def test_second_token_is_refused_while_the_first_is_checked() -> None:
     ]
 
 
-def test_connection_may_break_while_its_token_is_checked() -> None:
+@pytest.mark.parametrize("end", ["loss", "operator", "stop"])
+def test_connection_may_end_while_its_token_is_checked(end: str) -> None:
     app = Application(broker_for("read:*/*", "configure:*/*"), TOKEN)
     app.request("PUT", "/queues/own", {"exclusive": True})
     for _ in range(2):
         app.requests.send(Message(properties=RENEWAL, body=value_body(TOKEN.encode())))
     app.broker.frontend.receive(app.socket.conn, app.client.data_to_send())
     app.broker.frontend.take_output()
-    app.broker.lose(app.socket)
+    if end == "loss":
+        app.broker.lose(app.socket)
+    elif end == "operator":
+        app.broker.frontend.close(app.socket.conn, "enough")
+    else:
+        app.broker.frontend.close_all("enough")
+    app.broker.run()
+    assert "204" not in [each.message.properties.subject for each in app.replies.deliveries]
     assert (app.queue_names(), app.broker.faults) == (["q"], [])

@@ -25,6 +25,8 @@ from node.session.sequencer import Sequencer
 
 REQUEST_BYTES_MAX: Final = ARGUMENTS_BYTES_MAX
 """A request is decoded in one turn."""
+_NULL_BODY: Final = encode_message(Message(body=value_body(None)))
+"""RabbitMQ's Python client puts it before the properties."""
 
 _PATHS: Final[dict[re.Pattern[str], dict[str, Callable[..., Handling]]]] = {
     re.compile("/queues/([^/?]*)"): {"GET": queues.get, "PUT": queues.put, "DELETE": queues.delete},
@@ -42,7 +44,7 @@ def answer(script: Sequencer[Any], message: bytes) -> Generator[None, Any, bytes
     """Execute an encoded request, and return the encoded reply. Raises if the message cannot be read."""
     if len(message) > REQUEST_BYTES_MAX:
         raise Amqp10Error(Condition.MESSAGE_SIZE_EXCEEDED, f"a request can have {REQUEST_BYTES_MAX} bytes")
-    request = decode_message(message)
+    request = decode_message(message.removeprefix(_NULL_BODY))
     try:
         status, body = yield from _handle(script, request)
     except InternalError:

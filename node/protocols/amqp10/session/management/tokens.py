@@ -26,6 +26,8 @@ def put(script: Sequencer[Any], body: Any) -> Handling:
         request_id = script.request(METADATA_GROUP, has_deadline=False)
         session.requests.run(_renew, session, body.decode("latin-1"), request_id, session=session)
         yield
+    if session.ended:
+        return HTTPStatus.SERVICE_UNAVAILABLE, "the connection is closing"
     return HTTPStatus.NO_CONTENT, None
 
 
