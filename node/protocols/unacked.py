@@ -6,6 +6,7 @@ takes the same short time for any number of messages. Only an ack in the middle 
 """
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Container
 from operator import itemgetter
 from typing import Final, TypeAlias
 
@@ -151,9 +152,9 @@ class UnackedWindow:
             taken.append((consumer, first_id + low - first, first_id + high - first))
         return merged(taken)
 
-    def drop(self, consumer: int) -> None:
-        """Forget the deliveries to a consumer."""
-        self._runs, self._head = [run for run in self._runs[self._head :] if run[2] != consumer], 0
+    def retain(self, consumers: Container[int]) -> None:
+        """Forget the deliveries to all other consumers."""
+        self._runs, self._head = [run for run in self._runs[self._head :] if run[2] in consumers], 0
         self.count = sum([last - first + 1 for first, last, _, _ in self._runs])
 
     def take_all(self) -> Deliveries:

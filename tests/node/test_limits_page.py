@@ -11,8 +11,7 @@ from node import limits
 PAGE = (Path(__file__).parents[2] / "docs/reference/limits.md").read_text()
 ROWS = re.findall(r"(?m)^\|[^|]+\| ([\d,]+)[^|]*\|[^|]+\| `([\w.]+)\.(\w+)` \|$", PAGE)
 NOT_OF_REQUESTS = {
-    "MESSAGE_SIZE_BYTES_MAX", "ASSEMBLY_MESSAGES_MAX", "UNREAD_BYTES_MAX", "SUBMITTED_BYTES_MAX",
-    "HEARTBEATS_MISSED_MAX",
+    "MESSAGE_SIZE_BYTES_MAX", "SUBMITTED_BYTES_MAX", "HEARTBEATS_MISSED_MAX",
 }  # fmt: skip
 """Bounds of settings, buffers and timers."""
 

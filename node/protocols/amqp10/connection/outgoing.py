@@ -118,13 +118,7 @@ class OutgoingLink(Link):
             self.send_flow()
 
     def end(self) -> None:
-        windows = self.windows
-        for holder in self._holders:
-            del windows.handles[holder]
-            if self.unsettled_count:
-                windows.unsettled.drop(holder)
-        if windows.held_handle == self.handle:
-            windows.drop_held()
+        self.windows.forget(self.handle, self._holders, self.unsettled_count)
         self.unsettled_count, self.is_draining = 0, False
         super().end()
 

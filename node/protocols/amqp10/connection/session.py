@@ -203,7 +203,8 @@ class Session:
             )
         by_handle: dict[int, Deliveries] = {}
         for run in windows.take_unsettled(first, width):
-            by_handle.setdefault(windows.handles[run[0]], []).append(run)
+            if run[0] in windows.handles:
+                by_handle.setdefault(windows.handles[run[0]], []).append(run)
         for handle, deliveries in by_handle.items():
             link = self.links[handle]
             assert type(link) is OutgoingLink, "it has sent them"
@@ -254,7 +255,6 @@ class Session:
     def lose(self) -> None:
         """The connection has ended."""
         self.state = UNMAPPED
-        self.windows.unsettled.take_all()
         for link in self.links.values():
             link.end()
         self.links.clear()

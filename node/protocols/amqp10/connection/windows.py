@@ -28,13 +28,13 @@ class Windows:
         room: how many more frames the client takes. It is 0 while any are held.
         held_handle: the link whose frames are held, if any.
         unsettled: the deliveries to the client. Their tags are their delivery ids, unwrapped.
-        handles: the link of each holder in `unsettled`.
+        handles: the link of each holder in `unsettled`, unless it has ended.
     """
 
     __slots__ = (
         "_announced_id",
         "_held",
-        "_unsent_tag",
+        "_orphans", "_unsent_tag",
         "channel",
         "handles",
         "held_handle",
@@ -57,6 +57,7 @@ class Windows:
         self.handles: dict[int, int] = {}
         self.next_incoming_id = self._announced_id = begin.next_outgoing_id
         self._held: deque[bytes] = deque()
+        self._orphans = 0  # at most so many deliveries in `unsettled` are of links that have ended
         self._unsent_tag = 0  # while frames are held: the first delivery of which none has gone
 
     def write(self, body: Composite) -> None:
@@ -126,8 +127,19 @@ class Windows:
             else []
         )
 
-    def drop_held(self) -> None:
-        """Their link has ended, and its deliveries have left `unsettled`."""
+    def forget(self, handle: int, holders: list[int], unsettled_count: int) -> None:
+        """A link has ended. Its deliveries are removed with those of others: a pass for each would be quadratic."""
+        for holder in holders:
+            del self.handles[holder]
+        if self.held_handle == handle:
+            self._drop_held()
+        self._orphans += unsettled_count
+        if 2 * self._orphans > self.unsettled.count:
+            self.unsettled.retain(self.handles)
+            self._orphans = 0
+
+    def _drop_held(self) -> None:
+        self.unsettled.take_within(self._unsent_tag, self.unsettled.next_tag)
         self.shared.held_bytes -= sum(map(len, self._held))
         self._held.clear()
         self.held_handle, self.unsettled.next_tag = None, self._unsent_tag

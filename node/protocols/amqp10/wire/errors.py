@@ -26,7 +26,6 @@ class Condition(StrEnum):
     DETACH_FORCED = "amqp:link:detach-forced"
     TRANSFER_LIMIT_EXCEEDED = "amqp:link:transfer-limit-exceeded"
     MESSAGE_SIZE_EXCEEDED = "amqp:link:message-size-exceeded"
-    STOLEN = "amqp:link:stolen"
 
 
 class Amqp10Error(errors.SoftError):

@@ -119,6 +119,20 @@ def test_huge_range_is_split_by_link_and_settles_once() -> None:
     ]
 
 
+def test_deliveries_of_ended_links_are_ignored_and_removed_in_few_passes() -> None:
+    peers, links = receivers(64)
+    unsettled, counts = peers.end_of(links[0]).windows.unsettled, set()
+    for link in links:
+        deliver(peers.end_of(link), b"m")
+    for link in links:
+        link.detach()
+        peers.talk()
+        link.session.settle(0)
+        counts.add(unsettled.count)
+    assert (settled(peers), unsettled.count) == ([], 0)
+    assert len(counts) <= 8
+
+
 def test_reversed_range_settles_nothing() -> None:
     peers, (link,) = receivers()
     deliver(peers.end_of(link), b"a", b"b")

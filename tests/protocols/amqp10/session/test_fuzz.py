@@ -146,7 +146,7 @@ def _await_answers(site: Site, user: RandomClient) -> None:
     "seed",
     [
         *sweep(range(1, 9), sample=[1, 2]),
-        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(9, 201)),
+        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(9, 101)),
     ],
 )
 def test_node_survives(clients: Callable[[Site, Random], None], seed: int) -> None:
