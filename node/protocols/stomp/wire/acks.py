@@ -29,7 +29,7 @@ def scan_acks(data: bytes, offset: int, version: str) -> tuple[list[AckRange], i
         except AmqpError:
             break
         end = skip_gap(data, frame.end)
-        last, offset = _skip_successors(data, offset, end, b"\n%b:" % _id_header(version), prefix, number)
+        last, offset = _skip_successors(data, offset, end, version, prefix=prefix, number=number)
         if ranges and ranges[-1][2] + 1 == number and ranges[-1][0] == prefix:
             number = ranges.pop()[1]
         ranges.append((prefix, number, last))
@@ -37,12 +37,13 @@ def scan_acks(data: bytes, offset: int, version: str) -> tuple[list[AckRange], i
 
 
 def _skip_successors(
-    data: bytes, start: int, end: int, label: bytes, prefix: bytes, number: int
+    data: bytes, start: int, end: int, version: str, *, prefix: bytes, number: int
 ) -> tuple[int, int]:
     """Frames that repeat the one from `start` to `end` with the next numbers need no parsing.
 
-    Returns the last number, and the offset behind its frame. `label` begins the line of the id.
+    Returns the last number, and the offset behind its frame.
     """
+    label = b"\n%b:" % _id_header(version)
     id_at, message_id = data.index(label, start) + len(label), b"%b%d" % (prefix, number)
     is_near_limit = end - start > STOMP_HEAD_BYTES_MAX - DIGITS_MAX
     if is_near_limit or b"\\" in prefix or not data.startswith(message_id, id_at):
