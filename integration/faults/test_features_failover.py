@@ -9,6 +9,8 @@ import asyncio
 import calendar
 import time
 from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
 
 import pika
 import pika.exceptions
@@ -16,6 +18,7 @@ import pytest
 
 from integration.clients.blocking import Refused, Returned
 from integration.harness import Cluster, temporary_directory, wait_for
+from integration.helpers.amqp10_client import Amqp10Client
 from integration.helpers.failover_scenario import (
     ANSWER_S_MAX,
     SHARDS,
@@ -32,6 +35,7 @@ from integration.helpers.failover_scenario import (
     take_when_there,
     timed_across_leaders,
 )
+from node.protocols.amqp10.wire.performatives import Source
 
 
 @pytest.fixture(scope="module")
@@ -504,3 +508,44 @@ def test_dead_letters_come_once(scenario: Scenario) -> Steps:
     assert drain(channel, "rejected.dead") == [str(i) for i in range(100)]
     assert drain(channel, "rejected") == []
     reader.channel.close()
+
+
+# --- AMQP 1.0 ---
+
+
+@across_leaders
+def test_what_management_has_declared_stays(scenario: Scenario) -> Steps:
+    binding = {"source": "amq.direct", "destination_queue": "managed", "binding_key": "managed"}
+    with closing(Amqp10Client(scenario.first_node)) as client:
+        client.request("PUT", "/queues/managed", {})
+        client.request("POST", "/bindings", binding)
+    yield
+    with closing(Amqp10Client(scenario.victims[-1])) as client:
+        client.send(client.sender("/exchanges/amq.direct/managed"), "a")
+        status, queue = client.request("PUT", "/queues/managed", {})
+    assert (status, queue["message_count"]) == (200, 1)
+    assert sorted(queue["replicas"]) == [node.name for node in scenario.cluster.holders]
+
+
+@across_leaders
+def test_dynamic_queue_ends_with_its_node(scenario: Scenario) -> Steps:
+    with closing(Amqp10Client(scenario.first_node)) as client:
+        attached: Any = client.receiver(Source(dynamic=True)).attached
+        assert client.request("GET", attached.source.address)[0] == 200
+        yield
+    with closing(Amqp10Client(scenario.kept_node)) as client:
+        assert client.request("GET", attached.source.address)[0] == 404
+
+
+@across_leaders
+def test_stream_is_filtered_by_its_stored_properties(scenario: Scenario) -> Steps:
+    with closing(Amqp10Client(scenario.first_node)) as client:
+        client.request("PUT", "/queues/filtered", {"arguments": {"x-queue-type": "stream"}})
+        sender = client.sender("/queues/filtered")
+        for subject in ("a.1", "a.2", "b.3", "a.4"):
+            client.send(sender, subject, subject=subject)
+    yield
+    filters = {"rabbitmq:stream-offset-spec": 1, "amqp:properties-filter": {"subject": "&p:a."}}
+    with closing(Amqp10Client(scenario.victims[-1])) as client:
+        reader = client.receiver(Source("/queues/filtered", filter=filters))
+        assert [client.receive(reader).value for _ in range(2)] == ["a.2", "a.4"]
