@@ -7,6 +7,7 @@ from tests.sim import backups, hollowing, recovery
 from tests.sim.links.run import LinksRun
 from tests.sim.moves import MovingRun
 from tests.sim.mqtt.run import MqttRun
+from tests.sim.protocols import run as protocols
 from tests.sim.run import CALM_EVERY, Report, Run
 from tests.sim.streams import run as streams
 
@@ -47,6 +48,11 @@ WORKLOADS: dict[str, Workload] = {
     "mqtt": Workload(
         "MQTT's clients; odd seeds have fixed members",
         lambda seed, mode, keep: MqttRun(seed, mode, keep_trace=keep).execute(),
+    ),
+    "protocols": Workload(
+        "clients of AMQP 1.0 and STOMP; odd seeds have fixed members, and every third moves queues",
+        lambda seed, _, keep: protocols.run(seed, keep_trace=keep),
+        ("safety",),
     ),
     "moves": Workload(
         "queues move all the time; odd seeds have fixed members",

@@ -36,6 +36,7 @@ class QueueChecks:
         self._whole: dict[tuple[int, int, int], Entry] = {}  # by group, index and term
         self._changes: dict[tuple[int, int], int] = {}
         self._saved: dict[tuple[int, int, int], set[int]] = {}  # live entries, by node, boot and group
+        self.has_steady_windows = True  # False: one may open and close again between two checks
         self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
 
     def check_trims(self, sim: SimNode, turn: Any) -> None:
@@ -83,7 +84,8 @@ class QueueChecks:
         self._bodies(sim, group)
         if isinstance(machine, QueueMachine):
             count = self._changes[key] = self._changes.get(key, 0) + 1
-            self._prefetch(f"n{sim.id} g{group.id}", machine)
+            if self.has_steady_windows:
+                self._prefetch(f"n{sim.id} g{group.id}", machine)
             if count % AUDIT_EVERY == 0:
                 audit(f"n{sim.id} g{group.id}", machine)
 

@@ -1,0 +1,47 @@
+"""Planted bugs in AMQP 1.0 and STOMP; see `tests.sim.mutants.general`."""
+
+from typing import Any
+
+import pytest
+
+from node.message.channel_events import ACKED
+from node.protocols.amqp10.connection import session
+from node.protocols.stomp.connection.receipts import Receipts
+from node.session.delivery.link_credit import LinkCredit
+
+Patch = pytest.MonkeyPatch
+
+
+def amqp10_drain_does_not_ask_the_group(patch: Patch) -> None:
+    original = LinkCredit.update
+
+    def update(credit: Any) -> None:
+        original(credit)
+        if credit._link.is_draining:
+            credit._link.drained()
+
+    patch.setattr(LinkCredit, "update", update)
+
+
+def amqp10_released_counts_as_accepted(patch: Patch) -> None:
+    original = session.Settle
+    patch.setattr(session, "Settle", lambda link, _outcome, deliveries: original(link, ACKED, deliveries))
+
+
+def stomp_receipt_vouches_for_all_earlier_frames(patch: Patch) -> None:
+    original = Receipts.done
+
+    def done(receipts: Receipts, ranges: list[tuple[int, int]], version: str) -> list[bytes]:
+        last = max([last for _, last in ranges], default=0)
+        return original(
+            receipts, [(receipts.oldest_seq, last)] if last >= receipts.oldest_seq else [], version
+        )
+
+    patch.setattr(Receipts, "done", done)
+
+
+MUTANTS = [
+    (amqp10_drain_does_not_ask_the_group, 1),
+    (amqp10_released_counts_as_accepted, 1),
+    (stomp_receipt_vouches_for_all_earlier_frames, 1),
+]
