@@ -93,6 +93,7 @@ class Link(ABC):
         shared = self.windows.shared
         answer = replace(
             self._answer(),
+            rcv_settle_mode=self.attach.rcv_settle_mode,  # `second` only if all is sent settled
             source=source,
             target=target,
             properties=properties,

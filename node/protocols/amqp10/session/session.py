@@ -146,6 +146,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
             yield from self.enter(runner, vhost)
         except AmqpError as error:
             error.drop_traceback()
+            # RabbitMQ's Python client dials again without showing the reason.
+            self.context.outputs.append(LoginRefused(self.conn, self.user, error.text))
             self.fail(error)
         else:
             self.core.open_accepted()

@@ -76,7 +76,8 @@ def condition_of(error: errors.AmqpError) -> Condition:
 
 def description_of(error: errors.AmqpError) -> str:
     """The text for the client. A long one is cut, but never inside a character."""
-    encoded = error.text.encode("utf-8", "replace")
+    prefix = "Connection forced: " if isinstance(error, errors.ConnectionForced) else ""  # as in RabbitMQ
+    encoded = (prefix + error.text).encode("utf-8", "replace")
     if len(encoded) <= DESCRIPTION_BYTES_MAX:
         return encoded.decode()
     return encoded[: DESCRIPTION_BYTES_MAX - 3].decode("utf-8", "ignore") + "..."
