@@ -334,9 +334,9 @@ class Frontend:
         return len(self._context.consumers.by_id)
 
     def consumers_by_label(self) -> Counter[str]:
-        return Counter(
-            [each.writer.session.protocol_label for each in self._context.consumers.by_id.values()]
-        )
+        """Without those whose client is gone."""
+        consumers = self._context.consumers.by_id.values()
+        return Counter([each.writer.session.protocol_label for each in consumers if each.writer is not None])
 
     @property
     def pending_bytes(self) -> int:

@@ -171,3 +171,12 @@ def test_per_queue_metrics_yield_to_the_event_loop() -> None:
 
     asyncio.run(count_turns())
     assert turns == 2 + 2 * 2
+
+
+def test_consumer_whose_client_is_gone_counts_for_no_protocol(api: ApiDriver) -> None:
+    frontend = api.core.frontend
+    frontend.counters.of_clients("amqp10", "/")
+    assert _value(_scrape(api), "rabbitmq_global_consumers") == 1
+    (consumer,) = frontend.context.consumers.by_id.values()
+    consumer.suspend()
+    assert _value(_scrape(api), "rabbitmq_global_consumers") == 0
