@@ -4,6 +4,8 @@ import socket
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from integration.harness import ANSWER_S_MAX, HOST, Cluster, wait_for
 from integration.page.browser import needs_browser, run_scenario
 from node.protocols.amqp10.wire.sections import Message, Properties, value_body
@@ -13,6 +15,7 @@ SCRIPT = "<img src=x onerror=alert(4)>"
 
 
 @needs_browser
+@pytest.mark.long
 def test_sessions_links_and_values(tmp_path: Path) -> None:
     with (
         Cluster(tmp_path, 2, {"shards": 1, "heartbeat_s": 0}) as cluster,
