@@ -30,7 +30,9 @@ def session_row(session: Session) -> Row:
         "next_outgoing_id": windows.next_outgoing_id & MASK,
         "remote_incoming_window": windows.room,
         "remote_outgoing_window": windows.remote_outgoing_window,
-        "outgoing_unsettled_deliveries": windows.unsettled.count,
+        "outgoing_unsettled_deliveries": sum(
+            link.unsettled_count for link in session.links.values() if isinstance(link, OutgoingLink)
+        ),
         "incoming_links": [_incoming_row(link) for link in links if isinstance(link, IncomingLink)],
         "outgoing_links": [_outgoing_row(link) for link in links if isinstance(link, OutgoingLink)],
     }
