@@ -28,7 +28,7 @@ class Windows:
         room: how many more frames the client takes. It is 0 while any are held.
         held_handle: the link whose frames are held, if any.
         unsettled: the deliveries to the client. Their tags are their delivery ids, unwrapped.
-        handles: the link of each holder in `unsettled`, unless it has ended.
+        handles: the link of each holder in `unsettled`, unless it has ended. No two links ever have the same holder.
     """
 
     __slots__ = (

@@ -85,11 +85,17 @@ class Peers:
         return self.core.sessions[link.session.channel].links[link.attach.handle]
 
 
-def deliver(link: OutgoingLink, *bodies: bytes, first_id: int = 1) -> None:
-    """The holder is the handle plus one."""
+def deliver(link: OutgoingLink, *bodies: bytes, first_id: int = 1, holder: int = 0) -> None:
+    """By default, the holder is the handle plus one."""
     records = b"".join(pack_record("", "q", BasicProperties(), body) for body in bodies)
     link.send_records(
-        records, 0, len(bodies), holder=link.handle + 1, first_id=first_id, redelivered=False, attempts=0
+        records,
+        0,
+        len(bodies),
+        holder=holder or link.handle + 1,
+        first_id=first_id,
+        redelivered=False,
+        attempts=0,
     )
 
 

@@ -26,6 +26,7 @@ class RandomBroker(Peers):
         self._waiting: deque[Any] = deque()
         self._unsettled: set[tuple[object, int]] = set()
         self._next_id = 1
+        self._holders: dict[object, int] = {}
 
     def feed(self, data: bytes) -> None:
         cut = self._rng.randrange(len(data) + 1)
@@ -68,8 +69,9 @@ class RandomBroker(Peers):
             raise NotFound("the queue is deleted")
         if not isinstance(link, OutgoingLink):
             return
+        holder = self._holders.setdefault(link, len(self._holders) + 1)
         for _ in range(min(link.sendable, rng.randrange(3))):
-            deliver(link, bytes(rng.choice([1, 1, 1, 700, 2100])), first_id=self._next_id)
+            deliver(link, bytes(rng.choice([1, 1, 1, 700, 2100])), first_id=self._next_id, holder=holder)
             self._unsettled.add((link, self._next_id))
             self._next_id += 1
         if link.is_draining:
