@@ -4,12 +4,15 @@ import asyncio
 import contextlib
 import os
 import socket
+import struct
 import threading
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
 from integration.harness import HOST, Cluster, Node
+
+NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST = 4, 20, 1
 
 
 class CuttableCluster(Cluster):
@@ -58,7 +61,7 @@ class CuttableCluster(Cluster):
         self, target: Node, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
-            ends = [target, *self._owners(writer.get_extra_info("peername")[1])]
+            ends = [target, *self._owners(writer)]
             await self._wait_reachable(ends)
             far_reader, far_writer = await asyncio.open_connection(HOST, target.cluster)
             await asyncio.gather(self._copy(reader, far_writer, ends), self._copy(far_reader, writer, ends))
@@ -78,12 +81,21 @@ class CuttableCluster(Cluster):
         for node in ends:
             await self._reachable[node.name].wait()
 
-    def _owners(self, port: int) -> list[Node]:
-        """The node that has a socket with this local port; none if that is closed already."""
-        tables = [path for name in ("tcp", "tcp6") if (path := Path("/proc/net", name)).exists()]
-        rows = [line.split() for table in tables for line in table.read_text().splitlines()[1:]]
-        sockets = {f"socket:[{row[9]}]" for row in rows if row[1].endswith(f":{port:04X}")}
-        return [node for node in self.nodes if sockets & _open_files(node)]
+    def _owners(self, writer: asyncio.StreamWriter) -> list[Node]:
+        """The node at the other end of a connection; none if that is closed already."""
+        inode = _inode(writer.get_extra_info("peername")[1], writer.get_extra_info("sockname")[1])
+        return [node for node in self.nodes if f"socket:[{inode}]" in _open_files(node)]
+
+
+def _inode(port: int, far_port: int) -> int | None:
+    """Of a TCP socket, by sock_diag(7). On a busy machine, nodes would redial before /proc/net/tcp is read."""
+    host, anything = socket.inet_aton(HOST), -1
+    query = struct.pack("=BBxxi", socket.AF_INET, socket.IPPROTO_TCP, anything)
+    query += struct.pack("!HH16s16s4xq", port, far_port, host, host, anything)
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, NETLINK_SOCK_DIAG) as kernel:
+        kernel.send(struct.pack("=IHH8x", 16 + len(query), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST) + query)
+        kind, inode = struct.unpack_from("=4xH78xI", kernel.recv(4096))
+    return inode if kind == SOCK_DIAG_BY_FAMILY else None
 
 
 def _open_files(node: Node) -> set[str]:
