@@ -61,8 +61,9 @@ bool is_command(const StompFrame *frame, const char *command) {
 
 void expect_command(const StompFrame *frame, const char *command) {
     if (is_command(frame, command)) return;
-    const char *words = is_command(frame, "ERROR") ? header(frame, "\nmessage:") : frame->head;
-    fail("instead of %s, the broker answers: %.*s", command, line_size(words), words);
+    if (!is_command(frame, "ERROR")) fail("%.*s came instead of %s", line_size(frame->head), frame->head, command);
+    const char *title = header(frame, "\nmessage:"), *text = (const char *)frame->body;
+    fail("the broker answers %.*s: %.*s", line_size(title), title, (int)strcspn(text, "\n"), text);
 }
 
 static bool next(Conn *conn, StompFrame *frame) {
