@@ -5,7 +5,6 @@ A value that the other side has no type for, or on which its clients would fail,
 
 import math
 import struct
-import uuid
 from typing import Final
 
 from node.limits import NAME_BYTES_MAX
@@ -79,7 +78,7 @@ def table_of(fields: dict[bytes, bytes]) -> bytes:
 
 
 def urn_of(value: bytes) -> bytes:
-    return uuid.UUID(bytes=value[1:]).urn.encode()
+    return f"urn:uuid:{value[1:5].hex()}-{value[5:11].hex('-', 2)}-{value[11:].hex()}".encode()
 
 
 def seconds_of(value: bytes) -> bytes | None:
