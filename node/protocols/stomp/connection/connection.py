@@ -58,7 +58,7 @@ class Connection:
     """A `CoreWithChannels`, and the `ChannelHandle` of its only channel."""
 
     __slots__ = (
-        "_buffer", "_deadline_ms", "_error", "_incoming", "_last_seq", "_now_ms", "_options", "_outgoing", "_output",
+        "_buffer", "_deadline_ms", "_error", "_heartbeats", "_last_seq", "_now_ms", "_options", "_output",
         "_requests", "agreement", "number", "reading_paused", "receipts", "session", "state",
     )  # fmt: skip
 
@@ -70,7 +70,7 @@ class Connection:
         self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS
         self._buffer = ReceiveBuffer()
         self._output: list[bytes] = []
-        self._incoming, self._outgoing = Heartbeats(), Heartbeats()
+        self._heartbeats = Heartbeats()
         self._requests: Requests | None = None  # only while RUNNING
         self._error: AmqpError | None = None  # for `finish`
         self._last_seq = 0  # of the frame that ends the connection; 0: none with a number does
@@ -96,7 +96,7 @@ class Connection:
     # Input
 
     def receive_data(self, data: bytes, now_ms: int) -> list[object]:
-        self._now_ms = self._incoming.received_ms = now_ms
+        self._now_ms = self._heartbeats.received_ms = now_ms
         if (requests := self._requests) is not None:
             self._read_requests(requests, self._buffer.take(data))
             events, requests.events = requests.events, []
@@ -168,23 +168,18 @@ class Connection:
 
     @property
     def due_ms(self) -> int:
-        due_ms = self._deadline_ms
-        if self.state is RUNNING and self._incoming.interval_ms:
-            due_ms = min(due_ms, self._now_ms + self._incoming.interval_ms // 2)
-        if self.state is not CLOSED and self._outgoing.interval_ms:
-            due_ms = min(due_ms, self._outgoing.sent_ms + self._outgoing.interval_ms // 2)
-        return due_ms
+        return NEVER_MS if self.state is CLOSED else min(self._deadline_ms, self._heartbeats.due_ms)
 
     def tick(self, now_ms: int) -> list[object]:
         self._now_ms = now_ms
         if now_ms >= self._deadline_ms:
             return self._abort(self._error or ConnectionForced(_TIMEOUTS[self.state]))
         if self.reading_paused:
-            self._incoming.received_ms = now_ms
-        if self.state is RUNNING and self._incoming.is_client_dead(now_ms):
-            interval_ms = self._incoming.interval_ms
+            self._heartbeats.received_ms = now_ms
+        if self._heartbeats.is_client_dead(now_ms):
+            interval_ms = self._heartbeats.interval_ms
             return self._abort(ConnectionForced(f"missed heartbeats from client, interval: {interval_ms} ms"))
-        if self._outgoing.is_due(now_ms):
+        if self._heartbeats.is_due(now_ms):
             self.send([HEARTBEAT])
         return []
 
@@ -196,8 +191,7 @@ class Connection:
         self._now_ms = now_ms
         self._enter(RUNNING, NEVER_MS)
         self._requests = Requests(self, self.receipts, version, names)
-        self._outgoing.begin(send_ms, now_ms)
-        self._incoming.begin(receive_ms, now_ms)
+        self._heartbeats.begin(receive_ms, now_ms, send_ms=send_ms)
         server, intervals_ms = self._options.server, (send_ms, receive_ms)
         self.send(
             [connected_frame(version, server=server, session=names.session_id, heartbeat_ms=intervals_ms)]
@@ -207,7 +201,7 @@ class Connection:
     def send(self, frames: list[bytes]) -> None:
         if frames and self.state is not CLOSED:
             self._output += frames
-            self._outgoing.sent_ms = self._now_ms
+            self._heartbeats.sent_ms = self._now_ms
 
     @property
     def has_output(self) -> bool:
@@ -282,4 +276,5 @@ class Connection:
         self.state, self._deadline_ms = state, deadline_ms
         if state in (LEAVING, CLOSED):
             self._requests = None
+            self._heartbeats.interval_ms = 0  # the client may fall silent
             self._buffer.clear()
