@@ -146,7 +146,7 @@ pictures: install ## renew the pictures of the management page in docs/ (two min
 	GALLERY=$(CURDIR)/docs $(PYTEST) integration/page/test_page_gallery.py
 
 examples: install ## run the examples against a cluster
-	$(PYTEST) integration/examples integration/mqtt/test_mqtt_js.py
+	$(PYTEST) integration/examples integration/mqtt/test_mqtt_js.py integration/libraries/test_examples.py
 
 wheel: install ## build dist/warren_broker-*.whl, which pip installs on a server
 	@rm -rf build/lib* build/bdist* dist # a wheel would take over files that are gone
