@@ -124,17 +124,17 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- $ports := list -}}
 {{- $hasTls := include "warren.tlsSecret" . -}}
 {{- range list
-  (dict "on" (.Values.mqtt).enabled "name" "mqtt" "key" "mqtt" "port" "1883" "tlsPort" "8883")
-  (dict "on" (.Values.mqtt).webSocket "name" "web-mqtt" "key" "webMqtt" "port" "15675" "tlsPort" "15676")
-  (dict "on" (.Values.stomp).enabled "name" "stomp" "key" "stomp" "port" "61613" "tlsPort" "61614")
-  (dict "on" (.Values.stomp).webSocket "name" "web-stomp" "key" "webStomp" "port" "15674" "tlsPort" "15673")
+  (dict "on" (.Values.mqtt).enabled "name" "mqtt" "key" "mqtt" "port" "1883" "variable" "WARREN_MQTT")
+  (dict "on" (and $hasTls (.Values.mqtt).enabled) "name" "mqtts" "key" "mqtts" "port" "8883" "variable" "WARREN_MQTTS")
+  (dict "on" (.Values.mqtt).webSocket "name" "web-mqtt" "key" "webMqtt" "port" "15675" "variable" "WARREN_WEB_MQTT")
+  (dict "on" (and $hasTls (.Values.mqtt).webSocket) "name" "web-mqtts" "key" "webMqtts" "port" "15676" "variable" "WARREN_WEB_MQTTS")
+  (dict "on" (.Values.stomp).enabled "name" "stomp" "key" "stomp" "port" "61613" "variable" "WARREN_STOMP")
+  (dict "on" (and $hasTls (.Values.stomp).enabled) "name" "stomps" "key" "stomps" "port" "61614" "variable" "WARREN_STOMPS")
+  (dict "on" (.Values.stomp).webSocket "name" "web-stomp" "key" "webStomp" "port" "15674" "variable" "WARREN_WEB_STOMP")
+  (dict "on" (and $hasTls (.Values.stomp).webSocket) "name" "web-stomps" "key" "webStomps" "port" "15673" "variable" "WARREN_WEB_STOMPS")
 -}}
 {{- if .on -}}
-{{- $variable := print "WARREN_" (.name | upper | replace "-" "_") -}}
-{{- $ports = append $ports (dict "name" .name "key" .key "port" .port "variable" $variable) -}}
-{{- if $hasTls -}}
-{{- $ports = append $ports (dict "name" (print .name "s") "key" (print .key "s") "port" .tlsPort "variable" (print $variable "S")) -}}
-{{- end -}}
+{{- $ports = append $ports . -}}
 {{- end -}}
 {{- end -}}
 {{- toJson $ports -}}
