@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 
+from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp10.session.management.requests import REQUEST_BYTES_MAX
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Message, Properties, encode_message, value_body
 from node.protocols.amqp10.wire.types import Array, Symbol, Uint, Ulong
-from node.protocols.amqp091.wire import methods as m
 from tests.protocols.amqp10.topology.application import Application, refusal, values
 from tests.session.test_tokens import NEXT, TOKEN, broker_for, identity
 
