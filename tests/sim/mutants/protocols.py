@@ -6,21 +6,21 @@ import pytest
 
 from node.message.channel_events import ACKED
 from node.protocols.amqp10.connection import session
+from node.protocols.amqp10.session.consuming import ConsumingLink
 from node.protocols.stomp.connection.receipts import Receipts
-from node.session.delivery.link_credit import LinkCredit
 
 Patch = pytest.MonkeyPatch
 
 
 def amqp10_drain_does_not_ask_the_group(patch: Patch) -> None:
-    original = LinkCredit.update
+    original = ConsumingLink.execute
 
-    def update(credit: Any) -> None:
-        original(credit)
-        if credit._link.is_draining:
-            credit._link.drained()
+    def execute(link: ConsumingLink, method: Any) -> None:
+        original(link, method)
+        if link.wire.is_draining:
+            link.wire.drained()
 
-    patch.setattr(LinkCredit, "update", update)
+    patch.setattr(ConsumingLink, "execute", execute)
 
 
 def amqp10_released_counts_as_accepted(patch: Patch) -> None:
@@ -42,6 +42,6 @@ def stomp_receipt_vouches_for_all_earlier_frames(patch: Patch) -> None:
 
 MUTANTS = [
     (amqp10_drain_does_not_ask_the_group, 1),
-    (amqp10_released_counts_as_accepted, 1),
-    (stomp_receipt_vouches_for_all_earlier_frames, 1),
+    (amqp10_released_counts_as_accepted, 2),
+    (stomp_receipt_vouches_for_all_earlier_frames, 2),
 ]
