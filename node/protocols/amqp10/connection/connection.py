@@ -374,8 +374,9 @@ class Connection:
         if self.state is State.FIRST_HEADER:
             self.lose()
         elif self.state in _IN_SASL:
-            is_clients_fault = isinstance(error, SoftError | FrameError | UnexpectedFrame)
-            self._write(p.SaslOutcome(p.SASL_AUTH if is_clients_fault else p.SASL_SYS_TEMP))
+            # The node's own trouble gets no outcome: even after "sys-temp", Proton and rhea try no other node.
+            if isinstance(error, SoftError | FrameError | UnexpectedFrame):
+                self._write(p.SaslOutcome(p.SASL_AUTH))
             self.lose()
         elif self.state in _UNOPENED:
             if self.state is State.SECOND_HEADER:

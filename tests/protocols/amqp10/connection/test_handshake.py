@@ -108,11 +108,13 @@ def test_refused_login_discards_what_was_pipelined() -> None:
     assert not peers.take(Opened)
 
 
-def test_lack_of_memory_is_no_wrong_password() -> None:
+@pytest.mark.parametrize("error", [ResourceError("no memory"), ConnectionForced("cut off")])
+def test_trouble_of_the_node_is_no_failed_login(error: ResourceError | ConnectionForced) -> None:
     peers = Peers()
     peers.unanswered = {Login}
-    peers.connected().core.fail(ResourceError("no memory"))
-    assert peers.talk() == [p.SaslOutcome(p.SASL_SYS_TEMP)]
+    peers.connected().core.fail(error)
+    assert peers.talk() == []
+    assert peers.core.closing
 
 
 def test_refused_vhost_is_opened_and_closed() -> None:
