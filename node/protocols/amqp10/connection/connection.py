@@ -6,7 +6,15 @@ It does no IO and knows no queue. Whatever a client sends, `receive_data` raises
 from enum import Enum, auto
 from typing import Any
 
-from node.errors import AccessRefused, AmqpError, FrameError, ResourceError, SoftError, UnexpectedFrame
+from node.errors import (
+    AccessRefused,
+    AmqpError,
+    ConnectionForced,
+    FrameError,
+    ResourceError,
+    SoftError,
+    UnexpectedFrame,
+)
 from node.limits import (
     CLOSE_TIMEOUT_MS,
     HANDSHAKE_TIMEOUT_MS,
@@ -397,8 +405,9 @@ class Connection:
     def _close(self, error: AmqpError | None) -> None:
         self._shared.write_outcomes()
         self._write(p.Close(None if error is None else p.error_of(error)))
-        if self._discards_input:  # the shell lingers, so that the client can read why
-            self.lose()
+        # Proton does not answer a forced close, and fails over only when the socket is closed.
+        if self._discards_input or isinstance(error, ConnectionForced):
+            self.lose()  # the shell lingers, so that the client can read why
         else:
             self._end(State.CLOSING, self._shared.now_ms + CLOSE_TIMEOUT_MS)
 

@@ -208,11 +208,18 @@ def test_close_is_answered_after_the_outcomes() -> None:
     assert peers.core.closing
 
 
+def test_forced_close_waits_for_no_answer() -> None:
+    peers = Peers().connected()
+    peers.client.answers_ends = False
+    peers.core.fail(ConnectionForced("cut off"))
+    assert (peers.transcript(), peers.core.closing) == ("close(forced)", True)
+
+
 def test_server_waits_for_the_clients_close_but_not_for_ever() -> None:
     peers = Peers().connected()
     peers.client.answers_ends = False
-    peers.core.close_later(ConnectionForced("stop"), peers.now_ms + 5)
+    peers.core.close_later(NotAllowed("stop"), peers.now_ms + 5)
     peers.wait(CLOSE_TIMEOUT_MS)
-    assert (peers.transcript(), peers.core.closing) == ("close(forced)", False)
+    assert (peers.transcript(), peers.core.closing) == ("close(not-allowed)", False)
     peers.wait(5)
     assert peers.core.closing
