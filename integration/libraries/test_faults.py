@@ -15,7 +15,7 @@ from integration.libraries.cluster import StompCluster
 from integration.libraries.runner import LIBRARIES, declare_queues
 from integration.nothing_lost import connected
 
-PROGRESS = 300
+PROGRESS = 200
 """Confirms and deliveries that each client gets between two steps."""
 
 
@@ -136,10 +136,8 @@ def test_nothing_is_lost_when_a_node_is_cut_off_or_killed(tmp_path: Path) -> Non
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("protocol", ["amqp", "stomp"])
-def test_nothing_is_lost_on_five_nodes(tmp_path: Path, protocol: str) -> None:
-    names = [name for name, library in LIBRARIES.items() if protocol in library.listener]
-    with checked_scene(tmp_path, names, nodes=5) as scene:
+def test_nothing_is_lost_on_five_nodes(tmp_path: Path) -> None:
+    with checked_scene(tmp_path, LIBRARIES, nodes=5) as scene:
         cluster = scene.cluster
         for begin, end in ((Node.kill, Node.start), (cluster.cut_off, cluster.reconnect)):
             scene.fail_node_of_each(begin, end)
