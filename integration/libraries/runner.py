@@ -3,7 +3,7 @@
 A program reads NAME (the prefix of its queues), PORTS (of all nodes), TLS_PORT and CA_FILE. Its argument is
 
 - `scenes`: it uses the library's features in turn, and prints `SCENE: what it saw` for each;
-- `load`: until it is ended, it sends up to 400 numbers a second to `amq.direct`, consumes NAME.live, and fails over.
+- `load`: until it is ended, it sends bursts of numbers to `amq.direct`, consumes NAME.live, and fails over.
   It prints `confirmed: NUMBER` after the broker's answer, and `received: NUMBER` before its own ack.
 
 The libraries are installed at their first use, outside the project's environment.
@@ -102,7 +102,8 @@ class Library:
 
     @contextlib.contextmanager
     def running(self, mode: str, variables: Mapping[str, str]) -> Iterator["subprocess.Popen[str]"]:
-        command, environment = [*self.install(), mode], {**os.environ, **variables}
+        """At a low priority, so that a JVM or a browser that starts does not starve the nodes."""
+        command, environment = ["nice", *self.install(), mode], {**os.environ, **variables}
         with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, encoding="utf-8") as process:
             try:
                 yield process

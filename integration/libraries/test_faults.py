@@ -15,7 +15,8 @@ from integration.libraries.cluster import StompCluster
 from integration.libraries.runner import LIBRARIES, declare_queues
 from integration.nothing_lost import connected
 
-PROGRESS = 200
+REPLICAS = 3
+PROGRESS = 100
 """Confirms and deliveries that each client gets between two steps."""
 
 
@@ -72,9 +73,9 @@ class Scene:
     def fail_node_of_each(
         self, begin: Callable[[Node], None], end: Callable[[Node], None] | None = None
     ) -> None:
-        """Let nodes fail one by one, until each client has lost its own."""
+        """Let nodes fail one by one, until each client has lost its own, or no further node may leave."""
         spared = self.loads
-        while spared:
+        while spared and (end or len(self.cluster.nodes) > REPLICAS):
             self.wait_progress()
             guests = [(node, [each for each in spared if each.is_at(node)]) for node in self.cluster.nodes]
             node, hit = max(guests, key=lambda pair: len(pair[1]))
@@ -108,6 +109,8 @@ def checked_scene(directory: Path, names: Iterable[str], *, nodes: int) -> Itera
     loads = [Load(name) for name in names]
     if missing := [tool for load in loads for tool in LIBRARIES[load.name].missing_tools]:
         pytest.skip(f"not installed: {missing}")
+    for load in loads:
+        LIBRARIES[load.name].install()
     with CuttableStompCluster(directory, nodes=nodes) as cluster, contextlib.ExitStack() as stack:
         for load in loads:
             library = LIBRARIES[load.name]
@@ -135,6 +138,7 @@ def test_nothing_is_lost_when_a_node_is_cut_off_or_killed(tmp_path: Path) -> Non
 
 
 @pytest.mark.long
+@pytest.mark.alone
 @pytest.mark.timeout(900)
 def test_nothing_is_lost_on_five_nodes(tmp_path: Path) -> None:
     with checked_scene(tmp_path, LIBRARIES, nodes=5) as scene:

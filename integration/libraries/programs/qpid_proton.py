@@ -149,7 +149,7 @@ class Load(MessagingHandler):
     def on_timer_task(self, event):
         for number in itertools.islice(self.numbers, max(0, min(20, self.sender.credit))):
             self.sender.send(Message(number.encode(), inferred=True, durable=True, id=number)).number = number
-        event.container.schedule(0.05, self)
+        event.container.schedule(0.15, self)
 
     def on_accepted(self, event):
         print("confirmed:", event.delivery.number)

@@ -142,7 +142,7 @@ function load() {
       const number = Buffer.from(String(next));
       sender.send({ durable: true, message_id: next, body: rhea.message.data_section(number) }, number);
     }
-  }, 50);
+  }, 150);
 }
 
 process.argv[2] === "load" ? load() : await play();

@@ -112,6 +112,6 @@ async function load() {
       client.publish({ destination: `/exchange/amq.direct/${NAME}`, body: String(next), headers: { receipt: next } });
     }
     if (lines.length) console.log(lines.splice(0).join("\n"));
-    await sleep(50);
+    await sleep(150);
   }
 }

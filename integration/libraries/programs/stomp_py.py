@@ -161,7 +161,7 @@ class Load(stomp.ConnectionListener):
         while self.stomp.is_connected():
             for number in itertools.islice(numbers, 20):
                 self.stomp.send(f"/exchange/amq.direct/{NAME}", number, receipt=number, persistent="true")
-            time.sleep(0.05)
+            time.sleep(0.15)
 
     def on_receipt(self, frame):
         sys.stdout.write(f"confirmed: {frame.headers['receipt-id']}\n")

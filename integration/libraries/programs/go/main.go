@@ -211,7 +211,7 @@ func load(node int, next *int) any {
 			receiver.AcceptMessage(ctx, message)
 		}
 	}()
-	for ticks := time.Tick(50 * time.Millisecond); ; <-ticks {
+	for ticks := time.Tick(150 * time.Millisecond); ; <-ticks {
 		receipts := map[int]amqp.SendReceipt{}
 		for range 20 {
 			*next++

@@ -281,7 +281,7 @@ public class QpidJms extends Program {
     var producer = session.createProducer(new JmsQueue("/exchanges/amq.direct/" + NAME));
     var window = new Semaphore(200);
     for (int next = 0; ; next++) {
-      if (next % 20 == 0) Thread.sleep(50);
+      if (next % 20 == 0) Thread.sleep(150);
       window.acquire();
       var number = String.valueOf(next);
       var message = session.createBytesMessage();

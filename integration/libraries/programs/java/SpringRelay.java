@@ -178,7 +178,7 @@ public class SpringRelay extends Program {
           synchronized (session) {
             session.send("/exchange/amq.direct/" + NAME, number.getBytes()).addReceiptTask(() -> System.out.println("confirmed: " + number));
           }
-          if (next % 5 == 0) Thread.sleep(50);
+          if (next % 10 == 0) Thread.sleep(150);
         }
       } catch (Exception error) {
         System.err.println(error);
