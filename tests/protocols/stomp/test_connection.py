@@ -122,6 +122,14 @@ def test_message_shows_only_plain_headers_and_none_that_pass_for_the_brokers() -
     assert Decoder().feed(data)[0].headers == {**usual, "n": "-7", "type": "t", "odd": "\ufffd\ufffd"}
 
 
+@pytest.mark.parametrize("name", ["user-id ", "\tuser-id", "\ufeff\xa0user-id", "content-length\r"])
+def test_padded_name_does_not_pass_for_the_brokers(name: str) -> None:
+    record = pack_record("", "q", BasicProperties(headers={name: "forged", " own": "kept"}), b"")
+    template = template_of("1.1", None, b"id", needs_ack=False)
+    (data,) = message_frames(record, 0, 1, template, 1, is_redelivered=False)
+    assert (b"forged" in data, b"\n own:kept\n" in data) == (False, True)
+
+
 def test_websocket_gets_each_frame_by_itself() -> None:
     connection = connected(is_websocket=True)
     connection.receive_data(frame("SEND destination:q receipt:r") * 2, 0)

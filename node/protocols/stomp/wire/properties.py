@@ -26,10 +26,11 @@ _OCTETS: Final = tuple([number.to_bytes(1) for number in range(256)])
 _NUMBER_BYTES: Final = {b"persistent": 1, b"priority": 1, b"timestamp": 8}
 _PERSISTENT: Final = 2
 _NOT_STORED: Final = frozenset((b"destination", b"content-length", b"receipt", b"transaction"))
-_NOT_DELIVERED: Final = _NOT_STORED | {
-    b"", b"subscription", b"message-id", b"ack", b"redelivered", b"user-id", ORIGINAL_HEADER.encode(),
-}  # fmt: skip
-"""A publisher's own headers must not pass for those that the broker sets or has checked."""
+_NOT_DELIVERED: Final = frozenset((
+    *map(bytes.decode, _NOT_STORED), "", "subscription", "message-id", "ack", "redelivered", "user-id", ORIGINAL_HEADER,
+))  # fmt: skip
+"""A publisher's own headers must not pass for those that the broker sets or has checked. Nor may they with white space
+around their names, which stomp.js trims. To JavaScript, U+FEFF is white space too."""
 _DESTINATIONS: Final = (b"/exchange", b"/topic", b"/queue", b"/amq/queue", REPLY_QUEUE)
 _LENGTH: Final = struct.Struct(">I")
 
@@ -83,9 +84,9 @@ def decode_properties(properties: bytes) -> Headers:
         if name == _TABLE:
             table, at = read_table(properties, at, "surrogateescape")
             for key, value in table.items():
-                encoded = key.encode("utf-8", "surrogateescape")
-                if encoded not in _NOT_DELIVERED and (text := _as_text(value)) is not None:
-                    headers.setdefault(encoded, text)
+                trimmed = key.replace("\ufeff", "").strip()
+                if trimmed not in _NOT_DELIVERED and (text := _as_text(value)) is not None:
+                    headers.setdefault(key.encode("utf-8", "surrogateescape"), text)
         elif name not in _NUMBER_BYTES:
             start = at + 1
             at = start + properties[at]
