@@ -32,11 +32,20 @@ def path_of(destination: bytes, command: str) -> Path:
     try:
         if destination.startswith(REPLY_QUEUE) and 0 < len(destination) - len(REPLY_QUEUE) <= NAME_BYTES_MAX:
             return Path(PathKind.EXISTING_QUEUE, "", destination.removeprefix(REPLY_QUEUE).decode())
-        return parse_path(destination.decode())
+        path = parse_path(destination.decode())
     except UnicodeDecodeError:
         raise FrameRefused("Invalid destination", f"'{quoted(destination)}' is not UTF-8\n") from None
     except BadPath as bad:
         raise _refusal(bad) from None
+    if path.kind is PathKind.QUEUE:
+        check_declarable(path.key, "Invalid destination")
+    return path
+
+
+def check_declarable(queue: str, title: str) -> None:
+    """A declaration drops line breaks from a name, and routing does not. Raises FrameRefused."""
+    if "\n" in queue or "\r" in queue:
+        raise FrameRefused(title, "The name of a queue may not have a line break.\n")
 
 
 def _refusal(bad: BadPath) -> FrameRefused:

@@ -10,6 +10,7 @@ from node.protocols.stomp.connection.subscriptions import AckMode
 from node.protocols.stomp.session.channel import StompChannel
 from node.protocols.stomp.session.destinations import (
     SUBSCRIPTION_PREFIX,
+    check_declarable,
     durable_queue_name,
     is_durable,
     path_of,
@@ -91,6 +92,7 @@ def _queue_for(channel: StompChannel, path: Path, headers: Headers) -> Generator
         return path.key
     if headers.get(b"x-queue-name"):
         name = _name(headers[b"x-queue-name"], "x-queue-name")
+        check_declarable(name, "Invalid header")
     elif is_durable(headers):
         name = durable_queue_name(path.key, headers[b"id"])
     else:
