@@ -150,6 +150,9 @@ def _consumer_arguments(headers: Headers) -> Table:
                 arguments[name.decode()] = _name(value, name.decode())
             case b"x-stream-filter":
                 arguments[name.decode()] = [_name(each, name.decode()) for each in value.split(b",")]
+            case b"selector" if value.strip():
+                text = "'selector' is not supported: use routing keys, or the filter of a stream.\n"
+                raise FrameRefused("Invalid header", text)
     return arguments
 
 
