@@ -89,3 +89,24 @@ def test_receipts_count_for_the_size_of_a_transaction(broker: Broker) -> None:
     broker.wait_until(lambda: not client.link.is_open)
     assert [each.headers["message"] for each in client.say()] == ["content_too_large"]
     assert_nothing_is_held(broker)
+
+
+def test_ended_subscriptions_are_forgotten_unless_an_ack_is_to_come(broker: Broker) -> None:
+    client = Client(broker).log_in()
+    client.say(*["SEND destination:q"] * 3)
+    subscribe = "SUBSCRIBE id:1 destination:q ack:client prefetch-count:1"
+    waiting, committed, later = [
+        client.say(subscribe, "UNSUBSCRIBE id:1")[0].headers["ack"] for _ in range(3)
+    ]
+    client.frames = client.say(
+        *["SUBSCRIBE id:1 destination:p", "UNSUBSCRIBE id:1"] * 100,
+        f"ACK id:{waiting}",
+        "BEGIN transaction:t",
+        f"ACK id:{committed} transaction:t",
+        "COMMIT transaction:t receipt:r",
+    )
+    broker.wait_until(lambda: bool(client.frames))
+    (session,) = broker.cores[1].frontend.sessions()
+    assert len(session.core.session.holders) < 100
+    assert [each.command for each in client.say(f"ACK id:{later}", "DISCONNECT receipt:r")] == ["RECEIPT"] * 2
+    assert Client(broker).log_in().say("SUBSCRIBE destination:q") == []
