@@ -104,6 +104,12 @@ def test_neighbouring_sends_are_one_burst_and_may_hold_nul() -> None:
     )
 
 
+def test_burst_declares_few_queues() -> None:
+    data = b"".join([frame(f"SEND destination:q{number} receipt:r") for number in range(300)])
+    bursts = connected().receive_data(data, 0)
+    assert [(each.first_seq, len(each.details.queues)) for each in bursts] == [(1, 256), (257, 44)]
+
+
 def test_long_body_of_unknown_length_reserves_the_largest_size() -> None:
     connection = connected()
     connection.receive_data(SEND + b"\nx", 0)

@@ -15,6 +15,9 @@ from node.protocols.stomp.wire.properties import TEMP_QUEUE, encode_properties
 Resolve = Callable[[bytes], tuple[bytes, bool]]
 """From a destination to its encoded exchange and routing key, and whether it declares a queue. Raises FrameRefused."""
 
+QUEUES_MAX: Final = 256
+"""Of one burst. After each queue that it declares, the session looks at all the others again."""
+
 _LENGTHS_BYTES: Final = 8
 _FLAGS: Final = (b"\0", bytes((SPECIAL_FLAG,)))
 
@@ -35,14 +38,14 @@ class Sends(NamedTuple):
 def scan_sends(
     data: bytes, offset: int, version: str, body_bytes_max: int, resolve: Resolve
 ) -> tuple[Sends, int]:
-    """The plain SENDs from `offset` on, and the offset behind them.
+    """The plain SENDs from `offset` on, for at most `QUEUES_MAX` queues, and the offset behind them.
 
     It raises nothing. It stops before a frame that is incomplete or wrong, or names a transaction or temporary queue.
     """
     sends = Sends([], [], {})
     run_args, run_bytes = b"", 0
     records: list[bytes] = []
-    while data.startswith(b"SEND", offset):
+    while data.startswith(b"SEND", offset) and len(sends.queues) < QUEUES_MAX:
         try:
             frame = read_frame(data, offset, version, body_bytes_max)
             if not isinstance(frame, Frame) or not _is_plain(frame):
