@@ -61,7 +61,7 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
 
 def _check_stomp_ports(config: Config) -> None:
     """Their usual numbers are next to that of HTTP, so a node may have had one for something else."""
-    addresses = image.listeners(config)
+    addresses = image.listeners(config) | {"cluster": config.cluster}
     for (name, one), (other_name, other) in permutations(addresses.items(), 2):
         if "stomp" in name and one.port == other.port:
             raise ConfigError(f"port {one.port} would be both {name} and {other_name}")

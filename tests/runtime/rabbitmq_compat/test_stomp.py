@@ -94,6 +94,7 @@ def test_key_without_effect_is_named(container: Container, line: str) -> None:
         (TLS + "ssl_options.crl_check = true", "cannot be followed"),
         (WEB_TLS + "web_stomp.ssl.fail_if_no_peer_cert = true", "cannot be followed"),
         ("management.tcp.port = 15674", "port 15674 would be both web_stomp and http"),
+        ("web_stomp.port = 7672", "port 7672 would be both web_stomp and cluster"),
     ],
 )
 def test_node_starts_without_stomp_when_it_cannot_follow_a_key(
