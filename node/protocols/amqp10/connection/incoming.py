@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from node.errors import ContentTooLarge, ResourceError
+from node.errors import AmqpError, ContentTooLarge, ResourceError
 from node.limits import ASSEMBLY_MESSAGES_MAX
 from node.protocols.amqp10.connection.events import Transfers
 from node.protocols.amqp10.connection.link import ACTIVE, Link
@@ -11,6 +11,7 @@ from node.protocols.amqp10.connection.serial import unwrap
 from node.protocols.amqp10.connection.windows import Windows
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Attach, Flow, TransactionalState, Transfer
+from node.protocols.amqp10.wire.to_record import HEADERS_BYTES_MAX
 
 TAG_BYTES_MAX = 32
 """Section 2.8.7."""
@@ -78,6 +79,10 @@ class IncomingLink(Link):
             self._drop_partial()
             self._emit(partial.delivery_id, [bytes(partial.data)], is_settled=partial.is_settled)
 
+    def leave(self, error: AmqpError | None) -> None:
+        self._drop_partial()  # now, since the input budget learns of it only after a read
+        super().leave(error)
+
     def end(self) -> None:
         self._drop_partial()
         super().end()
@@ -107,11 +112,19 @@ class IncomingLink(Link):
         self.windows.shared.events.append(Transfers(self, messages, 0 if is_settled else first_id + 1))
 
     def _reserve(self, partial: _Partial) -> None:
-        """Reserve the whole message early: clients that each hold a part of the input budget could not finish."""
+        """Reserve the whole message early: clients that each hold a part of the input budget could not finish.
+
+        A body that outgrows what it has announced may have any size. Then the connection reserves the largest message.
+        """
         if len(partial.data) <= partial.reserved_bytes:
             return
         shared = self.windows.shared
-        size_bytes = min(max(len(partial.data), _announced_bytes(partial.data)), shared.message_bytes_max)
+        size_bytes = min(_announced_bytes(partial.data), shared.message_bytes_max)
+        outgrown_bytes = len(partial.data) if size_bytes < len(partial.data) else partial.reserved_bytes
+        size_bytes = max(size_bytes, outgrown_bytes)
+        if outgrown_bytes > HEADERS_BYTES_MAX:
+            others_bytes = shared.partial_bytes - partial.reserved_bytes
+            size_bytes = max(size_bytes, shared.message_bytes_max - others_bytes)
         shared.partial_bytes += size_bytes - partial.reserved_bytes
         partial.reserved_bytes = size_bytes
         if shared.partial_bytes > (bytes_max := ASSEMBLY_MESSAGES_MAX * shared.message_bytes_max):
