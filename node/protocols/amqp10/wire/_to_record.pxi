@@ -130,7 +130,11 @@ cdef bint write_entries(Buffer out, Published* published, Value entries, bint ar
             return False
         elif not starts_with(name, b"x-") or is_route(name) or equals(name, b"x-death") or equals(name, b"x-opt-deaths"):
             continue
-        if not (write_name(out, published, name) and write_field(out, value)):
+        if not write_name(out, published, name):
+            return False
+        if value[0] == TIMESTAMP and equals(name, b"x-deliver-at"):
+            out.number(c"l", number_of(value), 8)
+        elif not write_field(out, value):
             return False
     return True
 

@@ -68,7 +68,9 @@ def to_fields(value: bytes, depth: int = 1) -> dict[bytes, bytes]:
     found = {}
     for key, each in encoded.pairs(value):
         name = encoded.text_of(key)
-        if name is not None and len(name) <= NAME_BYTES_MAX and (tagged := to_field(each, depth)):
+        if name == b"x-deliver-at" and depth == 1 and each[0] == encoded.TIMESTAMP:
+            found[name] = b"l" + each[1:]  # cut to seconds, the message would come early
+        elif name is not None and len(name) <= NAME_BYTES_MAX and (tagged := to_field(each, depth)):
             found[name] = tagged
     return found
 
