@@ -264,8 +264,11 @@ def _forwarded(amqp: BasicProperties) -> bytes:
 def _from_amqp10(amqp: BasicProperties, headers: Table) -> BasicProperties:
     """What MQTT gets of a message of AMQP 1.0. A body that is not data stays encoded, and its content type says so."""
     shown: Table = {name: "" if value is None else value for name, value in headers.items()}
-    if amqp.message_id is None:
-        shown.pop("x-message-id", None)
+    message_id = shown.get("x-message-id")
+    if amqp.message_id is None and (
+        type(message_id) is bytes or len(_bytes(message_id) or b"") > NAME_BYTES_MAX
+    ):
+        del shown["x-message-id"]  # it stands for the property, which MQTT does not get
     if amqp.reply_to is not None and amqp.reply_to.startswith(_TOPIC_ADDRESS):
         shown[_REPLY_TO_TOPIC] = unquote(amqp.reply_to.removeprefix(_TOPIC_ADDRESS))
     content_type = "message/vnd.rabbitmq.amqp" if amqp.type == "amqp-1.0" else amqp.content_type

@@ -35,6 +35,7 @@ from node.protocols.amqp10.wire.types import (
     Uuid,
     encode,
 )
+from node.protocols.mqtt.records import unpack_records
 
 ARGS = b"\x01x\x01k\x00"
 ROUTE = {"x-exchange": "x", "x-routing-key": "k"}
@@ -227,3 +228,12 @@ def test_usual_messages_never_reach_the_reference(monkeypatch: pytest.MonkeyPatc
         "text/plain", headers={"a": 1, "x-b": "c"}, reply_to="r", message_id="i", type="t"
     )
     assert deliver(chosen, pack_record("x", "k", properties, b"body")).value == b"body"
+
+
+def test_mqtt_gets_an_applications_x_message_id_but_no_converted_id() -> None:
+    def forwarded(message: Message) -> bytes:
+        return unpack_records(store(chosen, message), 0, 1)[0][0].properties
+
+    assert forwarded(Message(application_properties={"x-message-id": "own"})).endswith(b"own")
+    for message_id in b"binary", "long" * 64:
+        assert not forwarded(Message(properties=Properties(message_id)))
