@@ -7,7 +7,7 @@ from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t, uint16_t, uint32_t,
 from libc.string cimport memcpy
 
 from node.message import field_types
-from node.message.content_header import header_fault
+from node.message.content_header import ORIGINAL, header_fault
 
 include "_stored_form.pxi"
 
@@ -214,6 +214,8 @@ def with_header(
     cdef uint8_t name_bytes = <object> len(name)
     cdef int64_t end = skip(data, offset, count), field_bytes = name_bytes + 10
     cdef int64_t size = end - offset + count * field_bytes, pos = offset, following, field_end, header_bytes
+    cdef int64_t spare_bytes
+    cdef bytes original = ORIGINAL
     cdef Headers at
     while pos < end:  # the size is exact unless a header is replaced or left out, so nothing is copied twice
         if find_headers(raw, pos, &at) and at.fields == at.table:
@@ -228,14 +230,16 @@ def with_header(
         if find_headers(raw, offset, &at):
             record = to
             to = fields = append(to, raw + offset, at.table - offset) + 4
-            pos = at.fields
+            pos, spare_bytes = at.fields, 0
             while pos < at.end:
                 field_end = skip_value(raw, pos + 1 + raw[pos], at.end, 1)
                 if not is_named(raw + pos, name):
                     to = append(to, raw + pos, field_end - pos)
+                    if is_named(raw + pos, original):
+                        spare_bytes += field_end - pos
                 pos = field_end
             header_bytes = (to - record) - (at.header - offset) + (at.body - at.end)
-            if not at.body - at.header <= header_bytes_max < header_bytes + field_bytes:
+            if not at.body - at.header <= header_bytes_max + spare_bytes < header_bytes + field_bytes:
                 to[0] = name_bytes
                 to = append(to + 1, <const uint8_t*> PyBytes_AS_STRING(name), name_bytes)
                 to[0] = c"l"

@@ -28,7 +28,8 @@ _PLAIN_EXPIRATION: Final = re.compile(rb"[0-9]{1,11}")
 _VALID_EXPIRATION: Final = re.compile(rb"[+-]?0*([0-9]{1,18})")
 REPLY_TO: Final = b"amq.rabbitmq.reply-to"
 """The name that a client writes into `reply-to` to get direct replies."""
-DIRECTIVE_HEADERS: Final = frozenset((b"CC", b"BCC", b"x-delay", b"x-deliver-at", b"x-dedup-id", b"x-amqp10"))
+ORIGINAL: Final = b"x-amqp10"
+DIRECTIVE_HEADERS: Final = frozenset((b"CC", b"BCC", b"x-delay", b"x-deliver-at", b"x-dedup-id", ORIGINAL))
 
 _VALUE_SIZES: Final = {
     **dict.fromkeys(b"tbB", 1),

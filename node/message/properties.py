@@ -13,10 +13,10 @@ from typing import Final, NamedTuple
 
 from node.message import field_types
 from node.message.codec import check_header, read_table, write_table
-from node.message.content_header import DIRECTIVE_HEADERS
+from node.message.content_header import DIRECTIVE_HEADERS, ORIGINAL
 from node.message.field_types import Reader, Table
 
-ORIGINAL_HEADER: Final = "x-amqp10"
+ORIGINAL_HEADER: Final = ORIGINAL.decode()
 """Has the original bytes around the body of an AMQP 1.0 message. All other publishers lose this header: it would be
 a stale copy, or a way to forge a user id."""
 

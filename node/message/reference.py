@@ -10,6 +10,7 @@ from typing import Final
 
 from node.errors import AmqpError
 from node.message.content_header import (
+    ORIGINAL,
     check_header,
     header_fields,
     is_special,
@@ -114,7 +115,8 @@ def with_header(
     """`count` records whose header `name` is a long integer: `value` in the first, and `step` more in each next one.
 
     It replaces all headers of that name. It is left out where only it would make the content header longer than
-    `header_bytes_max`. A record with a malformed head stays as it is. Raises ValueError if the data ends before.
+    `header_bytes_max`. The header ORIGINAL does not count, since a frame that is too large goes without it.
+    A record with a malformed head stays as it is. Raises ValueError if the data ends before.
     """
     records = split([data[offset : skip(data, offset, count)]])
     for number, record in enumerate(records):
@@ -123,7 +125,8 @@ def with_header(
             others = [field for field in header_fields(header) if field[0] != name]
             tagged = b"l" + (value + number * step).to_bytes(8, "big")
             changed = with_header_fields(header, [*others, (name, tagged)])
-            if len(header) <= header_bytes_max < len(changed):
+            spare_bytes = sum([1 + len(key) + len(each) for key, each in others if key == ORIGINAL])
+            if len(header) <= header_bytes_max + spare_bytes < len(changed):
                 changed = with_header_fields(header, others) if header_fields(header) else header
             head = record[start : body - len(header)] + changed
             records[number] = RECORD_HEAD.pack(len(head), end - body) + head + record[body:]

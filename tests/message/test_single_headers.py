@@ -77,3 +77,14 @@ def test_codecs_agree_on_damaged_records(function: str, arguments: tuple[Any, ..
             *[whole[:at] + bytes([byte]) + whole[at + 1 :] for byte in (0, 1, 0x20, 0xFF)],
         ):
             assert outcome(codec, data) == outcome(reference, data)
+
+
+@both
+@pytest.mark.parametrize(("room", "is_set"), [(0, False), (10, False), (11, True), (114, True)])
+def test_original_of_amqp_1_0_does_not_count_towards_the_limit(
+    module: Any, room: int, *, is_set: bool
+) -> None:
+    bytes_max = len(read_record(packed(a=1), 0)[0].header) + room
+    headers = {"a": 1, "x-amqp10": bytes(100)}
+    changed = module.with_header(packed(**headers), 0, 1, b"n", 7, header_bytes_max=bytes_max)
+    assert changed == (packed(**headers, n=Long(7)) if is_set else packed(**headers))

@@ -11,13 +11,13 @@ from typing import Final, Literal
 
 from node.errors import FrameError
 from node.message.content_header import (
+    ORIGINAL,
     frame_fault,
     header_fields,
     is_special,
     is_valid_header,
     with_header_fields,
 )
-from node.message.properties import ORIGINAL_HEADER
 from node.message.reference import RECORD_HEAD, check_range, exrk_end, record_at
 from node.protocols.amqp091.wire.scan_items import (
     ACK,
@@ -160,9 +160,9 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
 
 
 def _shortened(header: bytes) -> bytes:
-    """A content header without `ORIGINAL_HEADER`, which repeats the others and must not be why a frame is too large."""
+    """A content header without `ORIGINAL`, which repeats the others and must not be why a frame is too large."""
     fields = header_fields(header) if is_valid_header(header) else []
-    others = [field for field in fields if field[0] != ORIGINAL_HEADER.encode()]
+    others = [field for field in fields if field[0] != ORIGINAL]
     return header if others == fields else with_header_fields(header, others)
 
 

@@ -7,7 +7,7 @@ import re
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote_from_bytes
 
-from node.message.content_header import header_fields, priority_and_ttl
+from node.message.content_header import ORIGINAL, header_fields, priority_and_ttl
 from node.message.field_types import Reader
 from node.message.properties import BasicProperties, decode_header
 from node.message.reference import exrk_end, record_at
@@ -22,7 +22,7 @@ from node.protocols.amqp10.wire.field_values import (
     timestamp_of,
 )
 from node.protocols.amqp10.wire.layout import SectionFinder
-from node.protocols.amqp10.wire.to_record import ENCODED_TYPE, ORIGINAL, QUEUES, user_of
+from node.protocols.amqp10.wire.to_record import ENCODED_TYPE, QUEUES, user_of
 
 _UINT_MAX: Final = 0xFFFFFFFF
 _URN: Final = re.compile(rb"urn:uuid:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")

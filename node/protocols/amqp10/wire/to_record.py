@@ -4,9 +4,8 @@ from typing import Final, NamedTuple
 from urllib.parse import unquote_to_bytes
 
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
-from node.message.content_header import DIRECTIVE_HEADERS, REPLY_TO
+from node.message.content_header import DIRECTIVE_HEADERS, ORIGINAL, REPLY_TO
 from node.message.field_types import encode_longstr
-from node.message.properties import ORIGINAL_HEADER
 from node.protocols.amqp10.wire import encoded, layout
 from node.protocols.amqp10.wire.encoded import NULL, text_of
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, DecodeError
@@ -17,7 +16,6 @@ HEADERS_BYTES_MAX: Final = FRAME_MAX_BYTES_DEFAULT - 8192
 """Of a message without its body, and of the headers that it converts to. The rest of a frame of AMQP 0-9-1 is for
 properties and deaths."""
 
-ORIGINAL: Final = ORIGINAL_HEADER.encode()
 ENCODED_TYPE: Final = b"amqp-1.0"
 """The property `type` of a record whose body is encoded sections."""
 QUEUES: Final = b"/queues/"
