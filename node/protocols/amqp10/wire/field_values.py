@@ -110,12 +110,21 @@ def _from_nested(tagged: bytes) -> bytes:
     pos, entries = 5, []
     while pos < len(tagged):
         value_at = pos + 1 + tagged[pos] if is_table else pos
-        name, pos = tagged[pos + 1 : value_at], skip_value(tagged, value_at, len(tagged), 1)
+        name, pos = tagged[pos + 1 : value_at], _field_end(tagged, value_at)
         if value := from_field(tagged[value_at:pos]):
-            entries.append((symbol_of(name) or string_or_binary(name), value))
+            entries.append((name, value))
     if is_table:
-        return encoded.map_of(dict(entries).items())
+        return encoded.map_of(
+            (symbol_of(name) or string_or_binary(name), value) for name, value in dict(entries).items()
+        )
     return encoded.list_of([value for _, value in entries])
+
+
+def _field_end(data: bytes, pos: int) -> int:
+    """`skip_value` would check a nested value again at each level."""
+    if data[pos] in b"AF":
+        return pos + 5 + int.from_bytes(data[pos + 1 : pos + 5])
+    return skip_value(data, pos, len(data), 1)
 
 
 def string_or_binary(data: bytes) -> bytes:
