@@ -46,13 +46,13 @@ def bystander(node: Node) -> Iterator[Bystander]:
     ("hello", "answer"),
     [
         (b"AMQP\x00\x00\x09\x00", b"AMQP\x00\x00\x09\x01"),
-        (b"AMQP\x00\x01\x00\x00", None),
-        (b"AMQP\x03\x01\x00\x00", None),
+        (b"AMQP\x00\x01\x00\x00", b"AMQP\x03\x01\x00\x00"),
+        (b"AMQP\x03\x02\x00\x00", None),
         (b"GET / HTTP/1.1\r\nHost: x\r\n\r\n", None),
         (b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc", None),
         (b"\x00" * 64, None),
     ],
-    ids=["0-9-0", "1-0", "sasl", "http", "tls", "zeros"],
+    ids=["0-9-0", "1-0-without-sasl", "sasl-of-2-0", "http", "tls", "zeros"],
 )
 def test_wrong_protocol_header(node: Node, bystander: Bystander, hello: bytes, answer: bytes | None) -> None:
     """The server says in eight bytes what it speaks, and closes (AMQP 2.2.4; 4.2.2)."""
