@@ -73,7 +73,7 @@ HEALTHCHECK --interval=5s --timeout=3s --start-period=20s --retries=3 CMD ["warr
 STOPSIGNAL SIGTERM
 LABEL warren.stage=broker \
     org.opencontainers.image.title=Warren \
-    org.opencontainers.image.description="A clustered AMQP 0-9-1 broker" \
+    org.opencontainers.image.description="A clustered AMQP, MQTT and STOMP broker" \
     org.opencontainers.image.version=0.5.0.dev0 \
     org.opencontainers.image.licenses=Apache-2.0
 ENTRYPOINT ["docker-entrypoint.sh"]

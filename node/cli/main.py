@@ -63,7 +63,7 @@ def _fail(text: str, code: int) -> int:
 
 def _parser() -> argparse.ArgumentParser:
     parser: argparse.ArgumentParser = Parser(
-        prog="warren", description="Warren, a clustered AMQP 0-9-1 broker.", allow_abbrev=False
+        prog="warren", description="Warren, a clustered AMQP, MQTT and STOMP broker.", allow_abbrev=False
     )
     parser.add_argument("--version", action="version", version=f"warren {node.__version__}")
     commands = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
