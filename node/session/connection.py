@@ -22,6 +22,10 @@ class ProtocolCore(Protocol):
     reading_paused: bool
 
     @property
+    def arrived_bytes(self) -> int:
+        """What has come so far of the messages that the client has begun to send."""
+
+    @property
     def partial_bytes(self) -> int:
         """The full length of the message that the client has begun to send; 0 between messages."""
 

@@ -94,6 +94,10 @@ class ToyCore:
         raise CommandInvalid("no such request now")
 
     @property
+    def arrived_bytes(self) -> int:
+        return len(self._input)
+
+    @property
     def partial_bytes(self) -> int:
         is_long = self.session and len(self._input) > SHORT_BYTES_MAX
         return self._line_bytes_max if is_long else len(self._input)

@@ -53,8 +53,8 @@ CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 4 << 10)
 SESSION: Final = Charge("session", Need.ESSENTIAL, 1 << 10)
 FILTER: Final = Charge("filter", Need.OPTIONAL, 1 << 10)
 ALIAS: Final = Charge("topic alias", Need.GROWTH, 0, is_shared=False)
-WAITING_MESSAGE: Final = Charge("large message", Need.OPTIONAL, 256 << 10, is_shared=False)
-"""One read of a socket: the beginning of a message that waits for the input budget."""
+WAITING_MESSAGE: Final = Charge("large message", Need.OPTIONAL, 384 << 10, is_shared=False)
+"""One read of a socket, and a frame: the beginning of a message that waits for the input budget."""
 QUEUE: Final = Charge("queue", Need.GROWTH, 12 << 10)
 EXCHANGE: Final = Charge("exchange", Need.GROWTH, 3 << 10)
 BINDING: Final = Charge("binding", Need.GROWTH, 4 << 10)

@@ -76,6 +76,9 @@ class InputBudget:
             self.waiting[session.conn] = session
             self._pressure.stop(session)
             self._timers.after(POLL_MS, self)
+            # Its reservation may be that of a message that is done. If all kept theirs, none could go on.
+            uncharged_bytes = max(session.core.arrived_bytes - WAITING_MESSAGE.size_bytes, 0)
+            self._set(session, min(session.partial_bytes, uncharged_bytes))
             return
         self._set(session, size_bytes)
 

@@ -24,10 +24,11 @@ def _frame(kind: int, channel: int, payload: bytes) -> bytes:
     return struct.pack(">BHI", kind, channel, len(payload)) + payload + b"\xce"
 
 
-def _begin(client: Client, channel: int = 1, size: int = LARGE) -> None:
+def _begin(client: Client, channel: int = 1, size: int = LARGE, before: bytes = b"") -> None:
     """The header of a message, and a first piece of it."""
     client.write(
-        method_frame(channel, m.BasicPublish(routing_key="q"))
+        before
+        + method_frame(channel, m.BasicPublish(routing_key="q"))
         + _frame(2, channel, encode_header(size, BasicProperties()))
         + _frame(3, channel, bytes(PIECE))
     )
@@ -124,17 +125,33 @@ def test_half_a_message_may_rest_when_nobody_waits() -> None:
 
 def test_clients_that_wait_for_each_other_are_parted() -> None:
     """Each has begun a message on one channel, and gets no budget for that on another."""
-    broker = Loopback(budget_bytes_max=ROOM)
+    broker = Loopback(budget_bytes_max=10 * ROOM)
     one, other = ready(broker), ready(broker)
     for client in (one, other):
         client.open(2)
-        _begin(client, size=300_000)
+        _begin(client, size=3 * ROOM)
+        _finish(client, size=3 * ROOM - 1)
     for client in (one, other):
-        _begin(client, channel=2, size=300_000 + client.conn)
+        _begin(client, channel=2, size=3 * ROOM + client.conn)
     assert (one.paused, other.paused) == (True, True)
     _pass_time(broker, STALL_TIMEOUT_MS + 2000)
     assert [len(_closes(client)) for client in (one, other)] == [1, 0]
     assert not other.paused
+
+
+def test_publisher_that_waits_gives_up_the_reservation_of_its_last_message() -> None:
+    """One read has the end of a message, and the beginning of a larger one."""
+    broker = Loopback(budget_bytes_max=ROOM)
+    one, other = ready(broker), ready(broker)
+    for client in (one, other):
+        _begin(client, size=300_000)
+        _finish(client, size=300_000 - 1)
+    for client in (one, other):
+        _begin(client, before=_frame(3, 1, b"."))
+    assert (one.paused, other.paused) == (False, True)
+    _finish(one)
+    _finish(other)
+    assert ready_count(watched(broker)) == 4
 
 
 def test_waiting_publisher_is_notified_of_block_and_unblock() -> None:

@@ -156,6 +156,10 @@ class Connection:
         return bool(self._shared.chunks or self._shared.confirming) or self.state is _CLOSED
 
     @property
+    def arrived_bytes(self) -> int:
+        return self._buffer.size_bytes + self._shared.budget.used_bytes
+
+    @property
     def partial_bytes(self) -> int:
         """The full size of all partly received messages, or the buffered part of a small one."""
         # The part of a frame that is in the buffer is nearly always part of those messages.

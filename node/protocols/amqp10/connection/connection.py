@@ -120,6 +120,10 @@ class Connection:
         return bool(self._shared.chunks or self._shared.outcomes) or self.state is _CLOSED
 
     @property
+    def arrived_bytes(self) -> int:
+        return self._buffer.size_bytes + self._shared.arrived_bytes
+
+    @property
     def partial_bytes(self) -> int:
         """The buffered part of a frame nearly always belongs to a message that is reserved."""
         return max(self._buffer.size_bytes, self._shared.partial_bytes)

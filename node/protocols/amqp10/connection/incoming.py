@@ -72,6 +72,7 @@ class IncomingLink(Link):
             self.send_flow()
             return
         partial.data += payload
+        self.windows.shared.arrived_bytes += len(payload)
         partial.is_settled |= bool(transfer.settled)
         if transfer.more:
             self._reserve(partial)
@@ -135,6 +136,7 @@ class IncomingLink(Link):
     def _drop_partial(self) -> None:
         if self._partial is not None:
             self.windows.shared.partial_bytes -= self._partial.reserved_bytes
+            self.windows.shared.arrived_bytes -= len(self._partial.data)
             self._partial = None
 
 

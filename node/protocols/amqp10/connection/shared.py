@@ -21,12 +21,13 @@ class Shared:
         outcomes: not yet written: the channel, the first and last delivery id, and their outcome.
         leaving: the deadlines of the links that wait for `finish`, the earliest first.
         partial_bytes: the expected size of all messages that have begun to arrive.
+        arrived_bytes: what has come of them.
         held_bytes: of transfers that wait for the window of their session.
     """
 
     __slots__ = (
-        "_kept_bytes", "_peak_bytes", "chunks", "events", "frame_max", "held_bytes", "leaving", "message_bytes_max",
-        "now_ms", "outcomes", "partial_bytes",
+        "_kept_bytes", "_peak_bytes", "arrived_bytes", "chunks", "events", "frame_max", "held_bytes", "leaving",
+        "message_bytes_max", "now_ms", "outcomes", "partial_bytes",
     )  # fmt: skip
 
     def __init__(self, *, message_bytes_max: int, now_ms: int) -> None:
@@ -37,7 +38,7 @@ class Shared:
         self.events: list[object] = []
         self.outcomes: list[tuple[int, int, int, Outcome]] = []
         self.leaving: dict[ChannelHandle, int] = {}
-        self.partial_bytes = self.held_bytes = self._kept_bytes = self._peak_bytes = 0
+        self.partial_bytes = self.arrived_bytes = self.held_bytes = self._kept_bytes = self._peak_bytes = 0
 
     def keep(self, size_bytes: int) -> None:
         """Count the memory of a session or link; at its end, with a minus."""

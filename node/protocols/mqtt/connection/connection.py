@@ -120,6 +120,10 @@ class Connection:
         return self._chunks is not None or self._state is _CLOSED
 
     @property
+    def arrived_bytes(self) -> int:
+        return len(self._buffer or b"")
+
+    @property
     def partial_bytes(self) -> int:
         """The full size of the packet that the client has begun to send, or what waits for CONNACK."""
         return 0 if self._buffer is None else max(self._needed_bytes, len(self._buffer))

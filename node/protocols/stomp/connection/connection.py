@@ -82,6 +82,10 @@ class Connection:
         self.reading_paused = False
 
     @property
+    def arrived_bytes(self) -> int:
+        return self._buffer.size_bytes
+
+    @property
     def partial_bytes(self) -> int:
         return self._buffer.reserved_bytes
 

@@ -19,6 +19,10 @@ class ReceiveBuffer:
         self._awaited = _ANYTHING
 
     @property
+    def size_bytes(self) -> int:
+        return len(self._data)
+
+    @property
     def reserved_bytes(self) -> int:
         size_bytes = len(self._data)
         if self._awaited.ends and size_bytes <= GROWING_BYTES_MAX:

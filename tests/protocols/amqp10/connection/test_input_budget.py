@@ -59,3 +59,7 @@ def test_link_that_is_detached_inside_a_message_frees_its_reservation(broker: Lo
     link.detach()
     app.flush()
     assert broker.frontend.partial_bytes == 0
+
+
+def test_publishers_that_wait_keep_no_budget_from_each_other(broker: Loopback) -> None:
+    publish_together(broker, 40, *(Message(body=data_body(bytes(size))) for size in (400_000, 900_000)))
