@@ -87,11 +87,12 @@ def _section(name: str, document: Document | None) -> list[str]:
 
 def _provenance(document: Document) -> str:
     plan, machine = document["plan"], document["machine"]
+    rounds = "1 round" if plan["rounds"] == 1 else f"{plan['rounds']} rounds"
     length = f" of {plan['seconds']:g} s" if plan["seconds"] else ""
     rivals = [f"{title} {machine[key]}" for key, title in RIVALS.items() if key in machine]
     return (
         ("**A smoke run (`--quick`): do not quote these figures.** " if plan["quick"] else "")
-        + f"{plan['rounds']} rounds{length} on {machine['taken']}, on {_hardware(machine)}"
+        + f"{rounds}{length} on {machine['taken']}, on {_hardware(machine)}"
         + (f", at {machine['stolen_percent']:.0f} % CPU steal" if "stolen_percent" in machine else "")
         + f": {', '.join([f'commit {_commit(machine)}', *rivals])}."
     )
