@@ -51,13 +51,14 @@ class ClientSession(ClientConnection):
         traffic: the message counters of its vhost.
         connected_ms: when its socket was accepted.
         has_hung_up: the client sends no more, and the session stays only while it `has_input`.
+        held_bytes: the part of `unread_bytes` that the core holds back until the client asks for it.
         may_own: the client has declared an exclusive queue, or counts for a connection limit.
         waiting_login: runs a script of login.py, which waits.
     """
 
     __slots__ = (
-        "_reply_bytes", "client_id", "connected_ms", "context", "grant", "has_hung_up", "is_loopback", "local",
-        "login_tags", "may_own", "plans", "requests", "timer_due_ms", "traffic", "waiting_login",
+        "_reply_bytes", "client_id", "connected_ms", "context", "grant", "has_hung_up", "held_bytes", "is_loopback",
+        "local", "login_tags", "may_own", "plans", "requests", "timer_due_ms", "traffic", "waiting_login",
     )  # fmt: skip
 
     keeps_original = False
@@ -80,7 +81,8 @@ class ClientSession(ClientConnection):
         self.timer_due_ms = NEVER_MS
         self.has_hung_up = self.may_own = False
         self.waiting_login: Waiter | None = None
-        self._reply_bytes = 0  # bytes of replies that were sent while the client was not `writable`
+        self.held_bytes = 0
+        self._reply_bytes = 0  # bytes of replies that were sent while its socket was full
 
     # What the subclass of a protocol does
 
@@ -177,18 +179,21 @@ class ClientSession(ClientConnection):
         """Charge output that goes to a client which is not `writable`.
 
         It consists of replies and returned messages, and counts as submitted bytes. So the node stops reading a
-        client that keeps sending requests and reads nothing.
+        client that keeps sending requests and reads nothing. Only a full socket is a reason for that: held bytes wait
+        for a request of the client, which must be read.
         """
-        if not self.ended:
+        if not self.ended and self.unread_bytes - self.held_bytes > UNREAD_BYTES_MAX:
             size_bytes = sum([len(chunk) for chunk in chunks])
             self._reply_bytes += size_bytes
             self.charge(size_bytes)
 
     def set_unread(self, size_bytes: int) -> None:
-        """Record how many bytes of output the client has not read yet."""
-        self.context.output_budget.set(self, size_bytes, self.node.now_ms())
-        self.writable = size_bytes <= UNREAD_BYTES_MAX
-        if self.writable and self._reply_bytes:
+        """Record how many bytes of output wait in the socket."""
+        self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms())
+        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX
+        if self.writable and self.stalled:
+            self.context.stalled[self.conn] = self
+        if size_bytes <= UNREAD_BYTES_MAX and self._reply_bytes:
             reply_bytes, self._reply_bytes = self._reply_bytes, 0
             self.release(reply_bytes)
 
@@ -199,6 +204,7 @@ class ClientSession(ClientConnection):
         self.ended = True
         self.context.evict_plans(self)
         self.stalled.clear()
+        self.held_bytes = 0
         self.set_unread(0)
         self.context.pressure.remove(self)
         self.context.memory.remove(self)

@@ -201,8 +201,6 @@ class Frontend:
         session = self._sessions.get(conn)
         if session is not None:
             session.set_unread(size_bytes)
-            if session.writable and session.stalled:
-                self._context.stalled[conn] = session
 
     @property
     def context(self) -> SessionContext:

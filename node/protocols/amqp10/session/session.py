@@ -54,7 +54,7 @@ class _LinkGroup:
 class Amqp10Session(SessionWithChannels[LinkChannel]):
     """The `ClientSession` of AMQP 1.0. `default_vhost` is for a client that names none."""
 
-    __slots__ = ("_default_vhost", "_held_bytes", "_link_groups", "_properties", "_timeout_s")
+    __slots__ = ("_default_vhost", "_link_groups", "_properties", "_timeout_s")
 
     core: Connection
     keeps_original = True
@@ -80,12 +80,11 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         self._timeout_s = options.idle_ms // 1000
         self._properties: Table = {}
         self._link_groups: dict[int, _LinkGroup] = {}  # by channel number
-        self._held_bytes = 0  # the part of `unread_bytes` that waits for session windows
 
     # Events
 
     def handle(self, received: Iterable[Any]) -> None:
-        if self._held_bytes:
+        if self.held_bytes:
             self._count_held()
         super().handle(self._translated(received))
 
@@ -205,16 +204,11 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
                 link.set_blocked(is_blocked=reason is not None)
         return True
 
-    def set_unread(self, size_bytes: int) -> None:
-        """Frames that wait for a session window take memory like those that wait for the socket."""
-        self._held_bytes = 0 if self.ended else self.core.held_bytes
-        super().set_unread(size_bytes + self._held_bytes)
-
     def _count_held(self) -> None:
-        if self.core.held_bytes != self._held_bytes and not self.ended:
-            self.set_unread(self.unread_bytes - self._held_bytes)
-            if self.writable and self.stalled:
-                self.context.stalled[self.conn] = self
+        """Frames that wait for a session window take memory like those that wait for the socket."""
+        if self.core.held_bytes != self.held_bytes and not self.ended:
+            socket_bytes, self.held_bytes = self.unread_bytes - self.held_bytes, self.core.held_bytes
+            self.set_unread(socket_bytes)
 
     # Stats
 

@@ -276,6 +276,17 @@ def test_frames_behind_a_closed_window_count_as_unread() -> None:
     assert (numbers(link), site.core.frontend.unread_bytes) == ([0, 1], 0)
 
 
+def test_largest_message_passes_a_narrow_window() -> None:
+    site = Site()
+    site.declare()
+    site.fill(numbered(0, 15 << 20))
+    link = site.receiver(1, session=site.session(window=8))
+    site.peer_of(link).react = link.session.flow
+    link.session.flow()
+    site.until(lambda: link.deliveries, step_ms=50)
+    assert (site.core.frontend.unread_bytes, site.core.frontend.pending_bytes) == (0, 0)
+
+
 # Kinds of queue
 
 
