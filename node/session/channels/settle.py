@@ -1,6 +1,6 @@
 """Acks, rejects and requeues of a client. They reach the group of the queue as ranges of delivery ids."""
 
-from typing import Protocol
+from typing import Final, Protocol
 
 from node.broker.queues import commands
 from node.message.channel_events import Deliveries, Disposition
@@ -8,6 +8,8 @@ from node.session.channels.holder import Holder
 from node.session.client import ClientSession
 from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
+
+RETURNS: Final = (Disposition.REQUEUE, Disposition.RELEASE)
 
 
 class Settler(Protocol):
@@ -65,7 +67,7 @@ def command(outcome: Disposition, consumer: int, ranges: list[tuple[int, int]]) 
 def release(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> None:
     """Free the credit of deliveries whose settlement is submitted. Call `resume_deliveries` next."""
     consumers = channel.session.context.consumers
-    is_returned = outcome in (Disposition.REQUEUE, Disposition.RELEASE)
+    is_returned = outcome in RETURNS
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
         holder = channel.holders.get(consumer_id)

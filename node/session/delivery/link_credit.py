@@ -120,6 +120,12 @@ class LinkCredit:
     def settled(self, _consumer: int, _count: int, /) -> None:
         """That gives no credit."""
 
+    def returned(self) -> None:
+        """The client has requeued messages. Without credit, it must keep neither them nor later ones in their place."""
+        consumer = self._live_consumer()
+        if consumer is not None and not self._had_credit and not consumer.reads_stream:
+            consumer.close_window()
+
     def flush(self) -> None:
         """It follows `settled`, so no more can be sent."""
 

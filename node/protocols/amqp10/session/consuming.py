@@ -7,7 +7,7 @@ from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.accounts.permissions import resource_name
 from node.errors import ContentTooLarge
 from node.limits import NAME_BYTES_MAX
-from node.message.channel_events import Request
+from node.message.channel_events import Request, Settle
 from node.protocols.amqp10.connection.events import CreditChange
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.session.link import LinkChannel, OnEnd
@@ -16,6 +16,7 @@ from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Modified
 from node.session.channels.consume import consume
 from node.session.channels.holder import ConsumerOptions
+from node.session.channels.settle import RETURNS
 from node.session.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.delivery_times import DeliveryTimes
@@ -64,6 +65,11 @@ class ConsumingLink(LinkChannel):
             self.run(self._detach_cancelled(method))
         else:
             self._credit.resume()
+
+    def settle(self, event: Settle) -> None:
+        super().settle(event)
+        if event.outcome in RETURNS:
+            self._credit.returned()
 
     # Deliveries
 

@@ -124,6 +124,26 @@ def test_presettled_deliveries_leave_the_queue_within_the_credit(site: Site) -> 
     assert numbers(site.receiver(9)) == [2, 3, 4]
 
 
+@pytest.mark.parametrize("outcome", [p.RELEASED, p.Modified(delivery_failed=True)])
+def test_message_that_is_returned_without_credit_comes_next(site: Site, outcome: p.Outcome) -> None:
+    site.declare({"x-max-length": 100}, count=6)
+    link = site.receiver(3)
+    link.session.settle(0)
+    site.wait(20)
+    link.session.settle(1, outcome=outcome)
+    site.drain(link, 2)
+    assert numbers(link) == [0, 1, 2, 1, 3]
+
+
+def test_message_that_is_returned_without_credit_is_free_at_once(site: Site) -> None:
+    site.declare(count=1)
+    other, link = site.receiver(), site.receiver(1)
+    link.session.settle(0, outcome=p.RELEASED)
+    site.wait(20)
+    site.drain(other, 1)
+    assert numbers(other) == [0]
+
+
 # Drain
 
 
