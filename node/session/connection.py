@@ -107,6 +107,9 @@ class ClientConnection(ABC):
         "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
+    publishes_by_credit = False
+    """After `notify_blocked`, the client soon has to stop publishing, even if its socket is read."""
+
     @property
     def protocol_label(self) -> str:
         """Its label `protocol` in RabbitMQ's metrics, fixed before it enters a vhost. "": it has none of its own."""

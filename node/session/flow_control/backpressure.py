@@ -14,6 +14,9 @@ storage quota blocks its own publishers in the same way.
 A client shows that it publishes only by a message, so what the node has read by then passes. Clients that connect anew
 for each message would never be blocked. So those that have connected during a block share a bounded allowance, and
 beyond it their messages are refused.
+
+A client that publishes by credit gets no more of it. If it also consumes, it is read on while it uses up the rest,
+because its acks may end the block. That takes from the first half of the same allowance.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -90,7 +93,10 @@ class BackPressure:
         False: the messages are refused, nothing is charged, and the session has ended.
         """
         block = self._block_of(session) if published and self._blocks else None
-        if block is not None and session.conn > block.last_conn and not session.is_http_api:
+        is_spared = False
+        if block is not None and session.publishes_by_credit:
+            is_spared = 2 * (block.late_bytes + size_bytes) <= LATE_BYTES_MAX and session.consumes
+        if block is not None and (is_spared or (session.conn > block.last_conn and not session.is_http_api)):
             if size_bytes and block.late_bytes >= LATE_BYTES_MAX:
                 session.fail(
                     ResourceError(f"{block.reason}: new connections may publish nothing until that ends")
@@ -106,7 +112,11 @@ class BackPressure:
             self._full = True
         if block is not None:
             self.notify(session, block.reason)
-        if block is not None or self._full or session.pending_bytes > self._connection_bytes_max:
+        if (
+            (block is not None and not is_spared)
+            or self._full
+            or session.pending_bytes > self._connection_bytes_max
+        ):
             self.stop(session)
         return True
 
@@ -197,8 +207,11 @@ class BackPressure:
         return self._full or self.has_alarm(session) or is_over_bound or is_paced
 
     def is_blocked(self, session: ClientConnection) -> bool:
-        """Whether the socket of a client is not read, and not just by `pause_for_a_while`."""
-        return session.conn in self.paused and not session.pause_count
+        """Whether a client gets no credit, or its socket is not read, and not just by `pause_for_a_while`."""
+        return not session.pause_count if session.conn in self.paused else self.is_notified(session)
+
+    def is_notified(self, session: ClientConnection) -> bool:
+        return session.conn in self._notified
 
     def stop(self, session: ClientConnection) -> None:
         if session.conn not in self.paused and not session.ended:

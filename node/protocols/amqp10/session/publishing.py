@@ -26,7 +26,7 @@ CREDIT_MAX: Final = 8192
 class PublishingLink(LinkChannel):
     """It is its own `Outcomes`. `unconfirmed` counts the messages that wait for one."""
 
-    __slots__ = ("_inbound", "_is_blocked", "_is_doomed", "unconfirmed")
+    __slots__ = ("_inbound", "_is_doomed", "unconfirmed")
 
     wire: IncomingLink
 
@@ -35,14 +35,13 @@ class PublishingLink(LinkChannel):
         self.outcomes = self
         self.unconfirmed = 0
         self._inbound: Inbound | None = None
-        self._is_blocked = False
         self._is_doomed = False  # its target is gone, and its detach waits for earlier events
 
     def _attach(self, terminus: Terminus, /) -> Script:
         inbound = self._inbound = yield from terminus.open_target(self.wire.attach.target)
         self.address, self.queue = inbound.target.address, inbound.queue
         self.wire.accept(self.wire.attach.source, inbound.target)
-        self._renew_credit()
+        self.renew_credit()
         self.session.touch()
 
     def events_of(self, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
@@ -62,7 +61,7 @@ class PublishingLink(LinkChannel):
                 self._settle(first_seq + end, first_seq + end, Rejected(error_of(error)))
             start = end + 1
         if not first_seq:
-            self._renew_credit()
+            self.renew_credit()
 
     def execute(self, error: AmqpError, /) -> None:
         self.run(self._fail_when_confirmed(error))
@@ -77,7 +76,7 @@ class PublishingLink(LinkChannel):
         super().confirm(ranges, ok=ok)
         for first_seq, last_seq in ranges:
             self.unconfirmed -= last_seq - first_seq + 1
-        self._renew_credit()
+        self.renew_credit()
 
     def unroutable(self, first_seq: int, last_seq: int) -> None:
         self._settle(first_seq, last_seq, RELEASED)
@@ -95,7 +94,7 @@ class PublishingLink(LinkChannel):
     def _settle(self, first_seq: int, last_seq: int, outcome: Outcome) -> None:
         self.unconfirmed -= last_seq - first_seq + 1
         self.wire.settle(first_seq, last_seq, outcome)
-        self._renew_credit()
+        self.renew_credit()
         self.session.touch()
 
     def _detach_from_queue(self) -> None:
@@ -112,15 +111,11 @@ class PublishingLink(LinkChannel):
 
     # Credit
 
-    def set_blocked(self, *, is_blocked: bool) -> None:
-        self._is_blocked = is_blocked
-        self._renew_credit()
-
-    def _renew_credit(self) -> None:
+    def renew_credit(self) -> None:
         credit = CREDIT_MAX - self.unconfirmed
         if (
             credit - self.wire.credit >= CREDIT_MAX // 4
-            and not self._is_blocked
+            and not self.session.context.pressure.is_notified(self.session)
             and self._inbound is not None
         ):
             self.wire.grant(credit)

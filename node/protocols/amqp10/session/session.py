@@ -57,7 +57,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
     __slots__ = ("_default_vhost", "_link_groups", "_properties", "_timeout_s")
 
     core: Connection
-    keeps_original = True
+    keeps_original = publishes_by_credit = True
     protocol_label = "amqp10"
 
     def __init__(
@@ -200,8 +200,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
     def notify_blocked(self, reason: str | None) -> bool:
         """A blocked client gets no new credit."""
         for link in self.channels.values():
-            if isinstance(link, PublishingLink):
-                link.set_blocked(is_blocked=reason is not None)
+            if reason is None and isinstance(link, PublishingLink):
+                link.renew_credit()
         return True
 
     def _count_held(self) -> None:

@@ -5,6 +5,7 @@ import pytest
 from cluster.replication.envelope import Health
 from node.protocols.amqp10.session import publishing
 from node.protocols.amqp10.wire.sections import Properties
+from node.session.flow_control import backpressure
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
 
 
@@ -96,3 +97,26 @@ def test_credit_is_renewed_but_not_during_an_alarm(site: Site, monkeypatch, is_s
         assert link.credit == credit
     site.core.host.health.set_shortage(Health(0))
     site.until(lambda: link.credit == 8)
+
+
+@pytest.mark.parametrize(("size_bytes", "is_read"), [(1, True), (10_000, False)])
+def test_publisher_goes_on_consuming_during_an_alarm_within_a_bound(
+    site: Site, monkeypatch, size_bytes: int, is_read: bool
+) -> None:
+    monkeypatch.setattr(publishing, "CREDIT_MAX", 4)
+    monkeypatch.setattr(backpressure, "LATE_BYTES_MAX", 50_000)
+    sender = site.sender()
+    receiver = site.receiver(session=sender.session)
+    site.core.host.health.set_shortage(Health.LOW_ON_DISK)
+    site.wait(200)
+    for number in range(4):
+        sender.send(numbered(number, size_bytes))
+        site.wait()
+    later = sender.session.sender(Q)
+    receiver.flow(9)
+    site.wait()
+    [row] = site.core.frontend.sessions()[-1].rows("connections")
+    assert (sender.credit, later.credit, row["state"]) == (0, 0, "blocked")
+    assert (len(sender.outcomes), len(receiver.deliveries)) == ((4, 4) if is_read else (3, 0))
+    site.core.host.health.set_shortage(Health(0))
+    site.until(lambda: (sender.credit, later.credit, numbers(receiver)) == (4, 4, [0, 1, 2, 3]))
