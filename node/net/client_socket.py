@@ -1,7 +1,6 @@
 """The socket of one client. Its bytes go to the frontend as they come. The output of a turn goes out in one call."""
 
 import asyncio
-from collections.abc import Callable
 from functools import lru_cache
 from time import perf_counter
 from typing import Protocol, cast
@@ -11,10 +10,9 @@ from node.config.addresses import Address
 from node.net.byte_counter import ByteCounter
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.remains import remains_of
-from node.session.client import ClientSession, Row
+from node.session.client import Row, SessionFactory
 from node.session.interfaces import NO_SOCKET, LocalEnd
 
-SessionFactory = Callable[..., ClientSession]
 READ_BYTES_MAX = 1 << 20
 """Most bytes that are read from one client in a turn. It is less than one client may be sent in a turn
 (`output_bytes_max`). Otherwise a publisher without confirms would be faster than the consumers."""

@@ -10,10 +10,10 @@ from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.auth.remote.server import Principal
 from node.config.addresses import Network
 from node.net.acceptor import Acceptor
-from node.net.client_socket import READ_BYTES_MAX, ClientSocket, SessionFactory
+from node.net.client_socket import READ_BYTES_MAX, ClientSocket
 from node.net.proxy_protocol import Proxies
 from node.net.tls.transport import ProtocolFactory
-from node.session.client import Row
+from node.session.client import Row, SessionFactory
 from node.session.frontend import Frontend
 from node.session.interfaces import (
     Abort,

@@ -4,7 +4,6 @@ import socket
 from collections.abc import Callable, Mapping
 
 from node.config.settings import Config
-from node.net.client_socket import SessionFactory
 from node.net.listener import Listener
 from node.net.sockets import listen
 from node.net.tls.contexts import TlsContexts
@@ -12,6 +11,7 @@ from node.net.tls.transport import ProtocolFactory
 from node.net.websocket.transport import WebSockets
 from node.runtime.protocols import configured_ports
 from node.runtime.protocols.client_protocol import ClientPort
+from node.session.client import SessionFactory
 
 BoundPorts = Mapping[ClientPort, list[socket.socket]]
 

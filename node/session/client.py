@@ -5,7 +5,7 @@ The frontend knows clients only as `ClientSession`. A protocol needs a protocol 
 """
 
 from abc import abstractmethod
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any, Literal, NamedTuple
 
 from cluster.types import METADATA_GROUP
@@ -218,3 +218,6 @@ class ClientSession(ClientConnection):
         login, self.waiting_login = self.waiting_login, None
         if login is not None:
             login.abandoned()
+
+
+SessionFactory = Callable[..., ClientSession]

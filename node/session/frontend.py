@@ -29,7 +29,7 @@ from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.errors import ConnectionForced, InternalError
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
-from node.session.client import ClientSession
+from node.session.client import ClientSession, SessionFactory
 from node.session.connection import ClientConnection
 from node.session.connection_limits import count_open
 from node.session.context import SessionContext, SessionOptions
@@ -50,7 +50,7 @@ from node.session.interfaces import (
 )
 from node.session.metadata_sync import MetadataSync
 from node.session.remote_grant import Answers
-from node.session.shared_port import SessionFactory, SharedPort, UndecidedClient
+from node.session.shared_port import SharedPort, UndecidedClient
 from node.session.token_scopes import Grant, Identity
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"

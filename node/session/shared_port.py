@@ -4,13 +4,11 @@ Each client begins with a session of the port's own protocol, so that it is char
 session gets no byte while the header may still be another protocol's, and is replaced if it is.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from node.session.client import ClientSession
-
-SessionFactory = Callable[..., ClientSession]
+from node.session.client import ClientSession, SessionFactory
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,8 +16,8 @@ from node.broker.queues import commands
 from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
-from node.net.client_socket import SessionFactory
 from node.protocols.amqp091.session.session import AmqpSession
+from node.session.client import SessionFactory
 from node.session.context import SessionOptions
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.frontend import Frontend

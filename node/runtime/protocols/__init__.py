@@ -19,7 +19,7 @@ from node.runtime.protocols.stomp import STOMP
 
 if TYPE_CHECKING:
     from node.core import NodeCore
-    from node.net.client_socket import SessionFactory
+    from node.session.client import SessionFactory
     from node.session.service import Service
 
 PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP}

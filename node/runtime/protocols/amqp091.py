@@ -9,7 +9,7 @@ from node.config.settings import Config
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
 if TYPE_CHECKING:
-    from node.net.client_socket import SessionFactory
+    from node.session.client import SessionFactory
 
 
 def amqp_sessions(config: Config, *, is_internal: bool = False) -> "SessionFactory":

@@ -11,7 +11,7 @@ from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
 if TYPE_CHECKING:
     from node.core import NodeCore
-    from node.net.client_socket import SessionFactory
+    from node.session.client import SessionFactory
 
 
 def _sessions(config: Config, _core: "NodeCore", port: ClientPort) -> "SessionFactory":
