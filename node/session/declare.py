@@ -12,7 +12,7 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any
 
-from cluster.types import METADATA_GROUP
+from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.argument_tables import encode_table
 from node.broker.effects import QueueState, Rejection
 from node.broker.exchanges.exchange_type import ExchangeType
@@ -117,6 +117,7 @@ def declare_queue(
     yield from _check_memory(script, charge, lambda: node.metadata.topology.queue(session.vhost, name))
     # Set before the command leaves: even if no answer comes, the end of the session must delete the queue.
     session.may_own = session.may_own or exclusive
+    is_stream = arguments.get("x-queue-type") == "stream"
     while True:  # the deadline of the requests limits how long this can go on
         command = changes.declare_queue(
             script.request(METADATA_GROUP),
@@ -126,7 +127,9 @@ def declare_queue(
             exclusive=exclusive,
             auto_delete=auto_delete,
             arguments=arguments,
-            group=node.place(session.vhost, name, is_stream=arguments.get("x-queue-type") == "stream"),
+            group=transient_group_of(node.node_id)
+            if exclusive
+            else node.place(session.vhost, name, is_stream=is_stream),
             session=session.id,
             server_named=is_server_named,
         )

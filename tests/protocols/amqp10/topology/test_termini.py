@@ -160,3 +160,9 @@ def test_receiver_with_a_higher_priority_is_served_first() -> None:
     for value in "ab":
         app.send(sender, value)
     assert (values(low), values(high)) == ([], ["a", "b"])
+
+
+def test_private_queue_counts_for_no_shard(monkeypatch: pytest.MonkeyPatch) -> None:
+    app = Application()
+    monkeypatch.setattr(app.broker, "place", lambda *_, **__: pytest.fail("a shard was chosen"))
+    assert refusal(app.receiver("/topic/t")) is None
