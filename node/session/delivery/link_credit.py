@@ -20,8 +20,8 @@ from node.session.pending_requests import Runner, Script
 
 POLL_MS: Final = SLOW_MS // 2
 """A consumer is parked when it has had no credit from one poll to the next."""
-RECALL_MS_MAX: Final = AGE_MS_MAX
-"""A drain waits so long for what others have read ahead. Their node may be dead, or the queue paused."""
+DRAIN_POLLS_MAX: Final = AGE_MS_MAX // POLL_MS
+"""A drain waits so often for ready messages. A dead node may have read them ahead, or the queue may be paused."""
 ASSIGNED_MAX: Final = NARROW_WINDOW
 """Of a larger credit, the group learns only so much at a time."""
 
@@ -53,8 +53,8 @@ class LinkCredit:
     """
 
     __slots__ = (
-        "_consumer", "_drain_rounds", "_flow_ms", "_flows", "_had_credit", "_is_syncing", "_link", "_peak", "_session",
-        "presettled", "timer_due_ms",
+        "_consumer", "_drain_polls", "_drain_rounds", "_flows", "_had_credit", "_is_syncing", "_link", "_peak",
+        "_session", "presettled", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(self, session: ClientSession, link: CreditedLink) -> None:
@@ -62,9 +62,9 @@ class LinkCredit:
         self._link = link
         self._consumer: ClientConsumer | None = None
         self._peak = 0  # the largest window that was needed since the last poll; 0: there was no credit
-        self._flows = self._flow_ms = 0  # how many have come, and when the last
+        self._flows = 0  # how many have come
         self._had_credit = False  # after the last flow or delivery
-        self._drain_rounds = 0
+        self._drain_rounds = self._drain_polls = 0
         self._is_syncing = False  # a round of the drain waits for the group
         self.presettled: tuple[int, int] | None = None
         self.timer_due_ms = NEVER_MS
@@ -89,7 +89,7 @@ class LinkCredit:
     def update(self) -> None:
         """The client has set its credit. If it has taken that back, it is not about to renew it."""
         self._flows += 1
-        self._flow_ms, self._drain_rounds = self._session.node.now_ms(), 0
+        self._drain_rounds = self._drain_polls = 0
         consumer = self._live_consumer()
         if consumer is not None and self._had_credit and not self._link.credit:
             consumer.close_window()
@@ -185,7 +185,7 @@ class LinkCredit:
         group, flows, before = consumer.group, self._flows, consumer.assigned_count
         room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
         self._is_syncing = True
-        is_read_ahead = yield from self._sync(runner, consumer)
+        has_ready = yield from self._sync(runner, consumer)
         self._is_syncing = False
         if consumer.writer is None:
             return
@@ -195,28 +195,28 @@ class LinkCredit:
         is_exhausted = not consumer.read_ahead.count and consumer.assigned_count - before < max(few, 1)
         if not (self._link.is_draining and is_current and is_exhausted):
             self._advance(consumer)
-        elif is_read_ahead and self._session.node.now_ms() < self._flow_ms + RECALL_MS_MAX:
+        elif has_ready and self._drain_polls < DRAIN_POLLS_MAX:
+            self._drain_polls += 1
             self._poll()
         else:
             self._end_drain(consumer)
 
     def _sync(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, bool]:
-        """Returns whether a queue that reads ahead has ready messages. If others have those, it recalls them."""
+        """Returns whether messages are ready that the consumer should get soon.
+
+        The group recalls them from the read-ahead of others, or other queues have used up what an entry assigns.
+        """
         node, group = self._session.node, consumer.group
         self._session.context.consumers.submit_settlements(group)
         node.submit(group, commands.sync_point(runner.request(group)))
         record = node.metadata.topology.queue_by_uid(consumer.uid)
-        if (
-            record is None
-            or consumer.reads_stream
-            or record.settings.single_active
-            or not record.settings.is_plain_fifo
-        ):
+        if record is None or consumer.reads_stream or record.settings.order_by:
             yield
             return False
         node.query_queue(group, consumer.uid, runner.request(group))
         replies = (yield), (yield)
-        return any(isinstance(each, QueueState) and each.ready and each.consumers > 1 for each in replies)
+        state = next((each for each in replies if isinstance(each, QueueState)), QueueState(0, 0))
+        return state.ready > 0 and not (record.settings.single_active and state.consumers > 1)
 
     def _end_drain(self, consumer: ClientConsumer) -> None:
         consumer.close_window()

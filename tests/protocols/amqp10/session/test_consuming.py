@@ -171,6 +171,20 @@ def test_drain_goes_on_over_several_entries(site: Site, monkeypatch: pytest.Monk
     assert numbers(link) == list(range(12))
 
 
+@pytest.mark.parametrize("arguments", [{}, {"x-max-priority": 3}, {"x-single-active-consumer": True}])
+def test_drain_waits_while_other_queues_fill_the_entries(site: Site, monkeypatch, arguments) -> None:
+    site.declare(arguments, count=1)
+    site.declare(name="busy")
+    sender, link = site.sender("/queues/busy"), site.receiver()
+    for number in range(20):
+        site.outcomes(sender, numbered(number))
+    busy = site.receiver(0, "/queues/busy", link.session)
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
+    busy.flow(20)
+    site.drain(link, 5)
+    assert numbers(link) == [0]
+
+
 def test_drain_brings_a_message_that_was_released_just_before(site: Site) -> None:
     site.declare(count=1)
     link = site.receiver(1)
