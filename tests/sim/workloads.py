@@ -51,8 +51,7 @@ WORKLOADS: dict[str, Workload] = {
     ),
     "protocols": Workload(
         "clients of AMQP 1.0 and STOMP; odd seeds have fixed members, and every third moves queues",
-        lambda seed, _, keep: protocols.run(seed, keep_trace=keep),
-        ("safety",),
+        lambda seed, mode, keep: protocols.run(seed, mode, keep_trace=keep),
     ),
     "moves": Workload(
         "queues move all the time; odd seeds have fixed members",

@@ -26,12 +26,15 @@ class ActorSocket(SimSocket):
 
 
 class ProtocolActor(ABC):
-    """It acts every few virtual milliseconds, and at once on what the server says."""
+    """It acts every few virtual milliseconds, and at once on what the server says.
+
+    With a `node`, it uses no other and never drops its connection, which would hide that it is stuck.
+    """
 
     sessions: Callable[..., Any]
 
-    def __init__(self, run: Run, queue: str = "") -> None:
-        self.run, self.rng, self.queue = run, run.rng, queue
+    def __init__(self, run: Run, queue: str = "", *, node: int = 0) -> None:
+        self.run, self.rng, self.queue, self.node = run, run.rng, queue, node
         self.socket: ActorSocket | None = None
         self.number = 0  # of its present consumer
         self.unconfirmed: dict[int, Message] = {}
@@ -62,7 +65,7 @@ class ProtocolActor(ABC):
             return
         self.run.world.after(self.rng.randint(1, 2 * self.run.limits.actor_ms), self._act)
         if self.socket is None or not self.socket.is_open:
-            if not (running := self.run.cluster.running()):
+            if not (running := [each for each in self.run.cluster.running() if self.node in (0, each)]):
                 return
             self.socket = ActorSocket(self, self.rng.choice(running))
             self.run.world.note(
@@ -70,7 +73,7 @@ class ProtocolActor(ABC):
             )
             self.unconfirmed, self._last = {}, (self.run.history.new_channel(), 0)
             self.begin()
-        elif self.rng.random() < DROP_RATIO:
+        elif self.rng.random() < DROP_RATIO and not self.node:
             self.socket.drop()
         else:
             self.act()

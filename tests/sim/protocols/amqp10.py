@@ -125,11 +125,14 @@ class Receiver(Amqp10Actor):
 class Puller(Amqp10Actor):
     """Each connection has a queue to itself. A drain must bring all that was accepted there, up to its credit."""
 
+    fruitful_drains = 0
+
     def attach(self) -> None:
         self._address = f"pulled{self.run.new_number()}"
         self._sender = self.session.sender(self._address)
         self._receiver: Link = self.session.receiver(self._address, snd_settle_mode=p.SEND_SETTLED)
         self._owed: int | None = None  # deliveries in all, when the running drain ends
+        self._got = 0  # when the last one ended
 
     def act(self) -> None:
         if self._sender.credit and self._receiver.attached and self._owed is None:
@@ -146,5 +149,6 @@ class Puller(Amqp10Actor):
                 len(got) >= self._owed, "drained too early", f"{len(got)} of {self._owed} in {self._address}"
             )
             require(got == list(range(len(got))), "out of order", f"{got} of {self._address}")
-            self._receiver.flows, self._owed = [], None
+            self.fruitful_drains += len(self._sender.outcomes) >= len(got) > self._got
+            self._receiver.flows, self._owed, self._got = [], None, len(got)
             self.count("drains")
