@@ -33,8 +33,9 @@ NAMES = {
 }  # fmt: skip
 QUEUES = {"readers": "log", "keys": "ordered"}
 """By the end of a path that needs a special one."""
-OTHERS = {"watch", "news", "aliveness-test/{vhost}"}
-"""A stream, and a test that sends a message. The node of this test does all that comes of a message at once."""
+OTHERS = {"watch", "news", "aliveness-test/{vhost}", "connections/{connection}/sessions"}
+"""A stream, and a test that sends a message. The node of this test does all that comes of a message at once.
+It has no client of AMQP 1.0, and so no sessions."""
 ANSWERS = (200, 404, 503)
 """Some checks fail here, and not all that has a path is there."""
 
