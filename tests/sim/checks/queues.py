@@ -10,7 +10,7 @@ from cluster.replication.group import Group
 from cluster.types import Entry
 from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, PRIORITY_MASK, RETURNS, Run, key_of, size_of
 from node.broker.queues.streams import readers
@@ -36,7 +36,7 @@ class QueueChecks:
         self._whole: dict[tuple[int, int, int], Entry] = {}  # by group, index and term
         self._changes: dict[tuple[int, int], int] = {}
         self._saved: dict[tuple[int, int, int], set[int]] = {}  # live entries, by node, boot and group
-        self._resized: set[tuple[ConsumerKey, int, int]] = set()  # consumer, its number, its next id
+        self.has_steady_windows = True  # False: one may open and close again between two checks
         self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
 
     def check_trims(self, sim: SimNode, turn: Any) -> None:
@@ -84,14 +84,10 @@ class QueueChecks:
         self._bodies(sim, group)
         if isinstance(machine, QueueMachine):
             count = self._changes[key] = self._changes.get(key, 0) + 1
-            self._prefetch(f"n{sim.id} g{group.id}", machine)
+            if self.has_steady_windows:
+                self._prefetch(f"n{sim.id} g{group.id}", machine)
             if count % AUDIT_EVERY == 0:
                 audit(f"n{sim.id} g{group.id}", machine)
-
-    def before_resize(self, consumer: Consumer) -> None:
-        """A consumer may keep what it holds by right when its window shrinks, until it is assigned more."""
-        if consumer.unacked <= consumer.window + read_ahead.READ_AHEAD_MAX:
-            self._resized.add((consumer.key, consumer.number, consumer.next_id))
 
     def _prefetch(self, who: str, machine: QueueMachine) -> None:
         """Check that no consumer holds more than its window. During a cancel, the window before the cancel counts."""
@@ -103,7 +99,6 @@ class QueueChecks:
             if (
                 consumer.attached
                 and consumer.unacked > self._open_windows.get(key, 0) + read_ahead.READ_AHEAD_MAX
-                and (consumer.key, consumer.number, consumer.next_id) not in self._resized
             ):
                 raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
 

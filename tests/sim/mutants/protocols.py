@@ -8,6 +8,7 @@ from node.message.channel_events import ACKED
 from node.protocols.amqp10.connection import session
 from node.protocols.amqp10.session.consuming import ConsumingLink
 from node.protocols.stomp.connection.receipts import Receipts
+from tests.sim.mutants.general import windows_are_passed_by_one
 
 Patch = pytest.MonkeyPatch
 
@@ -44,4 +45,5 @@ MUTANTS = [
     (amqp10_drain_does_not_ask_the_group, 1),
     (amqp10_released_counts_as_accepted, 2),
     (stomp_receipt_vouches_for_all_earlier_frames, 2),
+    (windows_are_passed_by_one, 1),
 ]

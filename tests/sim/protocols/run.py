@@ -1,9 +1,12 @@
 """The random runs with clients of AMQP 1.0 and STOMP. Odd seeds have fixed members, and every third moves queues."""
 
+from collections.abc import Callable
 from typing import Any
 from unittest.mock import patch
 
-from node.broker.queues.state.consumer_set import ConsumerSet
+from node.broker.queues import engine
+from node.broker.queues.state.queue import Queue
+from tests.sim.checks.history import require
 from tests.sim.clients.actors import Consumer
 from tests.sim.faults.injector import BadTopology
 from tests.sim.moves import MovingRun
@@ -17,20 +20,16 @@ SERVICE_MS_MAX = 30_000
 
 class ProtocolsRun(Run):
     def execute(self) -> Report:
-        """Link credit changes a window several times between two checks, so they learn of each change."""
-        original = ConsumerSet.resize
-
-        def resize(consumers: ConsumerSet, consumer: Any, window: int) -> None:
-            self.queue_checks.before_resize(consumer)
-            original(consumers, consumer, window)
-
-        with patch.object(ConsumerSet, "resize", resize):
+        with patch.multiple(
+            engine, assign=_within_windows(engine.assign), hand_over=_within_windows(engine.hand_over)
+        ):
             return super().execute()
 
     def _queue_names(self) -> tuple[str, ...]:
         return ("q0", "q1", "q2", "f0", "f1", "n0")
 
     def _create_clients(self) -> None:
+        self.queue_checks.has_steady_windows = False  # `_within_windows` checks them
         self.history.may_lose["n0"] = None
         self.actors += [
             amqp10.Sender(self),
@@ -74,3 +73,19 @@ def run(seed: int, mode: str = "safety", *, keep_trace: bool = False) -> Report:
         staged = MovingProtocolsRun(seed, mode, keep_trace=keep_trace)
     staged.features, staged.is_upgraded = [], False
     return staged.execute()
+
+
+def _within_windows(assign: Callable[..., Any]) -> Callable[..., Any]:
+    """Link credit shrinks a window below what its consumer holds. So only the moment of an assignment tells."""
+
+    def checked(queue: Queue, *rest: Any, **flags: bool) -> Any:
+        bounds = [
+            (each, max(each.unacked, each.window + each.read_ahead))
+            for each in queue.consumers.by_key.values()
+        ]
+        result = assign(queue, *rest, **flags)
+        for each, bound in bounds:
+            require(each.unacked <= bound, "prefetch", f"{each.key} holds {each.unacked} of {bound}")
+        return result
+
+    return checked
