@@ -54,6 +54,10 @@ class UnackedWindow:
             oldest.setdefault(consumer, first_tag)
         return oldest
 
+    def consumers(self) -> set[int]:
+        """Those with a delivery that is not acknowledged."""
+        return {consumer for _, _, consumer, _ in self._runs[self._head :]}
+
     def begin(self) -> None:
         """Begin a transaction. If there was one before, it is committed."""
         self._uncommitted = []

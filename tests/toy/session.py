@@ -47,9 +47,8 @@ class ToyChannel(ClientChannel):
                 self.wire.send(b"msg", record.routing_key.encode(errors="replace"), record.body)
             )
 
-    @property
-    def has_unacked(self) -> bool:
-        return bool(self.wire.unacked)
+    def unacked_holders(self) -> set[int]:
+        return {holder for holder, _ in self.wire.unacked}
 
 
 class ToySession(SessionWithChannels[ToyChannel]):

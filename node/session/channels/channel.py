@@ -7,7 +7,7 @@ While a channel waits for an answer, other channels go on. A channel is the `Pub
 from abc import abstractmethod
 from collections.abc import Callable
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from cluster.token_bucket import TokenBucket
 from cluster.types import METADATA_GROUP
@@ -47,6 +47,9 @@ from node.session.publishing.routing import try_permissions
 from node.session.remote_checks import decided, is_decided
 from node.session.sequencer import Sequencer
 
+SPARE_HOLDERS_MIN: Final = 16
+"""Holders of ended consumers are dropped together, because that takes a look at each delivery and waiting event."""
+
 
 class ClientChannel(Sequencer[ChannelEvent]):
     """Executes the events of one channel.
@@ -58,9 +61,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
     """
 
     __slots__ = (
-        "_awaits_move", "_deferred_bytes", "_is_leaving", "_on_end", "_start", "attaching", "consumers", "free_rate",
-        "getters", "groups", "holders", "id", "in_flight", "is_silenced", "last_link", "limit", "method", "numbering",
-        "outcomes", "prefetch", "reply_consumer", "traffic", "transaction", "wire",
+        "_awaits_move", "_deferred_bytes", "_holders_max", "_is_leaving", "_on_end", "_start", "attaching", "consumers",
+        "free_rate", "getters", "groups", "holders", "id", "in_flight", "is_silenced", "last_link", "limit", "method",
+        "numbering", "outcomes", "prefetch", "reply_consumer", "traffic", "transaction", "wire",
     )  # fmt: skip
 
     def __init__(
@@ -87,6 +90,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.consumers: dict[str, ClientConsumer] = {}
         self.attaching: ClientConsumer | None = None  # a new consumer whose group has not answered yet
         self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
+        self._holders_max = SPARE_HOLDERS_MIN
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
         self.groups: dict[int, None] = {}  # the groups that hold state for this channel
         self.in_flight = 0  # outstanding replies of groups, to publishes or to the close
@@ -106,10 +110,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
         """Send the messages of a slice, and call `count_output`. `Settle` names `holder`; 0: none will follow."""
 
-    @property
     @abstractmethod
-    def has_unacked(self) -> bool:
-        """Whether the client has deliveries for which no `Settle` has come."""
+    def unacked_holders(self) -> set[int]:
+        """At least the holders of the deliveries for which no `Settle` has come."""
 
     @property
     def header_bytes_max(self) -> int:
@@ -210,12 +213,17 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.session.node.submit(group, (*leaving, *commands.close_session(request_id, self.id)))
 
     def evict_holders(self) -> None:
-        """Drop the holders of ended consumers, unless an ack for one of them may still be waiting or to come."""
-        if self._waiting or self.has_unacked or (self.transaction and self.transaction.size_bytes):
+        """Drop the holders of ended consumers, except those for which an ack is waiting or still to come."""
+        if len(self.holders) <= self._holders_max:
             return
-        kept = [consumer.id for consumer in self.consumers.values()]
-        kept += [getter.id for getter in self.getters.values()]
-        self.holders = {holder: self.holders[holder] for holder in kept}
+        kept = self.unacked_holders()
+        kept.update(consumer.id for consumer in self.consumers.values())
+        kept.update(getter.id for getter in self.getters.values())
+        for event in (*self._waiting, *(self.transaction.settled if self.transaction else ())):
+            if isinstance(event, Settle):
+                kept.update(holder for holder, _, _ in event.deliveries)
+        self.holders = {number: holder for number, holder in self.holders.items() if number in kept}
+        self._holders_max = 2 * len(self.holders) + SPARE_HOLDERS_MIN
 
     def return_read_ahead(self) -> None:
         """Requeue what the getters have read ahead, because the next request may query the message count."""

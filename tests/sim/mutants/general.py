@@ -424,7 +424,7 @@ def cancel_forgets_who_waits(patch: Patch) -> None:
 
     def forget_and_drop(channel: Any, consumer: Any) -> None:
         original(channel, consumer)
-        if not channel.has_unacked:
+        if not channel.unacked_holders():
             channel.holders.pop(consumer.id, None)
 
     patch.setattr(ClientChannel, "remove_consumer", forget_and_drop)

@@ -131,9 +131,8 @@ class AmqpChannel(ClientChannel):
 
     # Deliveries
 
-    @property
-    def has_unacked(self) -> bool:
-        return self.wire.unacked.count > 0
+    def unacked_holders(self) -> set[int]:
+        return self.wire.unacked.consumers()
 
     @property
     def header_bytes_max(self) -> int:

@@ -104,13 +104,11 @@ class ConsumingLink(LinkChannel):
         if wire.windows.held_handle is not None:
             self._on_held()
 
-    @property
-    def has_unacked(self) -> bool:
-        return self.wire.unsettled_count > 0
-
     def held_since_ms(self) -> dict[int, int]:
         oldest = (
-            self.wire.windows.unsettled.oldest_tags(UNSETTLED_RUNS_SCANNED_MAX) if self.has_unacked else {}
+            self.wire.windows.unsettled.oldest_tags(UNSETTLED_RUNS_SCANNED_MAX)
+            if self.wire.unsettled_count
+            else {}
         )
         return {holder: self._sent_at.of(oldest[holder]) for holder in self.holders if holder in oldest}
 

@@ -52,6 +52,6 @@ class LinkChannel(ClientChannel):
         """Only a link with a consumer needs it."""
         raise NotImplementedError
 
-    @property
-    def has_unacked(self) -> bool:
-        return False
+    def unacked_holders(self) -> set[int]:
+        """A link has at most one consumer in its life."""
+        return set(self.holders)

@@ -6,7 +6,7 @@ from typing import Final
 
 from node.broker.effects import Slice
 from node.errors import AmqpError, InternalError
-from node.message.channel_events import ChannelEvent, Publish, Request, Settle
+from node.message.channel_events import ChannelEvent, Publish, Request
 from node.message.codec import totals
 from node.message.published_run import parse_destination
 from node.protocols.stomp.connection.connection import Connection
@@ -36,8 +36,6 @@ from node.session.pending_requests import Script
 
 HEADER_BYTES: Final = 100
 """What a header of a waiting frame is charged beside its text."""
-SPARE_HOLDERS_MAX: Final = 64
-"""Holders of ended subscriptions are dropped together, because that takes a look at each waiting event."""
 
 
 class StompChannel(ClientChannel):
@@ -166,20 +164,15 @@ class StompChannel(ClientChannel):
 
     # Deliveries
 
-    @property
-    def has_unacked(self) -> bool:
-        return any(each.unacked.count for each in self.subscriptions.by_prefix.values())
-
-    def evict_holders(self) -> None:
-        """A busy client always holds a message or has a frame waiting, so each holder is judged by itself."""
-        subscriptions = self.subscriptions.by_prefix.values()
-        if len(self.holders) <= len(subscriptions) + SPARE_HOLDERS_MAX:
-            return
-        kept = {consumer.id for consumer in self.consumers.values()}
-        kept.update(*[each.unacked.oldest_tags(1) for each in subscriptions])
+    def unacked_holders(self) -> set[int]:
+        holders: set[int] = set()
+        for subscription in self.subscriptions.by_prefix.values():
+            holders |= subscription.unacked.consumers()
         for event in self._waiting:
-            kept.update([holder for each in _settled_by(event) for holder, _, _ in each.deliveries])
-        self.holders = {number: holder for number, holder in self.holders.items() if number in kept}
+            match event:
+                case Request(method=Step(Commit(_, settled))):
+                    holders.update(holder for each in settled for holder, _, _ in each.deliveries)
+        return holders
 
     def held_since_ms(self) -> dict[int, int]:
         return {
@@ -218,15 +211,6 @@ class StompChannel(ClientChannel):
         if not self.wire.is_leaving:
             self.wire.blame(StompError("Server cancelled subscription", text, subscription_id), 0)
             self.leave()
-
-
-def _settled_by(event: ChannelEvent) -> list[Settle]:
-    match event:
-        case Settle():
-            return [event]
-        case Request(method=Step(Commit(_, settled))):
-            return settled
-    return []
 
 
 def _size_of(headers: Headers) -> int:

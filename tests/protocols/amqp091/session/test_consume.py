@@ -148,6 +148,26 @@ def test_acks_after_cancel_still_count() -> None:
     assert dict(broker.machines[broker.place("/", "q")].live()) == {}
 
 
+def test_cancelled_consumers_are_forgotten_while_others_hold_messages() -> None:
+    """One ack is in the transaction, one waits behind the cancels, and one comes later."""
+    broker = Loopback()
+    client = ready(broker)
+    consume, cancel = m.BasicConsume(queue="q", consumer_tag="t"), m.BasicCancel("t")
+    for _ in range(3):
+        client.publish("q", b"1")
+        client.send(1, consume, cancel)
+    client.take()
+    client.call(m.TxSelect(), m.TxSelectOk)
+    client.send(1, m.BasicAck(1), *[consume, cancel] * 200, m.BasicAck(2))
+    assert len(client.take()) == 400
+    (session,) = broker.frontend.sessions()
+    (channel,) = session.channels.values()
+    assert len(channel.holders) < 100
+    client.send(1, m.BasicAck(3), m.TxCommit())
+    broker.tick(50)
+    assert dict(broker.machines[broker.place("/", "q")].live()) == {}
+
+
 def test_acks_sent_while_a_cancel_waits_still_count() -> None:
     broker = Loopback()
     client = ready(broker)
