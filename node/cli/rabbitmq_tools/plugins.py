@@ -4,9 +4,9 @@ import os
 from pathlib import Path
 
 from node.cli.rabbitmq_tools.api import UNAVAILABLE, USAGE, Failure, local_node, split_options, warn
+from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_WITH_PORTS
 from node.config.textfile import read_text
 from node.runtime.rabbitmq_compat.conf_keys import plugins_of
-from node.runtime.rabbitmq_compat.translation import PLUGINS_BUILT_IN, PLUGINS_WITH_PORTS
 from node.system.local_secret import addresses_file
 
 SHORT = {"-q": "quiet", "-s": "silent", "-m": "minimal", "-e": "enabled", "-E": "enabled", "-n": "node"}

@@ -11,36 +11,13 @@ from typing import Final
 
 from cluster.replication.envelope import Health
 from node import RABBITMQ_VERSION, __version__
+from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN
 from node.core import NodeCore
 from node.session.client import Row
 
 _PROC: Final = Path("/proc/self")
 _THREADS_MAX: Final = Path("/proc/sys/kernel/threads-max")
 _PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
-PLUGINS: Final = (
-    "rabbitmq_auth_backend_cache",
-    "rabbitmq_auth_backend_http",
-    "rabbitmq_auth_backend_ldap",
-    "rabbitmq_auth_backend_oauth2",
-    "rabbitmq_auth_mechanism_ssl",
-    "rabbitmq_consistent_hash_exchange",
-    "rabbitmq_delayed_message_exchange",
-    "rabbitmq_event_exchange",
-    "rabbitmq_exchange_federation",
-    "rabbitmq_federation",
-    "rabbitmq_federation_common",
-    "rabbitmq_federation_management",
-    "rabbitmq_management",
-    "rabbitmq_management_agent",
-    "rabbitmq_prometheus",
-    "rabbitmq_queue_federation",
-    "rabbitmq_random_exchange",
-    "rabbitmq_rtopic_exchange",
-    "rabbitmq_shovel",
-    "rabbitmq_shovel_management",
-    "rabbitmq_web_dispatch",
-)
-"""RabbitMQ plugins whose features are built in. Tools check this list for what they need."""
 
 
 @dataclass(slots=True)
@@ -90,7 +67,7 @@ class ProcessStats:
             "auth_mechanisms": [],
             "cluster_links": [],
             "contexts": [],
-            "enabled_plugins": list(PLUGINS),
+            "enabled_plugins": sorted(PLUGINS_BUILT_IN),
             "exchange_types": [],
             "partitions": [],
         }

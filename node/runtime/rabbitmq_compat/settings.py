@@ -9,18 +9,13 @@ from dataclasses import replace
 from itertools import permutations
 from pathlib import Path
 
+from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_WITH_PORTS
 from node.config.settings import ENV_PREFIX, Config, ConfigError, load
 from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.auth_backends import UnusableBackend
 from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS, ConfEntry
 from node.runtime.rabbitmq_compat.sources import Sources
-from node.runtime.rabbitmq_compat.translation import (
-    PLUGINS_BUILT_IN,
-    PLUGINS_WITH_PORTS,
-    Setting,
-    Translation,
-    translate,
-)
+from node.runtime.rabbitmq_compat.translation import Setting, Translation, translate
 from node.storage.data_directory import OPEN_TO_GUEST, has_data
 
 _IMAGE_ADDRESSES = {

@@ -11,24 +11,12 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 from urllib.parse import urlencode
 
+from node.config.rabbitmq_plugins import PLUGIN_PORTS
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.auth_backends import BackendKeys
 from node.runtime.rabbitmq_compat.conf_keys import NODE_IP, ConfEntry, size_of
 from node.runtime.rabbitmq_compat.restrictions import TLS_PORTS, cannot_follow, check_restrictions
 from node.runtime.rabbitmq_compat.thresholds import ThresholdKeys
-
-PLUGINS_BUILT_IN = frozenset({
-    "rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl", "rabbitmq_consistent_hash_exchange",
-    "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange", "rabbitmq_management",
-    "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_rtopic_exchange",
-    "rabbitmq_web_dispatch", "rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
-    "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation", "rabbitmq_federation_management",
-    "rabbitmq_exchange_federation", "rabbitmq_queue_federation", "rabbitmq_federation_common", "rabbitmq_amqp1_0",
-})  # fmt: skip
-_PLUGIN_PORTS = {"mqtt": (1883, 15675, 15676), "stomp": (61613, 15674, 15673)}
-"""RabbitMQ's usual ports for TCP, WebSocket, and WebSocket with TLS. Plugins, keys and settings have these names."""
-PLUGINS_WITH_PORTS = frozenset(f"rabbitmq_{web}{name}" for name in _PLUGIN_PORTS for web in ("", "web_"))
-"""Built in too, but each opens a port."""
 
 _ALL = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
 _SAME = {
@@ -147,7 +135,7 @@ class _Translator:
         self._prefetch()
         ThresholdKeys(self._entries, self._remaining, self._set, self._result.notes).translate(processes)
         self._listeners()
-        for protocol in _PLUGIN_PORTS:
+        for protocol in PLUGIN_PORTS:
             self._plugin_listeners(protocol)
         self._tls()
         if self._plugin_of("mqtt"):
@@ -279,7 +267,7 @@ class _Translator:
 
     def _plugin_listeners(self, protocol: str) -> None:
         """The keys count only with their plugin."""
-        port, web_port, web_tls_port = _PLUGIN_PORTS[protocol]
+        port, web_port, web_tls_port = PLUGIN_PORTS[protocol]
         if plugin := self._plugin_of(protocol):
             if not self._take_none(f"{protocol}.listeners.tcp"):
                 self._set(protocol, f"{_ALL}:{port}", plugin)
@@ -366,7 +354,7 @@ class _Translator:
             entries = self._take(rf"(ssl_options|management\.ssl|management\.listener\.ssl_opts)\.{name}")[
                 ::-1
             ]
-            for protocol in _PLUGIN_PORTS:
+            for protocol in PLUGIN_PORTS:
                 if f"web_{protocol}s" in settings:
                     entries += self._take(rf"web_{protocol}\.ssl\.{name}")
             for entry in entries:

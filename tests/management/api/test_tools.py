@@ -7,10 +7,10 @@ from urllib.parse import quote
 
 import pytest
 
+from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN
 from node.management.api.responses.pagination import column_value
 from node.management.stats.process import threads_max
 from node.protocols.amqp091.wire import methods as m
-from node.runtime.rabbitmq_compat.translation import PLUGINS_BUILT_IN
 from tests.management.api.client import ApiDriver
 from tests.node.single_node import SHARD
 

@@ -1,0 +1,19 @@
+"""The plugins of RabbitMQ whose features Warren has."""
+
+from typing import Final
+
+PLUGINS_BUILT_IN: Final = frozenset({
+    "rabbitmq_auth_backend_oauth2", "rabbitmq_auth_mechanism_ssl", "rabbitmq_consistent_hash_exchange",
+    "rabbitmq_delayed_message_exchange", "rabbitmq_event_exchange", "rabbitmq_management",
+    "rabbitmq_management_agent", "rabbitmq_prometheus", "rabbitmq_random_exchange", "rabbitmq_rtopic_exchange",
+    "rabbitmq_web_dispatch", "rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
+    "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation", "rabbitmq_federation_management",
+    "rabbitmq_exchange_federation", "rabbitmq_queue_federation", "rabbitmq_federation_common", "rabbitmq_amqp1_0",
+})  # fmt: skip
+"""Always on. Tools search the HTTP API and `rabbitmq-plugins list` for those that they need."""
+PLUGIN_PORTS: Final = {"mqtt": (1883, 15675, 15676), "stomp": (61613, 15674, 15673)}
+"""RabbitMQ's usual ports for TCP, WebSocket, and WebSocket with TLS. Plugins, keys and settings have these names."""
+PLUGINS_WITH_PORTS: Final = frozenset(
+    f"rabbitmq_{web}{name}" for name in PLUGIN_PORTS for web in ("", "web_")
+)
+"""Built in too, but each opens a port."""
