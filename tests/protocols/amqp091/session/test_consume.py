@@ -155,8 +155,9 @@ def test_cancelled_consumers_are_forgotten_while_others_hold_messages() -> None:
     consume, cancel = m.BasicConsume(queue="q", consumer_tag="t"), m.BasicCancel("t")
     for _ in range(3):
         client.publish("q", b"1")
-        client.send(1, consume, cancel)
-    client.take()
+        client.send(1, consume)
+        assert [item.body for item in client.take()] == [None, b"1"]
+        client.call(cancel, m.BasicCancelOk)
     client.call(m.TxSelect(), m.TxSelectOk)
     client.send(1, m.BasicAck(1), *[consume, cancel] * 200, m.BasicAck(2))
     assert len(client.take()) == 400
