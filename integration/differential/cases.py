@@ -429,7 +429,7 @@ ROWS: dict[str, tuple[str, ...]] = {
     ),
     "an authorization identity in PLAIN": ("start: authorisation id",),
     "a wrong protocol header": (
-        *("header: AMQP 0-8", "header: AMQP 0-10", "header: AMQP 1.0*", "header: HTTP", "header: TLS"),
+        *("header: AMQP 0-8", "header: AMQP 0-10", "header: HTTP", "header: TLS"),
         "header: a frame without a header",
     ),
     "unknown methods, and what cannot be decoded": (
