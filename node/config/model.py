@@ -278,6 +278,11 @@ class Config(BaseSettings):
     amqp_password_login: bool = Field(
         True, description="AMQP clients may log in with a password or token; false: they need a certificate"
     )
+    amqp10_certificate_login: bool = Field(
+        False,
+        description="an AMQP 1.0 client that shows a certificate is offered SASL EXTERNAL, which many prefer to their "
+        "password; without amqp_password_login it always is",
+    )
     binding_key_style: Literal["warren", "rabbitmq"] = Field(
         "warren",
         description="whose properties_key the HTTP API lists for a binding with arguments; it accepts both. "
@@ -673,7 +678,7 @@ class Config(BaseSettings):
                     )
         if self.tls_client_certificate == "required" and self.tls_ca_file is None:
             raise ValueError("tls_ca_file: is missing, and tls_client_certificate = required needs it")
-        for name in ("mqtt_certificate_login", "stomp_certificate_login"):
+        for name in ("amqp10_certificate_login", "mqtt_certificate_login", "stomp_certificate_login"):
             if getattr(self, name) and self.tls_ca_file is None:
                 raise ValueError(f"tls_ca_file: is missing, and {name} needs it")
         own = ("cluster_certificate_file", "cluster_key_file", "cluster_ca_file")

@@ -36,6 +36,7 @@ def amqp10_sessions(config: Config, node_name: str) -> "SessionFactory":
         message_size_bytes_max=config.message_size_bytes_max,
         anonymous_user=config.anonymous_user,
         takes_passwords=config.amqp_password_login,
+        takes_certificates=config.amqp10_certificate_login or not config.amqp_password_login,
     )
     return partial(Amqp10Session, options=options, default_vhost=config.default_vhost)
 

@@ -432,6 +432,9 @@ class _Translator:
 
     def _mechanisms(self) -> None:
         entries = [entry for key, entry in self._remaining.items() if key.startswith("auth_mechanisms.")]
+        external = next((entry for entry in entries if entry.value == "EXTERNAL"), None)
+        if external and "tls_ca_file" in self._result.settings:
+            self._set("amqp10_certificate_login", "true", external)
         if not entries or any(entry.value.endswith("PLAIN") for entry in entries):
             return
         self._set("amqp_password_login", "false", entries[0])

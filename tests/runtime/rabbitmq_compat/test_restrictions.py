@@ -7,6 +7,7 @@ from tests.runtime.rabbitmq_compat.conftest import Container
 
 FILES = "ssl_options.certfile = /c\nssl_options.keyfile = /k\n"
 TLS = f"listeners.ssl.default = 5671\n{FILES}"
+VERIFIED = f"{TLS}ssl_options.verify = verify_peer\nssl_options.cacertfile = /ca\n"
 HTTPS = f"management.ssl.port = 15671\n{FILES}"
 OAUTH = "auth_oauth2.resource_server_id = mq\nauth_oauth2.issuer = https://id.test\n"
 MQTT = {"RABBITMQ_ENABLED_PLUGINS": "rabbitmq_web_mqtt"}
@@ -56,6 +57,12 @@ def write(container: Container, text: str) -> None:
         ("auth_mechanisms.1 = EXTERNAL\nloopback_users = none", "loopback_users", "('guest',)"),
         ("[{rabbit, [{auth_mechanisms, ['EXTERNAL']}]}]", "amqp_password_login", "False"),
         ("auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN", "amqp_password_login", "True"),
+        (f"{VERIFIED}auth_mechanisms.1 = PLAIN", "amqp10_certificate_login", "False"),
+        (
+            f"{VERIFIED}auth_mechanisms.1 = PLAIN\nauth_mechanisms.2 = EXTERNAL",
+            "amqp10_certificate_login",
+            "True",
+        ),
         (f"{OAUTH}auth_backends.1 = rabbit_auth_backend_oauth2", "stored_user_login", "False"),
         (f"{OAUTH}auth_backends.1 = oauth2\nauth_backends.2 = internal", "stored_user_login", "True"),
         ("[{rabbit, [{auth_backends, [ldap, rabbit_auth_backend_internal]}]}]", "stored_user_login", "True"),

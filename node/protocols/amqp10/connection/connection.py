@@ -90,7 +90,7 @@ class Connection:
         self.sessions: dict[int, Session] = {}
         self.reading_paused = self.client_closes_first = False
         self._options = options
-        self._certified_user = certified_user
+        self._certified_user = certified_user if options.takes_certificates else None
         self._shared = Shared(message_bytes_max=options.message_size_bytes_max, now_ms=now_ms)
         self._buffer = ReceiveBuffer(frames.needed_bytes)
         self._heartbeats = Heartbeats()

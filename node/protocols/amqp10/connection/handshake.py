@@ -34,6 +34,8 @@ class Amqp10Options:
         heartbeat_s: a client that is silent for so long is closed; 0: never.
         message_size_bytes_max: of all sections of a message.
         anonymous_user: the user of ANONYMOUS, and of clients without SASL; "": they are refused.
+        takes_certificates: EXTERNAL is offered. Proton then never tries its password, even if the certificate names
+            no user.
     """
 
     container_id: str = "warren"
@@ -44,6 +46,7 @@ class Amqp10Options:
     message_size_bytes_max: int = MESSAGE_SIZE_BYTES_MAX_DEFAULT
     anonymous_user: str = ""
     takes_passwords: bool = True
+    takes_certificates: bool = True
 
     @property
     def frame_bytes_max(self) -> int:

@@ -71,6 +71,13 @@ def test_response_cannot_choose_the_user(mechanism: str, user: str) -> None:
     assert peers.take(Login) == [Login(mechanism, user, "")]
 
 
+def test_certificate_alone_brings_no_offer_of_external() -> None:
+    """Proton would take it in place of its password."""
+    peers = Peers("cn", takes_certificates=False)
+    peers.client.log_in("PLAIN", b"\0a\0b")
+    assert peers.talk() == [p.SaslMechanisms(("PLAIN",)), p.SaslOutcome(p.SASL_OK)]
+
+
 def test_plain_without_a_response_is_challenged() -> None:
     peers = Peers()
     peers.client.log_in("PLAIN", None)

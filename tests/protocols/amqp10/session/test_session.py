@@ -27,8 +27,10 @@ def site() -> Site:
 @pytest.mark.parametrize(
     ("mechanism", "certified", "settings", "is_admitted"),
     [
-        ("EXTERNAL", "guest", {}, True),
-        ("EXTERNAL", None, {}, False),
+        ("EXTERNAL", "guest", {}, False),
+        ("EXTERNAL", "guest", {"amqp10_certificate_login": True}, True),
+        ("EXTERNAL", "guest", {"amqp_password_login": False}, True),
+        ("EXTERNAL", None, {"amqp10_certificate_login": True}, False),
         ("ANONYMOUS", None, {"anonymous_user": "guest"}, True),
         ("ANONYMOUS", None, {"anonymous_user": ""}, False),
         ("PLAIN", None, {}, True),
