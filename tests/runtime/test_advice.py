@@ -1,5 +1,6 @@
 """Each alarm about a node's own machine is raised, and ends when the test does what its text says."""
 
+import mmap
 import os
 import resource
 import socket
@@ -22,10 +23,11 @@ MIB = 1 << 20
 def test_memory_is_low() -> None:
     before = usage().resident
     alarm = MemoryAlarm(48 * MIB, usage=lambda: Usage(usage().resident - before, 0, 0), reclaim=Reusable)
-    messages = bytearray(b"x") * (96 * MIB)
+    # Not from malloc, which may take it from a gap in the heap, where freed pages stay resident.
+    messages = mmap.mmap(-1, 96 * MIB, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
     with advice_of("memory", alarm.poll) as text:
         assert "consume or purge messages" in text
-        del messages
+        messages.close()
 
 
 def test_certificate_has_expired(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
