@@ -331,7 +331,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (late_append_truncates_what_matches, 9),
     (reads_are_answered_before_the_terms_first_commit, 5),
     (reads_are_answered_without_asking_anybody, 34),
-    (several_changes_are_in_flight, 3),
+    (several_changes_are_in_flight, 4),
     (snapshot_brings_no_configuration, 43),
     (own_vote_counts_before_it_is_durable, 1),
     (heartbeat_commits_what_the_member_may_not_have, 4),

@@ -92,6 +92,6 @@ MUTANTS: list[tuple[Any, int]] = [
     (settling_depends_on_who_is_connected_here, 1),
     (returns_are_not_counted_on_one_replica, 21),
     (sessions_of_a_node_that_is_gone_stay_on_one_replica, 1),
-    (a_deleted_queue_stays_in_one_topology, 10),
+    (a_deleted_queue_stays_in_one_topology, 2),
 ]
 """As those of `tests.sim.mutants.general`."""

@@ -223,7 +223,7 @@ MUTANTS = [
     (a_member_is_removed_once_no_vote_is_planned_for_it, 1),
     (a_member_is_removed_while_a_stale_leader_could_promote_it, 3),
     (a_member_is_removed_before_its_demotion_is_known_to_the_disks, 1),
-    (the_id_of_a_removed_member_is_free, 4),
+    (the_id_of_a_removed_member_is_free, 3),
     (a_proposal_need_not_follow_the_newest_roster, 17),
     (every_replica_counts_as_caught_up, 5),
     (a_move_demotes_before_it_promotes, 1),
