@@ -45,6 +45,7 @@ def running(directory: Path, protocol: str) -> Iterator[Broker]:
         "tls_key_file": str(key),
         "tls_ca_file": str(ca.file),
         f"{protocol}_certificate_login": True,
+        "amqp10_certificate_login": True,
         "proxy_protocol_from": PROXY,
         f"web_{protocol}_origins": "https://app.test",
     }
