@@ -23,6 +23,7 @@ from cluster.transport.seeds import Seeds
 from cluster.types import METADATA_GROUP
 from node import __version__
 from node.auth.authenticator import Authenticator
+from node.config.rabbitmq_plugins import running_plugins
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
 from node.management.administration import Administration
@@ -330,6 +331,7 @@ class Node:
             memory_bytes_max=config.memory_bytes_max or usable_bytes(),
             disk_bytes_min=max(config.disk_free_bytes_min, self._environment.space.low_bytes),
             disk_free_bytes=lambda: self._environment.space.free_bytes,
+            plugins=running_plugins(port.setting for port, _ in configured_ports(config)),
         )
         return LocalStats(
             config.name,

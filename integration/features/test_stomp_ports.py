@@ -51,6 +51,12 @@ def test_listeners_have_the_names_of_rabbitmq(broker: Broker) -> None:
     assert broker.node.api("GET", "health/checks/protocol-listener/stomp,web-stomp,amqp10")["status"] == "ok"
 
 
+def test_node_names_the_plugins_whose_ports_are_open(broker: Broker) -> None:
+    for node in broker.node.api("GET", "nodes"):
+        with_ports = [name for name in node["enabled_plugins"] if name.endswith(("stomp", "mqtt"))]
+        assert with_ports == ["rabbitmq_stomp", "rabbitmq_web_stomp"]
+
+
 def test_large_message_reaches_clients_of_all_ports_and_both_processes(broker: Broker) -> None:
     body = bytes(range(1, 256)) * 1200
     with ExitStack() as stack:

@@ -1,5 +1,6 @@
 """The plugins of RabbitMQ whose features Warren has."""
 
+from collections.abc import Iterable
 from typing import Final
 
 PLUGINS_BUILT_IN: Final = frozenset({
@@ -17,3 +18,9 @@ PLUGINS_WITH_PORTS: Final = frozenset(
     f"rabbitmq_{web}{name}" for name in PLUGIN_PORTS for web in ("", "web_")
 )
 """Built in too, but each opens a port."""
+
+
+def running_plugins(open_ports: Iterable[str]) -> frozenset[str]:
+    """Those of a node whose ports have these settings. A plugin is named as the setting of its port without TLS."""
+    named = {f"rabbitmq_{setting.removesuffix('s')}" for setting in open_ports}
+    return PLUGINS_BUILT_IN | (PLUGINS_WITH_PORTS & named)

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from node.cli.rabbitmq_tools.api import UNAVAILABLE, USAGE, Failure, local_node, split_options, warn
-from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_WITH_PORTS
+from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_WITH_PORTS, running_plugins
 from node.config.textfile import read_text
 from node.runtime.rabbitmq_compat.conf_keys import plugins_of
 from node.system.local_secret import addresses_file
@@ -18,13 +18,13 @@ def run(arguments: list[str]) -> None:
     command, *names = words or [""]
     file = Path(os.environ.get("RABBITMQ_ENABLED_PLUGINS_FILE") or "/etc/rabbitmq/enabled_plugins")
     listed = set(plugins_of(read_text(file), str(file)) if file.exists() else ())
-    enabled = PLUGINS_BUILT_IN | _with_open_ports() | (listed & PLUGINS_WITH_PORTS)
+    enabled = _running() | (listed & PLUGINS_WITH_PORTS)
     if command == "list":
         for name in sorted(enabled if "enabled" in options else enabled | PLUGINS_WITH_PORTS):
             if all(part.strip("^$") in name for part in names):
                 print(name if "minimal" in options else f"[{'E*' if name in enabled else '  '}] {name}")
     elif command == "is_enabled":
-        if missing := [name for name in names if name not in PLUGINS_BUILT_IN | _with_open_ports()]:
+        if missing := [name for name in names if name not in _running()]:
             raise Failure(f"These plugins are not enabled: {', '.join(missing)}", UNAVAILABLE)
     elif command in ("enable", "set", "disable"):
         _change(command, set(names), listed, file)
@@ -53,7 +53,6 @@ def _change(command: str, names: set[str], listed: set[str], file: Path) -> None
             warn("rabbitmq-plugins: ports and login backends change at the next start of the node")
 
 
-def _with_open_ports() -> set[str]:
-    """The plugins whose ports the node has. Each is named as the setting of its port without TLS."""
+def _running() -> frozenset[str]:
     listeners = addresses_file().read_text().splitlines()[0].split() if local_node() is not None else []
-    return {f"rabbitmq_{each.partition('=')[0].removesuffix('s')}" for each in listeners} & PLUGINS_WITH_PORTS
+    return running_plugins(each.partition("=")[0] for each in listeners)

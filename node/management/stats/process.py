@@ -30,6 +30,7 @@ class ProcessStats:
     memory_bytes_max: int
     disk_bytes_min: int
     disk_free_bytes: Callable[[], int]
+    plugins: frozenset[str] = PLUGINS_BUILT_IN
     started_s: float = field(default_factory=time.monotonic)
 
     def row(self) -> Row:
@@ -67,7 +68,7 @@ class ProcessStats:
             "auth_mechanisms": [],
             "cluster_links": [],
             "contexts": [],
-            "enabled_plugins": sorted(PLUGINS_BUILT_IN),
+            "enabled_plugins": sorted(self.plugins),
             "exchange_types": [],
             "partitions": [],
         }
