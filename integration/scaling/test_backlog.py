@@ -52,15 +52,15 @@ def test_a_joiner_copies_a_backlog_at_the_set_pace(tmp_path: Path, is_killed: bo
                 assert wait_for(lambda: sent_bytes() > MESSAGES * SIZE / 2, READY_S_MAX, every_s=0.5)
                 joiner.kill()
                 joiner.start()
-            cluster.wait_ready(timeout_s=300)
+            cluster.wait_ready()
+            cluster.wait_settled(timeout_s=300)  # the joiner is ready before it has copied a shard
             took_s, copied = time.monotonic() - began_s, sent_bytes()
             print(
                 f"{copied / MiB:.0f} MiB in {took_s:.1f} s: {copied / took_s / MiB:.1f} MiB/s, limit {RATE // MiB}"
             )
             assert MESSAGES * SIZE - UNPACED_BYTES < copied < 1.05 * MESSAGES * SIZE
             assert copied / took_s < RATE
-            cluster.wait_settled()
-            return []
+            return [founder] if is_killed else []  # one of two nodes is no majority
 
         async def run() -> None:
             async with Load(cluster) as load:
