@@ -39,7 +39,6 @@ class Transactions(Plain):
                     self.run.violate("half a commit", f"{message} again, beside {move.put}")
 
     def properties(self, _: Message) -> BasicProperties:
-        # What asks something of the queue needs a command of its own.
         return BasicProperties(expiration=self.run.rng.choice((None, None, str(LONG_MS))))
 
     def has_landed(self, move: "Move") -> bool:
@@ -78,22 +77,22 @@ class Move(NamedTuple):
 
 
 class Committer(Publisher):
-    """Publishes a few messages and commits them."""
+    """Publishes a few bursts and commits them. Each burst becomes a command of its own."""
 
     def __init__(self, feature: Transactions) -> None:
         super().__init__(feature.run, "committer-tx", [])
         self.feature = feature
-        self.open: list[Message] | None = None  # what is to be committed, while the answer is awaited
+        self.open: list[Message] = []  # what is to be committed
+        self.is_ending = False  # the answer to a commit or a rollback is awaited
 
     def begin(self) -> None:
         self.channel, self.number = self.run.history.new_channel(), 0
-        self.open = None
+        self.gone()
         self.amqp.send(CHANNEL, methods.TxSelect())
 
     def act(self) -> None:
-        if self.open is not None:
+        if self.is_ending:
             return
-        self.open = []
         for _ in range(self.rng.choice((1, 2, 5, 20))):
             self.number += 1
             message = (self.channel, self.number)
@@ -101,6 +100,9 @@ class Committer(Publisher):
             self.amqp.publish(CHANNEL, "", self.feature.name, body, self.feature.properties(message))
             self.open.append(message)
             self.feature.commits[message] = self.open
+        if self.rng.random() < 0.5:
+            return
+        self.is_ending = True
         if self.rng.random() < 0.2:
             self.feature.undone |= dict.fromkeys(self.open)
             self.amqp.send(CHANNEL, methods.TxRollback())
@@ -110,14 +112,14 @@ class Committer(Publisher):
     def handle(self, event: ClientEvent) -> None:
         match event:
             case Replied(method=methods.TxCommitOk()):
-                for message in self.open or ():
+                for message in self.open:
                     self.run.history.confirm(message)
-                self.open = None
+                self.gone()
             case Replied(method=methods.TxRollbackOk()):
-                self.open = None
+                self.gone()
 
     def gone(self) -> None:
-        self.open = None
+        self.open, self.is_ending = [], False
 
 
 class Mover(Actor):
