@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.sim.hunt import MUTANTS, PLANTED
+from tests.sim.hunt import MUTANTS, PLANTED, has_feature
 
 ROOT = Path(__file__).parents[2]
 PRIVATE = re.compile(r"(?:[\w.]*\.)?_[A-Za-z]\w*")
@@ -66,3 +66,7 @@ def test_planted_bugs_use_public_names_only() -> None:
 def test_a_planted_bug_finds_what_it_replaces(where: str, number: int, name: str) -> None:
     with pytest.MonkeyPatch.context() as patch:
         MUTANTS[where][number][0](patch)
+
+
+def test_known_seeds_have_the_features_of_their_bugs() -> None:
+    assert [bug.__name__ for bug, seed in MUTANTS["cluster"] if seed and not has_feature(bug, seed)] == []

@@ -5,7 +5,8 @@ import multiprocessing
 import sys
 import time
 from collections.abc import Iterator
-from typing import NamedTuple
+from itertools import count, islice
+from typing import Any, NamedTuple
 
 import pytest
 
@@ -151,10 +152,18 @@ RUNS = {
 }
 
 
-def _seeds(known_seed: int) -> Iterator[int]:
+def has_feature(mutant: Any, seed: int) -> bool:
+    """Whether a seed has the feature into which the bug is planted, if it names one."""
+    needed = getattr(mutant, "needs", None)
+    return needed is None or any(type(each) is needed for each in Run(seed, has_fixed_members=True).features)
+
+
+def _seeds(mutant: Any, known_seed: int) -> Iterator[int]:
     if known_seed:
         yield known_seed
-    yield from (seed for seed in range(1, SEEDS_MAX + 1) if seed != known_seed)
+    yield from islice(
+        (seed for seed in count(1) if seed != known_seed and has_feature(mutant, seed)), SEEDS_MAX
+    )
 
 
 def hunt(where: str, number: int) -> HuntResult:
@@ -168,7 +177,7 @@ def hunt(where: str, number: int) -> HuntResult:
             mutant(patch)
         except AttributeError as error:
             return HuntResult(mutant.__name__, where, 0, 0, f"stale: {error}", time.monotonic() - begun)
-        for seed in _seeds(known_seed):
+        for seed in _seeds(mutant, known_seed):
             tried += 1
             failure = run(seed)
             if failure.startswith(STALE):

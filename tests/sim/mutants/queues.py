@@ -1,5 +1,6 @@
 """Planted bugs in what queues can do beyond keeping messages; see `tests.sim.mutants.general`."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
@@ -23,8 +24,19 @@ from node.session.channels.channel import ClientChannel
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.publishing.receipt import RefusableReceipt
 from tests.cluster.raft.mutants import after
+from tests.sim import features
 
 Patch = pytest.MonkeyPatch
+
+
+def needs(feature: type[features.Feature]) -> Callable[[Any], Any]:
+    """Few seeds have a given feature, so the hunt tries only those."""
+
+    def mark(mutant: Any) -> Any:
+        mutant.needs = feature
+        return mutant
+
+    return mark
 
 
 def _with_settings(patch: Patch, name: str, **changes: Any) -> None:
@@ -74,16 +86,19 @@ def dead_letters_are_not_deduplicated(patch: Patch) -> None:
     patch.setattr(SequenceWindow, "accept", lambda source, low, first, count: [(first, first + count - 1)])
 
 
+@needs(features.DropHead)
 def a_queue_keeps_one_too_many(patch: Patch) -> None:
     """The oldest is dropped when there are two more than the limit."""
     _with_settings(patch, "enforce_length_limits", length_max=lambda limit: limit + (limit >= 0))
 
 
+@needs(features.RejectPublish)
 def a_full_queue_takes_one_more(patch: Patch) -> None:
     """A publish is refused when there is one more than the limit."""
     _with_settings(patch, "capacity", length_max=lambda limit: limit + (limit >= 0))
 
 
+@needs(features.DropHead)
 def the_newest_is_dropped(patch: Patch) -> None:
     """A queue that is too long drops what came last."""
     original = Queue.enforce_length_limits
@@ -98,17 +113,20 @@ def the_newest_is_dropped(patch: Patch) -> None:
     patch.setattr(Queue, "enforce_length_limits", shorten)
 
 
+@needs(features.RejectPublish)
 def refused_messages_are_confirmed(patch: Patch) -> None:
     """That a full queue has refused something is ignored."""
     original = RefusableReceipt.answered
     patch.setattr(RefusableReceipt, "answered", lambda receipt, _: original(receipt, None))
 
 
+@needs(features.TimeToLive)
 def expired_messages_are_delivered(patch: Patch) -> None:
     """Expiry is checked half a second late."""
     _expire_by_another_clock(patch, -500)
 
 
+@needs(features.TimeToLive)
 def messages_expire_early(patch: Patch) -> None:
     """The time to live is counted in whole seconds."""
     _expire_by_another_clock(patch, 1_500)
@@ -136,6 +154,7 @@ def _expire_by_another_clock(patch: Patch, ahead_ms: int) -> None:
     patch.setattr(Queue, "dead_letter", mutated)
 
 
+@needs(features.SingleActive)
 def two_consumers_are_active(patch: Patch) -> None:
     """Whoever has credit is served, the only active consumer or not."""
     original = ConsumerSet.serve
@@ -148,6 +167,7 @@ def two_consumers_are_active(patch: Patch) -> None:
     patch.setattr(ConsumerSet, "serve", serve)
 
 
+@needs(features.SingleActive)
 def a_new_consumer_takes_over(patch: Patch) -> None:
     """A new consumer becomes the active one, though there is one."""
     original = ConsumerSet.attach
@@ -160,6 +180,7 @@ def a_new_consumer_takes_over(patch: Patch) -> None:
     patch.setattr(ConsumerSet, "attach", attach)
 
 
+@needs(features.Delays)
 def delays_are_over_twice(patch: Patch) -> None:
     """What was released is not deleted from the snapshot: after a restart it waits again."""
     original = QueueMachine.checkpoint
@@ -175,17 +196,20 @@ def delays_are_over_twice(patch: Patch) -> None:
     patch.setattr(QueueMachine, "checkpoint", checkpoint)
 
 
+@needs(features.Delays)
 def delays_are_over_early(patch: Patch) -> None:
     """With what is due goes what is due soon."""
     original = Queue.release_delayed
     patch.setattr(Queue, "release_delayed", lambda queue, now, most: original(queue, now + 200, most))
 
 
+@needs(features.Dedup)
 def dedup_ids_are_forgotten_at_restore(patch: Patch) -> None:
     """A replica that restarts takes what it has seen before."""
     patch.setattr(DedupWindow, "read_chunk", lambda window, number, value: None)
 
 
+@needs(features.Dedup)
 def dedup_ids_are_ignored(patch: Patch) -> None:
     """What is sent again is there twice."""
     original = publishing.admit
@@ -196,6 +220,7 @@ def dedup_ids_are_ignored(patch: Patch) -> None:
     patch.setattr(publishing, "admit", admit)
 
 
+@needs(features.Priorities)
 def requeued_messages_lose_their_priority(patch: Patch) -> None:
     """Messages that come back wait behind all others."""
     original = lane.attempted
@@ -207,6 +232,7 @@ def requeued_messages_lose_their_priority(patch: Patch) -> None:
     patch.setattr(lane, "attempted", attempted)
 
 
+@needs(features.Priorities)
 def lanes_are_in_reverse_order(patch: Patch) -> None:
     """The lowest priority goes first."""
     original = Queue.top
@@ -220,12 +246,14 @@ def lanes_are_in_reverse_order(patch: Patch) -> None:
     patch.setattr(Queue, "top", top)
 
 
+@needs(features.Retries)
 def failures_are_not_counted(patch: Patch) -> None:
     """A delivery that failed is as one that came back."""
     original = lane.attempted
     patch.setattr(lane, "attempted", lambda run, failed: original(run, failed=False))
 
 
+@needs(features.Retries)
 def one_more_failure_is_allowed(patch: Patch) -> None:
     """A message is given up when it has failed once more than it may."""
     original = Queue.requeue
@@ -253,12 +281,14 @@ def timers_are_forgotten_at_restore(patch: Patch) -> None:
     patch.setattr(QueueMachine, "restore", restore)
 
 
+@needs(features.Timeouts)
 def consumers_time_out_early(patch: Patch) -> None:
     """Slow consumers lose their messages before the time has come."""
     original = Consumer.deadline
     patch.setattr(Consumer, "deadline", lambda consumer: max(0, original(consumer) - 80))
 
 
+@needs(features.Timeouts)
 def what_times_out_is_lost(patch: Patch) -> None:
     """What is taken from a slow consumer counts as settled."""
     original = Engine.time_out
@@ -271,6 +301,7 @@ def what_times_out_is_lost(patch: Patch) -> None:
     patch.setattr(Engine, "time_out", time_out)
 
 
+@needs(features.Transactions)
 def commits_come_in_pieces(patch: Patch) -> None:
     """Each command of a commit is submitted for itself: a crash in between leaves a part."""
     original = tx.submit
@@ -300,6 +331,7 @@ def commits_come_in_pieces(patch: Patch) -> None:
     patch.setattr(tx, "submit", commit)
 
 
+@needs(features.Transactions)
 def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
     """What a transaction settles is settled at once."""
 
@@ -313,11 +345,13 @@ def settlements_do_not_wait_for_the_commit(patch: Patch) -> None:
     patch.setattr(ClientChannel, "settle", settle_at_once)
 
 
+@needs(features.ArgumentChanges)
 def argument_changes_are_not_reconciled(patch: Patch) -> None:
     """A queue's group learns of changed arguments only from the node that changed them."""
     patch.setattr(QueueMachine, "arguments_of", lambda *_: None)
 
 
+@needs(features.ArgumentChanges)
 def messages_keep_their_time_to_live(patch: Patch) -> None:
     """Other settings hold for messages that come from then on."""
     original = reconfigure.change
@@ -329,12 +363,14 @@ def messages_keep_their_time_to_live(patch: Patch) -> None:
     patch.setattr(reconfigure, "change", change)
 
 
+@needs(features.MessageOps)
 def message_operations_leave_the_messages(patch: Patch) -> None:
     """What is moved or deleted is still in its queue, too."""
     original = message_ops.split
     patch.setattr(message_ops, "split", lambda run, records: ([run], original(run, records)[1]))
 
 
+@needs(features.MessageOps)
 def moved_messages_are_forgotten(patch: Patch) -> None:
     """A queue forgets messages that somebody moves before the other queue has them."""
     original = Queue.send
@@ -347,6 +383,7 @@ def moved_messages_are_forgotten(patch: Patch) -> None:
     patch.setattr(Queue, "send", send)
 
 
+@needs(features.Pausing)
 def consumers_stay_paused(patch: Patch) -> None:
     """When a pause ends, only new consumers get messages."""
     patch.setattr(ConsumerSet, "resume", lambda consumers: setattr(consumers, "pause", None))
@@ -375,12 +412,12 @@ MUTANTS: list[tuple[Any, int]] = [
     (timers_are_forgotten_at_restore, 14),
     (consumers_time_out_early, 12),
     (what_times_out_is_lost, 12),
-    (commits_come_in_pieces, 10),
+    (commits_come_in_pieces, 126),
     (settlements_do_not_wait_for_the_commit, 22),
     (argument_changes_are_not_reconciled, 13),
     (messages_keep_their_time_to_live, 61),
-    (message_operations_leave_the_messages, 43),
-    (moved_messages_are_forgotten, 43),
+    (message_operations_leave_the_messages, 27),
+    (moved_messages_are_forgotten, 75),
     (consumers_stay_paused, 23),
 ]
 """As those of `tests.sim.mutants.general`. Each needs a seed with the feature: see `tests.sim.features`."""
