@@ -452,7 +452,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (live_bodies_are_trimmed, 2),
     (bodies_are_trimmed_before_the_checkpoint, 25),
     (snapshot_brings_no_bodies, 5),
-    (any_later_batch_is_accepted, 10),
+    (any_later_batch_is_accepted, 15),
     (duplicates_are_accepted, 7),
     (streams_are_forgotten_at_failover, 5),
     (only_the_oldest_batch_is_sent_again, 5),

@@ -228,25 +228,25 @@ def the_queue_of_a_share_outlives_its_members(patch: Patch) -> None:
 
 MUTANTS = [
     (a_repeated_delivery_gets_a_new_packet_id, 9),
-    (pubcomp_comes_before_the_number_is_forgotten, 4),
+    (pubcomp_comes_before_the_number_is_forgotten, 16),
     (pubrel_comes_before_the_commit, 2),
     (a_released_delivery_takes_no_credit, 7),
     (the_inbox_takes_a_number_again, 2),
     (a_will_is_sent_without_its_number, 13),
     (the_death_of_a_node_sends_no_wills, 1),
-    (a_takeover_ignores_the_delay_of_the_will, 5),
+    (a_takeover_ignores_the_delay_of_the_will, 3),
     (connack_does_not_wait_for_the_old_will, 1),
     (a_retained_message_is_routed_before_it_is_stored, 4),
     (an_old_connection_may_still_change_its_session, 3),
     (a_takeover_leaves_the_old_connection_open, 5),
     (inherited_deliveries_count_as_unsent, 14),
     (the_queue_of_a_share_outlives_its_members, 1),
-    (a_takeover_does_not_wait_for_the_old_connection, 8),
+    (a_takeover_does_not_wait_for_the_old_connection, 1),
     (a_session_ends_with_its_socket_during_the_login, 84),
 ]
 """Each with a seed that notices it."""
 
 SLOW_LINK_MUTANTS = [
     (a_copy_follows_a_newer_value, 19),
-    (suback_comes_before_the_peers_know, 33),
+    (suback_comes_before_the_peers_know, 1),
 ]
