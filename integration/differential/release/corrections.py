@@ -29,6 +29,12 @@ CORRECTIONS: dict[str, list[Correction]] = {
             "",
             "a subscriber may take such a message for malformed",
         ),
+        Correction(
+            r"^header: AMQP 1\.0",
+            r"AMQP\\+x00\\+x00\\+t",
+            r"AMQP\\+x03\\+x01",
+            "the header of AMQP 1.0 was refused; now it is answered with that of SASL",
+        ),
     ],
 }
 """By the release whose answer was wrong."""
