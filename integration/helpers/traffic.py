@@ -142,6 +142,8 @@ class Client:
 class Publisher(Client):
     """Publishes to one queue, one confirm channel a session."""
 
+    silent_s = SILENT_S
+
     def __init__(
         self,
         name: str,
@@ -193,7 +195,7 @@ class Publisher(Client):
         now = time.monotonic()
         due = int((now - self._started) * self._rate) - self._sent
         due = min(due, BURST)
-        if due < -BURST or (now - self._last_reply_s > SILENT_S and self._open):
+        if due < -BURST or (now - self._last_reply_s > self.silent_s and self._open):
             self.give_up()
             return
         while due > 0 and len(self._open) < WINDOW and not self.enough():

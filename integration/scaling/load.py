@@ -5,6 +5,7 @@ Each node brings a queue with one publisher and one consumer, so the order of al
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
@@ -31,6 +32,9 @@ class Step:
 
 
 class _Publisher(Publisher):
+    """It waits for late confirms: a connection that it gave up would count as one that its node has closed."""
+
+    silent_s = math.inf
     load: "Load"
     confirms = 0
     _last: tuple[Any, float] | None = None  # channel and time of the last confirm
