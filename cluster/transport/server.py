@@ -1,6 +1,7 @@
 """The gRPC server for a node's peers."""
 
 import contextlib
+import logging
 import resource
 from collections.abc import Callable, Container
 
@@ -17,6 +18,15 @@ from cluster.wire import peer_pb2 as pb
 Endpoint = tuple[str, int]
 
 CONNECTIONS_MIN, CONNECTIONS_MAX = 24, 256
+
+
+def _is_worth_logging(record: logging.LogRecord) -> bool:
+    """A write to a call that has just ended fails. gRPC logs that as an error unless it has seen the end already."""
+    error = record.exc_info[1] if record.exc_info else None
+    return type(error).__name__ != "ExecuteBatchError"
+
+
+logging.getLogger("grpc._cython.cygrpc").addFilter(_is_worth_logging)
 
 
 def incoming_connections_max(descriptors: int) -> int:
