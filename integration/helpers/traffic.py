@@ -58,6 +58,7 @@ class Client:
         self.node = nodes[first % len(nodes)]
         self.connection: AsyncioConnection | None = None
         self.channel: Any = None
+        self.reason = ""  # why the last connection or channel was closed
         self._stopped = False
         self._lost = asyncio.Event()
         self._ended = asyncio.Event()  # the latest connection has closed, or has not opened
@@ -98,14 +99,16 @@ class Client:
         lost = self._lost
         ended = self._ended = asyncio.Event()
 
-        def failed(*_: object) -> None:
+        def failed(_closed: object, reason: object) -> None:
+            if not lost.is_set():
+                self.reason = repr(reason)
             lost.set()
             if not opened.done():
                 opened.set_result(None)
 
-        def on_end(*_: object) -> None:
+        def on_end(connection: object, reason: object) -> None:
             ended.set()
-            failed()
+            failed(connection, reason)
 
         def on_channel(channel: Any) -> None:
             channel.add_on_close_callback(failed)

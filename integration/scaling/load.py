@@ -28,7 +28,7 @@ class Step:
 
     gap_s: float = 0.0
     failover_gap_s: float = 0.0
-    closed_on: list[str] = field(default_factory=list)
+    closed_on: list[tuple[str, str]] = field(default_factory=list)
 
 
 class _Publisher(Publisher):
@@ -51,7 +51,7 @@ class _Publisher(Publisher):
 
     def closed(self) -> None:
         super().closed()
-        self.load.step.closed_on.append(self.node.name)
+        self.load.step.closed_on.append((self.node.name, self.reason))
 
 
 class _Consumer(Consumer):
@@ -59,7 +59,7 @@ class _Consumer(Consumer):
 
     def closed(self) -> None:
         super().closed()
-        self.load.step.closed_on.append(self.node.name)
+        self.load.step.closed_on.append((self.node.name, self.reason))
 
 
 class Load:
@@ -113,7 +113,7 @@ class Load:
             line
             + (f", {step.failover_gap_s * 1000:.0f} ms with a change of node" if step.failover_gap_s else "")
         )
-        cut_off = [name for name in step.closed_on if name not in excused]
+        cut_off = [(name, reason) for name, reason in step.closed_on if name not in excused]
         assert cut_off == [], f"{title}: clients of staying nodes were cut off: {cut_off}"
         return step
 
