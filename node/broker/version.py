@@ -25,6 +25,8 @@ class Behaviour(IntEnum):
     """A connection ends another user's stored session only if it names that session. A consumer can wait for the
     node of its predecessor, and a connection for the owner of its stored session. The times of messages can be
     columns of an enqueue command, and consumers share its runs as one."""
+    RELEASE_1_0 = version.RELEASE_1_0
+    """A change of the metadata is answered when no node can act on the older state."""
 
 
 NEWEST = max(Behaviour)
