@@ -19,7 +19,7 @@ from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.remote_checks import decided
 from node.session.remote_grant import RemoteGrant, RemoteRule
 from node.session.sequencer import Sequencer
-from node.session.token_scopes import Grant, Identity
+from node.session.token_scopes import ACTIONS, Grant, Identity
 
 SUBSCRIPTION_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
 
@@ -29,6 +29,22 @@ def require_access(script: Sequencer[Any], action: str, kind: str, name: str) ->
     session = script.session
     identity = Identity(session.user, session.grant)
     check = partial(access_error, session.node, identity, session.vhost, action, kind=kind, name=name)
+    if check() is not None and (error := (yield from decided(script, session, check))) is not None:
+        raise error
+
+
+def require_any_access(script: Sequencer[Any], kind: str, name: str) -> Script:
+    """Raise 403 unless the user has some permission on it. Without one, it must not learn whether it exists."""
+    session = script.session
+    identity = Identity(session.user, session.grant)
+
+    def check() -> AccessRefused | None:
+        for action in ACTIONS:
+            error = access_error(session.node, identity, session.vhost, action, kind=kind, name=name)
+            if error is None:
+                break
+        return error
+
     if check() is not None and (error := (yield from decided(script, session, check))) is not None:
         raise error
 

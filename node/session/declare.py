@@ -24,7 +24,13 @@ from node.broker.queues import commands
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.message.field_types import Table
 from node.session import direct_reply
-from node.session.access_control import check_events, forwarding_error, require_access, topic_error
+from node.session.access_control import (
+    check_events,
+    forwarding_error,
+    require_access,
+    require_any_access,
+    topic_error,
+)
 from node.session.flow_control import charges
 from node.session.lookup import (
     await_metadata,
@@ -81,6 +87,7 @@ def check_exchange(script: Sequencer[Any], name: str) -> Script:
     """Raise 404 unless the exchange exists. Another node may have declared it a moment ago."""
     session = script.session
     _check_not_default(name)
+    yield from require_any_access(script, "exchange", name)
     if session.node.metadata.topology.exchange(session.vhost, name) is None:
         yield from await_metadata(script)
         if isinstance(error := session.node.metadata.topology.find_exchange(session.vhost, name), AmqpError):
@@ -144,9 +151,11 @@ def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Que
     session = script.session
     state: QueueState | None = QueueState(0, 1)
     if not name.startswith(direct_reply.QUEUE):
+        yield from require_any_access(script, "queue", name)
         # Another node may have deleted the queue, and this node has not applied that yet. It would create it again.
         yield from await_metadata(script)
         record = yield from find_queue(script, name)
+        session.context.queue_creator.renew(record)
         state = yield from query_state(script, record.group, record.uid)
     elif name != direct_reply.QUEUE:
         target = direct_reply.target(session.node, name)
@@ -275,10 +284,7 @@ def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None
         # is empty, which is true for a new queue.
         return QueueState(0, 0)
     record = yield from await_move(script, record)
-    if record.settings.expires_ms:
-        context.queue_creator.create(record)  # for x-expires, a declaration counts as use
-    else:
-        context.queue_creator.ensure(record)
+    context.queue_creator.renew(record)
     state = yield from query_state(script, record.group, record.uid)
     if state is None:
         yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))

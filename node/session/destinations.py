@@ -16,7 +16,7 @@ from node.broker.metadata.records import BindingRecord
 from node.limits import NAME_BYTES_MAX
 from node.message.field_types import Table
 from node.session import declare
-from node.session.lookup import await_metadata
+from node.session.lookup import await_metadata, await_move
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.sequencer import Sequencer
@@ -81,11 +81,17 @@ def parse_path(text: str) -> Path:
 
 
 def ensure_queue(script: Sequencer[Any], name: str, options: QueueOptions = DURABLE) -> Script:
-    """Declare a queue unless it exists. One that does may have any settings, and needs no right to configure."""
+    """Declare a queue unless it exists. One that does may have any settings, and needs no right to configure.
+
+    So the caller checks first that the user may use the queue: a refusal here would tell that it is missing.
+    """
     session = script.session
     yield from await_metadata(script)
-    if session.node.metadata.topology.queue(session.vhost, name) is None:
+    record = session.node.metadata.topology.queue(session.vhost, name)
+    if record is None:
         yield from declare_with(script, name, options)
+    elif record.settings.expires_ms:
+        session.context.queue_creator.renew((yield from await_move(script, record)))
 
 
 def bound_queue(

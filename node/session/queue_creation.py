@@ -30,6 +30,13 @@ class QueueCreator:
             self.created.clear()
         self.create(record)
 
+    def renew(self, record: QueueRecord) -> None:
+        """The same for a declaration, also a passive one: it counts as a use of a queue with x-expires."""
+        if record.settings.expires_ms:
+            self.create(record)
+        else:
+            self.ensure(record)
+
     def create(self, record: QueueRecord) -> None:
         """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
         self.created[record.uid] = None

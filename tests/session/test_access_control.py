@@ -1,5 +1,6 @@
 """Who may do what over AMQP: each operation, with each permission that it needs taken away."""
 
+from dataclasses import replace
 from typing import NamedTuple
 
 import pytest
@@ -24,6 +25,7 @@ def need(text: str) -> list[Need]:
     return [Need(*each.split()) for each in text.split(", ")] if text else []
 
 
+ACTIONS = ("configure", "write", "read")
 DEAD = {"x-dead-letter-exchange": "x"}
 OTHER = {"alternate-exchange": "x"}
 PUBLISH = content(1, "key", b"", exchange="x")
@@ -33,7 +35,7 @@ OPERATIONS: list[tuple[m.Method | bytes, str]] = [
     (m.QueueDeclare(queue="new", durable=True), "configure queue new"),
     (m.QueueDeclare(queue="q", durable=True), "configure queue q"),
     (m.QueueDeclare(queue="new", arguments=DEAD), "configure queue new, read queue new, write exchange x"),
-    (m.QueueDeclare(queue="q", passive=True), ""),
+    *[(m.QueueDeclare(queue="q", passive=True), f"{action} queue q") for action in ACTIONS],
     (m.QueueDelete(queue="q"), "configure queue q"),
     (m.QueueDelete(queue="absent"), "configure queue absent"),
     (m.QueueBind(queue="q", exchange="x"), "write queue q, read exchange x"),
@@ -44,7 +46,7 @@ OPERATIONS: list[tuple[m.Method | bytes, str]] = [
         m.ExchangeDeclare(exchange="new", type="direct", arguments=OTHER),
         "configure exchange new, read exchange new, write exchange x",
     ),
-    (m.ExchangeDeclare(exchange="x", type="direct", passive=True), ""),
+    *[(m.ExchangeDeclare(exchange="x", passive=True), f"{action} exchange x") for action in ACTIONS],
     (m.ExchangeDelete(exchange="x"), "configure exchange x"),
     (m.ExchangeBind(destination="y", source="x"), "write exchange y, read exchange x"),
     (m.ExchangeUnbind(destination="y", source="x"), "write exchange y, read exchange x"),
@@ -59,10 +61,7 @@ OPERATIONS: list[tuple[m.Method | bytes, str]] = [
 def broker_with(needs: list[Need]) -> Loopback:
     """User u has these permissions and no others."""
     broker = Loopback()
-    patterns = [
-        "|".join(f"^{each.name}$" for each in needs if each.action == action)
-        for action in ("configure", "write", "read")
-    ]
+    patterns = ["|".join(f"^{each.name}$" for each in needs if each.action == action) for action in ACTIONS]
     broker.submit_elsewhere(0, changes.add_user(0, "u", b"", b""))
     broker.submit_elsewhere(0, changes.set_permissions(0, "u", "/", *patterns))
     owner = broker.connect().login().open()
@@ -94,6 +93,19 @@ def test_operation_needs_its_permissions_and_no_others(operation: m.Method | byt
         assert refusal(broker_with(rest), operation) == f"ACCESS_REFUSED - {expected}"
     if needed:
         assert f"{needed[0].kind} '{needed[0].name}'" in refusal(broker_with([]), operation)
+
+
+@pytest.mark.parametrize(
+    "passive", [m.QueueDeclare(queue="q", passive=True), m.ExchangeDeclare(exchange="x")]
+)
+def test_refusal_does_not_tell_whether_it_exists(passive: m.QueueDeclare | m.ExchangeDeclare) -> None:
+    broker, passive = broker_with([]), replace(passive, passive=True)
+    present = refusal(broker, passive)
+    owner = broker.connect().login().open()
+    owner.call(m.QueueDelete(queue="q"), m.QueueDeleteOk)
+    owner.call(m.ExchangeDelete(exchange="x"), m.ExchangeDeleteOk)
+    assert present.startswith("ACCESS_REFUSED")
+    assert refusal(broker, passive) == present
 
 
 def with_topics(write: str, read: str) -> Loopback:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.broker.metadata import changes
 from node.protocols.stomp.session import subscribing
 from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
 from tests.protocols.stomp.client import Client, assert_nothing_is_held
@@ -110,3 +111,26 @@ def test_ended_subscriptions_are_forgotten_unless_an_ack_is_to_come(broker: Brok
     assert len(session.core.session.holders) < 100
     assert [each.command for each in client.say(f"ACK id:{later}", "DISCONNECT receipt:r")] == ["RECEIPT"] * 2
     assert Client(broker).log_in().say("SUBSCRIBE destination:q") == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    ["SEND destination:q", "SUBSCRIBE destination:q", "SUBSCRIBE destination:/exchange/x/k x-queue-name:own"],
+)
+def test_refusal_does_not_tell_what_exists(broker: Broker, line: str) -> None:
+    broker.permit(configure="^own$", write="^own$", read="^own$")
+    missing = Client(broker).log_in().say(line)
+    flags = {"durable": True, "auto_delete": False, "arguments": {}}
+    broker.change(
+        changes.declare_exchange(0, VHOST, "x", "direct", internal=False, **flags),
+        changes.declare_queue(0, VHOST, "q", exclusive=False, group=1, session=0, **flags),
+    )
+    assert [each.headers["message"] for each in missing] == ["access_refused"]
+    assert Client(broker).log_in().say(line) == missing
+
+
+def test_first_send_of_a_connection_renews_x_expires(broker: Broker) -> None:
+    for _ in range(4):
+        Client(broker).log_in().say("SEND destination:q x-expires:2000", "SEND destination:q x-expires:2000")
+        broker.wait(800)
+    assert len(Client(broker).log_in().say("SUBSCRIBE destination:q")) == 8

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Final
 
 from node.broker.effects import Slice
+from node.broker.metadata.records import QueueRecord
 from node.errors import AmqpError, InternalError
 from node.message.channel_events import ChannelEvent, Publish, Request
 from node.message.codec import totals
@@ -25,6 +26,7 @@ from node.protocols.stomp.session.destinations import shared_queue
 from node.protocols.stomp.wire.errors import FrameRefused, StompError
 from node.protocols.stomp.wire.frames import Headers, flag_in
 from node.protocols.stomp.wire.messages import message_frames
+from node.session.access_control import require_access
 from node.session.channels.channel import ClientChannel
 from node.session.channels.transaction import Transaction
 from node.session.client import ClientSession
@@ -36,6 +38,8 @@ from node.session.pending_requests import Script
 
 HEADER_BYTES: Final = 100
 """What a header of a waiting frame is charged beside its text."""
+DECLARED_MAX: Final = 64
+"""A connection remembers so many queues that it has sent to. Then it starts over, and renews them again."""
 
 
 class StompChannel(ClientChannel):
@@ -49,7 +53,7 @@ class StompChannel(ClientChannel):
     """
 
     __slots__ = (
-        "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "sent_at", "subscriptions",
+        "_declared", "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "sent_at", "subscriptions",
         "transactions",
     )  # fmt: skip
 
@@ -75,6 +79,7 @@ class StompChannel(ClientChannel):
         self.sent_at: defaultdict[bytes, DeliveryTimes] = defaultdict(DeliveryTimes)
         self._seq = 0  # of the running event, for `Connection.blame`
         self._receipt_bytes = 0
+        self._declared: set[bytes] = set()  # the destinations of its SENDs that name a queue
 
     # Events
 
@@ -93,8 +98,24 @@ class StompChannel(ClientChannel):
     def _first_without_queue(self, burst: Publish) -> int | None:
         """Each burst looks, so a queue that was deleted is declared again."""
         find, vhost = self.session.node.metadata.topology.queue, self.session.vhost
-        missing = {args for args in burst.details.queues if find(vhost, args[2:-1].decode()) is None}
+        missing = {
+            args
+            for args in burst.details.queues
+            if (record := find(vhost, args[2:-1].decode())) is None
+            or (args not in self._declared and self._needs_renewal(args, record))
+        }
         return next((at for at, run in enumerate(burst.runs) if run[0] in missing), None) if missing else None
+
+    def _needs_renewal(self, args: bytes, record: QueueRecord) -> bool:
+        """As in RabbitMQ, a connection's first SEND declares its queue, which is a use for x-expires."""
+        if not record.settings.expires_ms:
+            self._remember(args)
+        return bool(record.settings.expires_ms)
+
+    def _remember(self, args: bytes) -> None:
+        if len(self._declared) >= DECLARED_MAX:
+            self._declared.clear()
+        self._declared.add(args)
 
     def _declare_within(self, burst: Publish, at: int) -> Script:
         """Publish the runs before `at`, and declare the queue of that one. The rest is the next event."""
@@ -107,7 +128,9 @@ class StompChannel(ClientChannel):
         self._waiting.appendleft(rest)
         yield from self._publish_when_current(before, 0, burst.first_seq)
         options = shared_queue(headers, durable=flag_in(headers, b"durable", default=True))
+        yield from require_access(self, "write", "exchange", "")
         yield from ensure_queue(self, parse_destination(args).routing_key, options)
+        self._remember(args)
 
     def _waiting_bytes(self, event: ChannelEvent) -> int:
         match event:

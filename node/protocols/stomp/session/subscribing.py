@@ -85,6 +85,7 @@ def _queue_for(channel: StompChannel, path: Path, headers: Headers) -> Generator
     if path.kind is PathKind.QUEUE:
         options = shared_queue(headers, durable=is_durable(headers, default=True))
         if options == DURABLE:
+            yield from require_access(channel, "read", "queue", path.key)
             yield from ensure_queue(channel, path.key)
         else:
             yield from declare_with(channel, path.key, options)

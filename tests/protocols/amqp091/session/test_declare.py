@@ -348,6 +348,17 @@ def test_time_of_x_expires_begins_with_the_declaration() -> None:
     assert broker.machines[record.group].leader_tasks().expired == [record.uid]
 
 
+def test_passive_declaration_renews_x_expires() -> None:
+    broker = Loopback()
+    client, passive = _open(broker), m.QueueDeclare(queue="q", passive=True)
+    client.call(m.QueueDeclare(queue="q", durable=True, arguments={"x-expires": 1000}), m.QueueDeclareOk)
+    for _ in range(3):
+        broker.tick(600)
+        client.call(passive, m.QueueDeclareOk)
+    broker.tick(1100)
+    assert client.call(passive, m.ChannelClose).reply_code == 404
+
+
 @pytest.mark.parametrize("version", [Behaviour.RELEASE_0_3, Behaviour.RELEASE_0_4])
 def test_queue_type_undefined_is_no_type(version: Behaviour) -> None:
     """RabbitMQ exports this value. Older nodes refuse it."""

@@ -1,6 +1,7 @@
 """Management over AMQP."""
 
 import math
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -122,6 +123,25 @@ def test_each_change_needs_a_permission() -> None:
     replies = [app.request("DELETE", path) for path in paths]
     replies += [app.request("PUT", path, {}) for path in ("/queues/q", "/exchanges/x")]
     assert {status for status, _ in (*replies, app.request("POST", "/bindings", BINDING))} == {403}
+
+
+@pytest.mark.parametrize("name", ["q", "absent"])
+def test_user_without_a_permission_learns_nothing(name: str) -> None:
+    admin = Application()
+    admin.sender("q")
+    admin.request("POST", "/bindings", BINDING)
+    app, paths = admin.restricted(), (f"/queues/{name}", f"/bindings?src=amq.direct&dstq={name}&key=k")
+    assert [app.request("GET", path)[0] for path in paths] == [403, 403]
+
+
+@pytest.mark.parametrize("use", [lambda app: app.request("GET", "/queues/q"), lambda app: app.sender("q")])
+def test_asking_for_a_queue_renews_x_expires(use: Callable[[Application], object]) -> None:
+    app = Application()
+    app.request("PUT", "/queues/q", {"arguments": {"x-expires": 1000}})
+    app.broker.tick(600)
+    use(app)
+    app.broker.tick(600)
+    assert app.request("GET", "/queues/q")[0] == 200
 
 
 def test_message_that_is_no_request_is_answered_unless_it_is_too_large() -> None:

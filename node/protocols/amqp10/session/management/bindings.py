@@ -30,6 +30,7 @@ def post(script: Sequencer[Any], body: Any) -> Handling:
 
 def get(script: Sequencer[Any], _body: Any, query: str) -> Handling:
     named, _ = _parse(script.session.vhost, query.replace("+", " ").split("&"))
+    yield from declare.check_binding(script, named)
     found = yield from _with_any_arguments(script, named)
     return HTTPStatus.OK, [_describe(binding) for binding in found]
 
