@@ -37,7 +37,7 @@ from node.session.counters import NodeCounters
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.flow_control import charges
 from node.session.flow_control.memory_guard import Room
-from node.session.flow_control.unlimited_prefetch import UnlimitedWindows
+from node.session.flow_control.windows import UnlimitedWindows
 from node.session.interfaces import (
     NO_SOCKET,
     Close,

@@ -15,7 +15,7 @@ from node.limits import NEVER_MS
 from node.session.client import ClientSession
 from node.session.delivery.consumer import PARKED, ClientConsumer
 from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MS
-from node.session.flow_control.unlimited_prefetch import NARROW_WINDOW
+from node.session.flow_control.windows import NARROW_WINDOW
 from node.session.pending_requests import Runner, Script
 
 POLL_MS: Final = SLOW_MS // 2

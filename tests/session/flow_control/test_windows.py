@@ -3,7 +3,7 @@
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
-from node.session.flow_control import unlimited_prefetch
+from node.session.flow_control import windows
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -11,8 +11,8 @@ from tests.session.ready import ready, ready_count, watched
 
 @pytest.fixture(autouse=True)
 def small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(unlimited_prefetch, "SLICES_MAX", 4)
-    monkeypatch.setattr(unlimited_prefetch, "NARROW_WINDOW", 2)
+    monkeypatch.setattr(windows, "SLICES_MAX", 4)
+    monkeypatch.setattr(windows, "NARROW_WINDOW", 2)
 
 
 def _consumer(broker: Loopback) -> Client:
