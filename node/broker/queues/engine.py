@@ -49,7 +49,7 @@ class Engine:
         with_dead_letters: queues whose outbox is not empty.
         to_merge: streams in which a merge is due.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
-        awaits_upgrade: `QueueConfig.awaits_upgrade` may be true of a queue.
+        upgraded_to: no queue awaits an upgrade to this version; see `QueueConfig.awaits_upgrade`.
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
         starved: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
@@ -86,7 +86,7 @@ class Engine:
         self.backfill_pending = {
             uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
         }
-        self.awaits_upgrade = any(queue.config.awaits_upgrade for queue in queues.values())
+        self.upgraded_to = 0
         self.targets: dict[int, dict[int, None]] = {}
         for queue in queues.values():
             for uid in queue.sources:

@@ -43,7 +43,7 @@ from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.state.stream import Stream
-from node.broker.version import NEWEST, Behaviour
+from node.broker.version import NEWEST
 
 UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
@@ -127,7 +127,7 @@ class QueueMachine:
         """
         batch, engine = framing.frames(data, offset), self._engine
         engine.begin(meta.ts, self.version)
-        if engine.awaits_upgrade and self.version >= Behaviour.RELEASE_0_5:
+        if engine.upgraded_to < self.version:
             admin.upgrade_queues(engine, meta)
         for part in self._parts:
             if part.due_ts <= meta.ts:

@@ -17,9 +17,11 @@ from node.broker.queues.commands.framing import (
     frame,
 )
 from node.broker.queues.commands.publishing import EntryTraits
-from node.broker.version import Behaviour
+from node.broker.version import NEWEST, Behaviour
 
 CONFIG_VERSION = 1
+ARGUMENTS_VERSIONS: tuple[int, ...] = (Behaviour.RELEASE_0_4, Behaviour.RELEASE_0_5, Behaviour.RELEASE_1_0)
+"""The versions that have brought new arguments. A configuration stores the position of its own."""
 USER_BYTES_MAX = 255
 """A longer user name is truncated."""
 
@@ -44,42 +46,44 @@ class QueueConfig(NamedTuple):
         exclusive: as declared. The metadata checks who owns the queue.
         auto_delete: the queue ends when its last consumer goes.
         arguments: the arguments in force, as an encoded field table; see `node.broker.queue_arguments`.
-        has_new_arguments: those that are new in `Behaviour.RELEASE_0_5` have their effect. Only the machine sets it.
+        arguments_version: the arguments that this version knows have their effect. It is the oldest version that gives
+            the queue its settings. Only the machine sets it.
     """
 
     durable: bool = True
     exclusive: bool = False
     auto_delete: bool = False
     arguments: bytes = b""
-    has_new_arguments: bool = False
+    arguments_version: int = Behaviour.RELEASE_0_4
 
     @property
     def settings(self) -> Settings:
-        return settings_of(
-            self.arguments, Behaviour.RELEASE_0_5 if self.has_new_arguments else Behaviour.RELEASE_0_4
-        )
+        return settings_of(self.arguments, self.arguments_version)
 
-    @property
-    def awaits_upgrade(self) -> bool:
-        """Whether an argument has no effect yet, because the group's version did not know it."""
-        return self.settings != settings_of(self.arguments)
+    def awaits_upgrade(self, version: int = NEWEST) -> bool:
+        """Whether an argument has no effect yet, which a group at `version` knows."""
+        return version > self.arguments_version and self.settings != settings_of(self.arguments, version)
 
     def with_arguments(self, arguments: bytes, version: int) -> "QueueConfig":
         """The configuration that a group at `version` gives the queue."""
-        config = self._replace(arguments=arguments, has_new_arguments=False)
-        return config._replace(has_new_arguments=version >= Behaviour.RELEASE_0_5 and config.awaits_upgrade)
+        settings = settings_of(arguments, version)
+        oldest = next(each for each in ARGUMENTS_VERSIONS if settings_of(arguments, each) == settings)
+        return self._replace(arguments=arguments, arguments_version=oldest)
 
     def encode(self) -> bytes:
-        flags = self.durable | self.exclusive << 1 | self.auto_delete << 2 | self.has_new_arguments << 3
+        flags = self.durable | self.exclusive << 1 | self.auto_delete << 2
+        flags |= ARGUMENTS_VERSIONS.index(self.arguments_version) << 3
         return bytes((CONFIG_VERSION, flags)) + self.arguments
 
     @classmethod
     def decode(cls, data: bytes) -> "QueueConfig":
         """Raises MalformedCommand if the bytes are too short or of another version."""
-        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] > 15:
+        if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> 3 >= len(ARGUMENTS_VERSIONS):
             raise MalformedCommand("not a queue configuration")
         flags = data[1]
-        return cls(bool(flags & 1), bool(flags & 2), bool(flags & 4), data[2:], bool(flags & 8))
+        return cls(
+            bool(flags & 1), bool(flags & 2), bool(flags & 4), data[2:], ARGUMENTS_VERSIONS[flags >> 3]
+        )
 
 
 class MessageAction(IntEnum):

@@ -25,7 +25,6 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
     if uid not in engine.queues and uid not in engine.expired and uid not in engine.departed:
         config = config.with_arguments(config.arguments, engine.version)
-        engine.awaits_upgrade |= config.awaits_upgrade
         engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.RELEASE_0_4)
     queue = engine.queues.get(uid)
     if queue is not None:
@@ -46,9 +45,9 @@ def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 
 def upgrade_queues(engine: Engine, meta: Meta) -> None:
     """Put the arguments into effect that were stored before the group knew them, as if a policy set them now."""
-    engine.awaits_upgrade = False
+    engine.upgraded_to = engine.version
     for _, queue in sorted(engine.queues.items()):
-        if queue.config.awaits_upgrade:
+        if queue.config.awaits_upgrade(engine.version):
             # Only the header of a revised queue stores a pending backfill.
             _change(engine, queue, queue.revision or 1, queue.config.arguments, meta)
 
@@ -56,7 +55,6 @@ def upgrade_queues(engine: Engine, meta: Meta) -> None:
 def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
     order_by = queue.settings.order_by
     reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
-    engine.awaits_upgrade |= queue.config.awaits_upgrade
     if queue.settings.order_by not in ("", order_by):  # what was not sent yet must follow the new order
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
     _reconfigured(engine, queue)

@@ -76,7 +76,8 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
         del engine.expired[uid]
         engine.dirty.expire(uid)
     engine.queues[uid] = queue
-    engine.awaits_upgrade |= queue.config.awaits_upgrade
+    if queue.config.awaits_upgrade():
+        engine.upgraded_to = 0
     for source in queue.sources:
         engine.targets.setdefault(source, {})[uid] = None
     nodes = tuple(sorted({origin for origin, _ in queue.consumers.by_key}))
