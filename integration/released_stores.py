@@ -16,7 +16,7 @@ from typing import Any
 
 import pika
 
-from integration import released_mqtt
+from integration import released_mqtt, released_streams
 from integration.harness import Node, temporary_directory
 from integration.mqtt.cluster import MqttCluster
 from integration.nothing_lost import connected
@@ -122,7 +122,7 @@ def _make(checkout: Path, archive: Path, *, is_killed: bool) -> None:
                 with connected(node) as channel:
                     fill(channel, life)
                 is_last = life == LIVES - 1
-                with released_mqtt.leave(cluster.mqtt_ports, [life]):
+                with released_mqtt.leave(cluster.mqtt_ports, [life]), released_streams.leave(node, life):
                     node.kill() if is_killed and is_last else node.stop()
         finally:
             cluster.close()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from integration import released_mqtt
+from integration import released_mqtt, released_streams
 from integration.backup.commands import (
     FEW_SHARDS,
     RUN_S_MAX,
@@ -27,6 +27,7 @@ from integration.harness import HOST, Cluster, Node, claim_ports
 from node.storage.data_directory import has_data
 from tests.backup.golden import GOLDEN, MESSAGES, PASSWORD, WITHOUT_MQTT
 from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
+from tests.compatibility.releases import RELEASES
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -113,6 +114,14 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
     assert found == MESSAGES | {"orders": [*MESSAGES["orders"], b"new"]}
     again = warren(*arguments)
     assert (again.returncode, "holds a cluster" in again.stderr) == (2, True)
+
+
+@pytest.mark.parametrize(
+    "release", [each for each in RELEASES if each not in released_streams.RELEASES_WITHOUT]
+)
+def test_streams_and_links_in_the_backup_of_a_release_go_on(tmp_path: Path, release: str) -> None:
+    with restored(tmp_path, GOLDEN / release, 1) as cluster:
+        released_streams.check(cluster.nodes[0], 2)
 
 
 def test_the_commands_of_the_page_succeed(node: Node, tmp_path: Path) -> None:

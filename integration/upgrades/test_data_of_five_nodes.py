@@ -1,4 +1,4 @@
-"""What five nodes of the newest release hold, of AMQP and MQTT, is whole under the present program.
+"""What five nodes of the newest release hold, of AMQP, MQTT, streams and links, is whole under the present program.
 
 The cheap variants: the golden stores and backups, and the rolling upgrade of three nodes.
 """
@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import node as present
-from integration import released_mqtt, released_stores
+from integration import released_mqtt, released_stores, released_streams
 from integration.backup.commands import api_url, succeed
 from integration.harness import PROGRAM, READY_S_MAX, wait_for
 from integration.mqtt.cluster import MqttCluster
@@ -41,7 +41,10 @@ def old(tmp_path: Path, program: tuple[str, ...]) -> Iterator[MqttCluster]:
             for life in range(released_stores.LIVES):
                 with connected(cluster.nodes[life]) as channel:
                     released_stores.fill(channel, life)
-            with released_mqtt.leave(cluster.mqtt_ports, NUMBERS):
+            with (
+                released_mqtt.leave(cluster.mqtt_ports, NUMBERS),
+                released_streams.leave(cluster.nodes[0], 0),
+            ):
                 yield cluster
 
 
@@ -54,6 +57,7 @@ def check(cluster: MqttCluster) -> None:
     )
     released_stores.check(cluster.nodes[-1])
     released_mqtt.check(cluster.mqtt_ports, NUMBERS)
+    released_streams.check(cluster.nodes[-1], 1)
     assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
 
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from integration import released_mqtt
+from integration import released_mqtt, released_streams
 from integration.harness import IS_RELAYED, SECRET
 from integration.mqtt.cluster import MqttCluster
 from integration.released_stores import LIVES, SETTINGS, STORES, check, unpack
@@ -28,3 +28,5 @@ def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
         check(node)
         if not archive.name.startswith(released_mqtt.RELEASES_WITHOUT):
             released_mqtt.check(cluster.mqtt_ports, range(LIVES))
+        if not archive.name.startswith(released_streams.RELEASES_WITHOUT):
+            released_streams.check(node, LIVES)

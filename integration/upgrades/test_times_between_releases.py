@@ -7,16 +7,18 @@ import pika
 from integration.harness import READY_S_MAX, Cluster, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import check_out_or_skip, program
 
 COUNT = 60
+BEFORE_COLUMNS = "0.4.0"
+"""It needs a command for each of the times in a burst."""
 
 
 @not_relayed("the release does not keep its shards on storage nodes")
 def test_older_release_delivers_a_burst_of_the_newer_one(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     old, new, _ = cluster.nodes
-    old.program = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old.program = program(check_out_or_skip(BEFORE_COLUMNS, tmp_path / "release"))
     with cluster, connected(new) as publisher, connected(old) as consumer:
         publisher.queue_declare("timed", durable=True, arguments={"x-max-priority": 1})
         for number in range(COUNT):

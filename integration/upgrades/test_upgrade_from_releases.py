@@ -8,18 +8,18 @@ import pika
 import pytest
 
 import node as present
-from integration import nothing_lost, released_mqtt
+from integration import nothing_lost, released_mqtt, released_streams
 from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.mqtt.cluster import MqttCluster, port
 from integration.nothing_lost import connected
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip, program
 
 STEP_MESSAGES = 100
 """So many messages are confirmed in each mix of old and new nodes."""
 KEPT = [b"%d" % number for number in range(20)]
 SHOVEL = {"src-uri": "amqp://", "src-queue": "kept", "dest-uri": "amqp://", "dest-queue": "elsewhere"}
-"""Earlier releases store it without effect. It must not start by itself."""
+"""Releases up to 0.4.0 store it without effect. It must not start by itself."""
 
 
 class RollingUpgrade(nothing_lost.Run):
@@ -61,7 +61,7 @@ def store(node: Node) -> None:
 
 
 def link_states(node: Node) -> list[str]:
-    return [row["state"] for row in node.api("GET", "links")]
+    return sorted(row["state"] for row in node.api("GET", "links"))
 
 
 def check_upgraded(cluster: Cluster) -> None:
@@ -84,13 +84,16 @@ def check_upgraded(cluster: Cluster) -> None:
 
 @pytest.mark.timeout(300)
 @not_relayed("the release does not keep its shards on storage nodes")
-@pytest.mark.parametrize("release", [pytest.param("0.3.0", marks=pytest.mark.long), NEWEST])
+@pytest.mark.parametrize(
+    "release", [*(pytest.param(each, marks=pytest.mark.long) for each in list(RELEASES)[1:-1]), NEWEST]
+)
 def test_rolling_upgrade_from_a_release(tmp_path: Path, release: str) -> None:
     """The first node goes back to the release once. integration/helpers/history.py says what is checked of each
     message.
     """
     old = program(check_out_or_skip(release, tmp_path / "release"))
     has_mqtt = release not in released_mqtt.RELEASES_WITHOUT
+    has_links = release not in released_streams.RELEASES_WITHOUT
     cluster = MqttCluster(tmp_path) if has_mqtt else Cluster(tmp_path)
     first, second, third = cluster.nodes
     mqtt_ports = [port(node) for node in cluster.nodes]
@@ -99,16 +102,25 @@ def test_rolling_upgrade_from_a_release(tmp_path: Path, release: str) -> None:
     with cluster:
         assert first.status()["version"] != present.__version__
         store(first)
-        first.api("PUT", "parameters/shovel/%2F/old", {"value": SHOVEL})
         steps = [(first, PROGRAM), (second, PROGRAM), (first, old), (third, PROGRAM), (first, PROGRAM)]
-        with released_mqtt.leave(mqtt_ports, [0]) if has_mqtt else contextlib.nullcontext():
+        with contextlib.ExitStack() as stack:
+            if has_mqtt:
+                stack.enter_context(released_mqtt.leave(mqtt_ports, [0]))
+            if has_links:
+                stack.enter_context(released_streams.leave(first, 0))
+            else:
+                first.api("PUT", "parameters/shovel/%2F/old", {"value": SHOVEL})
             result = asyncio.run(RollingUpgrade(cluster, steps).main())
         print(result.line())
         assert result.errors == []
-        assert wait_for(lambda: link_states(first) == ["paused"], READY_S_MAX)
+        states = ["paused", "running", "running"] if has_links else ["paused"]
+        assert wait_for(lambda: link_states(first) == states, READY_S_MAX)
         check_upgraded(cluster)
-        first.api("DELETE", "links/%2F/shovel/old/pause")
-        assert wait_for(lambda: link_states(first) == ["running"], READY_S_MAX)
+        if has_links:
+            released_streams.check(third, 1)
+        else:
+            first.api("DELETE", "links/%2F/shovel/old/pause")
+            assert wait_for(lambda: link_states(first) == ["running"], READY_S_MAX)
         if has_mqtt:
             released_mqtt.check(mqtt_ports, [0])
 

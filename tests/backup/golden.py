@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pika
 
-from integration import released_mqtt
+from integration import released_mqtt, released_streams
 from integration.backup.commands import api_url, channel_of
 from integration.harness import Node, temporary_directory
 from integration.mqtt.cluster import MqttCluster, port
@@ -40,13 +40,13 @@ def write(node: Node, target: Path) -> None:
             channel.basic_publish("events", "order.placed", body)
         for priority, body in ((1, b"low"), (5, b"high")):
             channel.basic_publish("", "urgent", body, pika.BasicProperties(priority=priority))
-        with released_mqtt.leave([port(node)], [0]):
+        with released_mqtt.leave([port(node)], [0]), released_streams.leave(node, 0):
             succeed(node.program, "backup", target, "--url", api_url(node))
         channel.basic_get("orders", auto_ack=True)
         channel.basic_reject(channel.basic_get("orders")[0].delivery_tag, requeue=False)
         channel.basic_get("orders")
         channel.basic_publish("events", "order.placed", MESSAGES["orders"][-1])
-        with released_mqtt.leave([port(node)], [1]):
+        with released_mqtt.leave([port(node)], [1]), released_streams.leave(node, 1):
             succeed(node.program, "backup", target, "--url", api_url(node))
     (target / "lock").unlink()
 

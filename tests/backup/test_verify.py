@@ -53,7 +53,11 @@ def assert_refused(run: Run, target: Path, line: str) -> None:
 def test_the_backup_of_each_release_verifies(run: Run, backup: Path) -> None:
     code, printed = run("backup", "verify", backup)
     results = [line.partition(": ")[2] for line in printed.splitlines()]
-    held = "7 messages in 3 queues" if backup.name == WITHOUT_MQTT else "49 messages in 19 queues"
+    held = {
+        WITHOUT_MQTT: "7 messages in 3 queues",
+        "0.4.0": "49 messages in 19 queues",
+        "0.5.0": "169 messages in 27 queues",
+    }[backup.name]
     assert (code, results) == (0, [f"can be restored: {held}", "all checksums match"])
 
 

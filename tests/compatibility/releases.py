@@ -17,6 +17,7 @@ RELEASES = {
     "0.1.0": "2e7c351aecb10ef4cbed6d60375203351477ee8f",
     "0.3.0": "b6f3c69abf0faedb6c8d7ce078fedab0b79178f8",
     "0.4.0": "8a3c123e0e7c6ea0cf45f0ca8b8db3259d352eee",
+    "0.5.0": "c31674a66a360aae37210b241a32bb5c0a319f67",
 }
 """The commit of each release, oldest first."""
 NEWEST = list(RELEASES)[-1]

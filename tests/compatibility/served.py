@@ -44,6 +44,19 @@ THINGS = {
     "global-parameters/g": {"value": "text"},
     "users/nobody": {"password": "secret", "tags": ""},
 }
+LINKS = {
+    "parameters/shovel/%2F/g": {
+        "value": {"src-uri": "amqp://", "src-queue": "stream", "dest-uri": "amqp://", "dest-queue": "copy"}
+    },
+    "parameters/federation-upstream/%2F/g": {"value": {"uri": "amqp://", "queue": "copy"}},
+    "policies/%2F/federate": {"pattern": "^federated$", "definition": {"federation-upstream": "g"}},
+}
+SPECIAL_QUEUES = {
+    "stream": ("readers", {"x-queue-type": "stream"}),
+    "ordered": ("keys", {"x-order-by": "routing-key"}),
+    "retaining": ("replay", {"x-retain-acked": "1h"}),
+}
+"""Each with the route below it that only its kind has, and its arguments."""
 QUESTIONS = {
     "/api/exchanges/{vhost}/{exchange}/route": {"routing_key": "k"},
     "/api/exchanges/{vhost}/{exchange}/publish": {
@@ -94,9 +107,7 @@ class Served:
         asked = {f"/api{route}": None for route, methods in self._routes.items() if "get" in methods}
         for route, body in (asked | QUESTIONS | {"/api/queues?page=1": None}).items():
             if route not in (*ENDLESS, "/api/openapi.json"):
-                path = re.sub(
-                    r"{(\w+)}", lambda part: urllib.parse.quote(names.get(part[1], "-"), safe=""), route
-                )
+                path = _path(route, names)
                 yield from _fields(f"{'POST' if body else 'GET'} {route}", _ask(self._node, path, body))
 
 
@@ -110,7 +121,7 @@ def serving(sources: Path, directory: Path) -> Iterator[Served]:
         Cluster(directory / "alarmed", 1, alone | short),
     )
     usual["n1"].program = alarmed["n1"].program = program(sources)
-    with contextlib.closing(alarmed), usual, alarmed, furnished(usual["n1"]):
+    with contextlib.closing(alarmed), usual, alarmed, furnished(usual["n1"]), _with_links(usual["n1"]):
         assert wait_for(lambda: alarmed["n1"].status()["alarms"], WAIT_S_MAX)
         yield Served(usual["n1"], alarmed["n1"])
 
@@ -137,6 +148,36 @@ def furnished(node: Node) -> Iterator[None]:
         yield
         for path in (*THINGS, "queues/%2F/q", "exchanges/%2F/x"):
             node.api("DELETE", path)
+
+
+@contextlib.contextmanager
+def _with_links(node: Node) -> Iterator[None]:
+    """Within the block, the node has `LINKS` that run, and `SPECIAL_QUEUES` with a consumer that has acked one."""
+    with connected(node) as channel:
+        channel.confirm_delivery()
+        channel.basic_qos(prefetch_count=1)
+        for name in ("copy", "federated"):
+            channel.queue_declare(name, durable=True)
+        for name, (_, arguments) in SPECIAL_QUEUES.items():
+            channel.queue_declare(name, durable=True, arguments=arguments)
+            for _ in range(3):
+                channel.basic_publish("", name, b"text")
+            if name != "stream":
+                channel.basic_ack(channel.basic_get(name)[0].delivery_tag)
+            reader = {"x-stream-consumer": "g", "x-stream-offset": "first"} if name == "stream" else {}
+            channel.basic_consume(name, lambda *_: None, arguments=reader)
+        for path, body in LINKS.items():
+            node.api("PUT", path, body)
+        assert wait_for(
+            lambda: [row["state"] for row in node.api("GET", "links")] == ["running"] * 2, WAIT_S_MAX
+        )
+        yield
+
+
+def _path(route: str, names: dict[str, str]) -> str:
+    for queue, (below, _) in SPECIAL_QUEUES.items():
+        route = route.replace(f"{{queue}}/{below}", f"{queue}/{below}")
+    return re.sub(r"{(\w+)}", lambda part: urllib.parse.quote(names.get(part[1], "-"), safe=""), route)
 
 
 def _outside_the_api(node: Node) -> Iterator[str]:

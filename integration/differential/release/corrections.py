@@ -4,6 +4,7 @@ import re
 from typing import NamedTuple
 
 from integration.differential.release.changes import Change
+from tests.compatibility.releases import RELEASES
 
 
 class Correction(NamedTuple):
@@ -36,13 +37,15 @@ CORRECTIONS: dict[str, list[Correction]] = {
             "the header of AMQP 1.0 was refused; now it is answered with that of SASL",
         ),
     ],
+    "0.5.0": [],
 }
-"""By the release whose answer was wrong."""
+"""By the last release whose answer was wrong."""
 
 
 def reason_for(change: Change, release: str) -> str | None:
     """None: the change breaks a promise."""
-    for *patterns, reason in CORRECTIONS.get(release, ()):
-        if all(map(re.search, patterns, change)):
-            return reason
+    for later in list(RELEASES)[list(RELEASES).index(release) :]:
+        for *patterns, reason in CORRECTIONS.get(later, ()):
+            if all(map(re.search, patterns, change)):
+                return reason
     return None

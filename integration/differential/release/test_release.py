@@ -87,4 +87,6 @@ def test_a_correction_excuses_only_its_own_change() -> None:
     change = Change("GET /api/queues?lengths_age=3600&lengths_incr=5 status", "400 Invalid range", "200 []")
     assert reason_for(change, "0.4.0")
     assert reason_for(change._replace(present="500"), "0.4.0") is None
+    assert reason_for(change, "0.3.0")
+    assert reason_for(change, "0.5.0") is None
     assert set(CORRECTIONS) <= set(RELEASES)

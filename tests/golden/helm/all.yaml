@@ -5,10 +5,10 @@ kind: NetworkPolicy
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -71,10 +71,10 @@ kind: PodDisruptionBudget
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -90,10 +90,10 @@ kind: ServiceAccount
 metadata:
   name: broker
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 automountServiceAccountToken: false
@@ -104,10 +104,10 @@ kind: ConfigMap
 metadata:
   name: shop-warren-formation
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 data:
@@ -124,10 +124,10 @@ kind: Role
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 rules:
@@ -141,10 +141,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 roleRef:
@@ -164,10 +164,10 @@ kind: Service
 metadata:
   name: shop-warren-nodes
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -227,10 +227,10 @@ kind: Service
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -284,10 +284,10 @@ kind: StatefulSet
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -313,10 +313,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: warren-0.5.0-dev.0
+        helm.sh/chart: warren-1.0.0-dev.0
         app.kubernetes.io/name: warren
         app.kubernetes.io/instance: shop
-        app.kubernetes.io/version: "0.5.0.dev0"
+        app.kubernetes.io/version: "1.0.0.dev0"
         app.kubernetes.io/managed-by: Helm
         team: mq
       annotations:
@@ -341,7 +341,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: zone
-          image: "warren:0.5.0.dev0"
+          image: "warren:1.0.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -432,7 +432,7 @@ spec:
               mountPath: /var/run/kubernetes
               readOnly: true
         - name: restore
-          image: "warren:0.5.0.dev0"
+          image: "warren:1.0.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -592,7 +592,7 @@ spec:
               mountPath: /backup
       containers:
         - name: warren
-          image: "warren:0.5.0.dev0"
+          image: "warren:1.0.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -878,10 +878,10 @@ kind: CronJob
 metadata:
   name: shop-warren-backup
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -918,7 +918,7 @@ spec:
           serviceAccountName: broker
           containers:
             - name: backup
-              image: "warren:0.5.0.dev0"
+              image: "warren:1.0.0.dev0"
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -975,10 +975,10 @@ kind: Ingress
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
   annotations:
@@ -1008,10 +1008,10 @@ kind: Certificate
 metadata:
   name: shop-warren-tls
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1041,10 +1041,10 @@ kind: HTTPRoute
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1066,10 +1066,10 @@ kind: PrometheusRule
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -1174,10 +1174,10 @@ kind: ServiceMonitor
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -1197,10 +1197,10 @@ kind: TCPRoute
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-0.5.0-dev.0
+    helm.sh/chart: warren-1.0.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "0.5.0.dev0"
+    app.kubernetes.io/version: "1.0.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1238,7 +1238,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: message
-      image: "warren:0.5.0.dev0"
+      image: "warren:1.0.0.dev0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
@@ -1316,7 +1316,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: scale
-          image: "warren:0.5.0.dev0"
+          image: "warren:1.0.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
