@@ -215,7 +215,7 @@ class Engine:
         if queue.is_timed:
             retention.enforce_age(queue, history, now)
             self.retimed[uid] = None
-        if stream.has_standby:
+        if queue.consumers.changed_names:
             readers.promote(queue, stream)
         self._slices_left -= readers.assign(
             queue, history, self._slices_left, now, refcounts=self.refcounts, assigned=self.effects.deliver

@@ -76,8 +76,14 @@ def a_standby_waits_for_ever(patch: Patch) -> None:
     original = readers.promote
 
     def promote(queue: Queue, stream: Stream) -> None:
+        consumers = queue.consumers
+        newest = [
+            named[-1] for named in consumers.by_name.values() if named[-1].number == consumers.attached_ever
+        ]
+        consumers.changed_names = {
+            each.name: None for each in newest if len(consumers.by_name[each.name]) == 1
+        }
         original(queue, stream)
-        stream.has_standby = False
 
     patch.setattr(readers, "promote", promote)
 

@@ -2,6 +2,7 @@
 
 from collections import deque
 from dataclasses import dataclass, field
+from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
@@ -29,6 +30,10 @@ class ConsumerSet:
     A consumer is eligible if it is attached, the queue is not paused, and no other is the single active consumer.
     `with_read_ahead_credit` holds the eligible ones that may be assigned messages beyond their window. It is served
     when `with_credit` is empty. The assignment removes a consumer from either when it uses up its credit.
+
+    Attributes:
+        by_name: the readers of a stream that have a name, the oldest first.
+        changed_names: those under which a reader has come or gone, until `readers.promote` has seen them.
     """
 
     by_key: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # also detached ones, and basic.get
@@ -42,6 +47,10 @@ class ConsumerSet:
     reading_ahead: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # hold more than their window
     pending_gets: dict[ConsumerKey, Consumer] = field(default_factory=dict)  # holders whose basic.get waits
     dirty: dict[ConsumerKey, None] = field(default_factory=dict)  # changed since the last checkpoint
+    by_name: dict[bytes, list[Consumer]] = field(default_factory=dict)
+    changed_names: dict[bytes, None] = field(default_factory=dict)
+    _candidates: list[tuple[int, int, Consumer]] | None = None
+    """A heap of those that could become `active`, and of some that are detached. None: it is built when needed."""
 
     def serve(self, consumer: Consumer) -> None:
         """Put an eligible consumer into the rotations for which it has credit."""
@@ -78,8 +87,22 @@ class ConsumerSet:
         self.by_key[consumer.key] = consumer
         self.attached_count += 1
         self.dirty[consumer.key] = None
+        self.add_name(consumer)
+        if self._candidates is not None:
+            heappush(self._candidates, (-consumer.priority, consumer.number, consumer))
         self.activate_next()
         self.serve(consumer)
+
+    def add_name(self, consumer: Consumer) -> None:
+        if consumer.name:
+            self.by_name.setdefault(consumer.name, []).append(consumer)
+            self.changed_names[consumer.name] = None
+
+    def remove_name(self, consumer: Consumer) -> None:
+        if consumer.name:
+            self.by_name[consumer.name].remove(consumer)
+            if not self.by_name[consumer.name]:
+                del self.by_name[consumer.name]
 
     def detach(self, consumer: Consumer) -> None:
         """Assign no more messages to an attached consumer.
@@ -89,6 +112,10 @@ class ConsumerSet:
         """
         consumer.attached = False
         self.attached_count -= 1
+        if consumer.name:
+            self.changed_names[consumer.name] = None
+        if self._candidates is not None and len(self._candidates) > 2 * self.attached_count:
+            self._candidates = None
         self.dirty[consumer.key] = None
         self._revoke_credit(consumer)
         self._revoke_read_ahead_credit(consumer)
@@ -96,6 +123,7 @@ class ConsumerSet:
     def remove(self, consumer: Consumer) -> None:
         """Remove a consumer that is detached and holds nothing."""
         del self.by_key[consumer.key]
+        self.remove_name(consumer)
         self.deactivate(consumer)
         self.reading_ahead.pop(consumer.key, None)
         self.pending_gets.pop(consumer.key, None)
@@ -132,9 +160,15 @@ class ConsumerSet:
         """Choose the single active consumer if there is none: the highest priority, and of those the oldest."""
         if not self.is_single_active or self.active is not None:
             return
-        attached = [consumer for consumer in self.by_key.values() if consumer.attached]
-        if attached:
-            self.active = min(attached, key=lambda consumer: (-consumer.priority, consumer.number))
+        if self._candidates is None:
+            self._candidates = [
+                (-each.priority, each.number, each) for each in self.by_key.values() if each.attached
+            ]
+            heapify(self._candidates)
+        while self._candidates and not self._candidates[0][2].attached:
+            heappop(self._candidates)
+        if self._candidates:
+            self.active = self._candidates[0][2]
             self.serve(self.active)
 
     def deactivate(self, consumer: Consumer) -> None:

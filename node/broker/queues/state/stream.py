@@ -22,7 +22,6 @@ class Stream:
         merged_end: the extents before this offset are merged, or need no merging.
         unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
-        has_standby: a reader may be waiting for another of its name.
         to_wake: the readers that have left the rotations since the stream last grew, by their numbers. None: any may
             have. It is not saved, because to wake the others changes nothing.
     """
@@ -33,9 +32,7 @@ class Stream:
     merged_end: int = 0
     unweighed: int = 0
     is_merge_due: bool = False
-    has_standby: bool = True
     to_wake: dict[int, Consumer] | None = None
-    promoted_at: tuple[int, int] = (-1, -1)  # consumers ever attached, and attached then
 
     def store(self, name: bytes, offset: int, now: int) -> None:
         self.offsets[name] = StoredOffset(offset, now)

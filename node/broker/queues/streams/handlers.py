@@ -88,10 +88,10 @@ def _free_name(engine: Engine, meta: Meta, request_id: int, uid: int, name: byte
     if not (found := _find(engine, meta, request_id, uid)):
         return None
     queue, stream = found
-    named = [each for each in queue.consumers.by_key.values() if each.name == name]
+    named = queue.consumers.by_name.get(name, [])
     if any(each.attached for each in named):
         engine.effects.reply(meta, request_id, Rejection.IN_USE)
         return None
-    for reader in named:
+    for reader in list(named):
         readers.disown(queue, reader)
     return stream

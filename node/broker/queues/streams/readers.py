@@ -63,24 +63,21 @@ def place(stream: Stream, reader: Consumer, start: Seek, name: bytes, now: int) 
         if name not in stream.offsets:
             stream.store(name, offset, now)
         reader.name = name
-        reader.is_standby = stream.has_standby = True
+        reader.is_standby = True
 
 
 def promote(queue: Queue, stream: Stream) -> None:
-    """Start the oldest standby of each name that has no other attached reader."""
-    consumers = queue.consumers
-    if stream.promoted_at == (consumers.attached_ever, consumers.attached_count):
-        return
-    stream.promoted_at, stream.has_standby = (consumers.attached_ever, consumers.attached_count), False
-    active = {each.name: each for each in consumers.by_key.values() if each.name and not each.is_standby}
-    standbys = [each for each in consumers.by_key.values() if each.is_standby and each.attached]
-    for reader in sorted(standbys, key=_number_of):
-        if (predecessor := active.get(reader.name)) is not None:
-            if predecessor.attached:
-                stream.has_standby = True
-                continue
-            disown(queue, predecessor)
-        active[reader.name] = reader
+    """Start the oldest standby of each changed name that has no other attached reader."""
+    consumers, promoted = queue.consumers, []
+    for name in consumers.changed_names:
+        named = consumers.by_name.get(name, [])
+        oldest = next((each for each in named if each.attached), None)
+        if oldest is not None and oldest.is_standby:
+            promoted.append(oldest)
+            if not named[0].is_standby:
+                disown(queue, named[0])
+    consumers.changed_names = {}
+    for reader in sorted(promoted, key=_number_of):
         reader.is_standby, reader.next_id = False, stream.offsets[reader.name].offset + 1
         consumers.dirty[reader.key] = None
         consumers.serve(reader)
@@ -88,6 +85,7 @@ def promote(queue: Queue, stream: Stream) -> None:
 
 def disown(queue: Queue, reader: Consumer) -> None:
     """Keep the late acks of a cancelled reader from changing the stored offset."""
+    queue.consumers.remove_name(reader)
     reader.name, reader.returned_id, reader.is_standby = b"", 0, False
     queue.consumers.dirty[reader.key] = None
 
