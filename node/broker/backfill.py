@@ -4,34 +4,51 @@
 resumes from what was applied.
 """
 
-from collections.abc import Callable
-from typing import NamedTuple
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from operator import ne
 
 from cluster.interfaces import RepairPending
 from cluster.types import Entry
 from node.broker.queues import commands
 from node.broker.queues.commands import EntryTraits
-from node.broker.queues.handlers.reconfigure import Backfill
+from node.broker.queues.handlers import reconfigure
 from node.broker.queues.machine import QueueMachine
 
 ENTRIES_MAX = 16_384
-"""Entries that one command covers. Each command makes all members scan the whole queue."""
-KEYS_MAX = 8_192
-"""A command ends with the entry that brings it to so many keys: each may become a run, on all members at once."""
+"""Entries that one command covers."""
 READ_BYTES_MAX = 4 << 20
 """Bytes of entries that are read in one tick; one more entry is always read."""
+QUEUE_COST = 32
+"""A command for one more queue is as much work as so many runs."""
+RESUBMIT_STEPS = 200
+"""A command that has had no effect after so many steps is made again: a former leader's late one may have undone it."""
+_SIZES_PER_COST = 16
 
 
-class _Progress(NamedTuple):
-    """A backfill that is being read, or was submitted and is not applied yet. `backfill_pending` is as it began."""
+@dataclass(slots=True)
+class _Progress:
+    """A backfill that is being read, or was submitted and is not applied yet. `backfill_pending` is as it began.
+
+    Attributes:
+        part_count: about how many runs `entry_traits` can cut the messages into.
+        submitted_at: the number of the step. 0: it is being read.
+    """
 
     backfill_pending: tuple[int, int]
-    request: Backfill
-    entry_traits: list[EntryTraits]
+    request: reconfigure.Backfill
+    entry_traits: list[EntryTraits] = field(default_factory=list)
+    part_count: int = 0
+    submitted_at: int = 0
+
+    @property
+    def cost(self) -> int:
+        """The work of its command, in runs."""
+        return QUEUE_COST + max(self.request.run_count, self.part_count)
 
 
 class Backfiller:
-    """Reads a bounded amount in each tick, so that a backfill does not block the node.
+    """In one tick it submits about `reconfigure.RUNS_MAX` runs, for all queues together, so that no replica pauses.
 
     Args:
         read: returns an entry of a group with live messages; see `cluster.repair.entry_repair.EntryRepair.entry`.
@@ -43,43 +60,61 @@ class Backfiller:
     ) -> None:
         self._read = read
         self._submit = submit
-        self._progress: dict[int, dict[int, _Progress]] = {}  # by group and uid
+        self._progress: dict[tuple[int, int], _Progress] = {}  # by group and uid
+        self._waiting: dict[tuple[int, int], None] = {}  # the next one to be served first
+        self._steps = self._left_bytes = 0
 
-    def step(self, group: int, machine: QueueMachine) -> None:
-        """Read more entries for each queue with a pending backfill, and submit those that are complete.
-
-        This node must lead the group.
-        """
-        by_uid = self._progress.setdefault(group, {})
-        for uid, backfill_pending in machine.backfill_pending.items():
-            progress = by_uid.get(uid)
-            if progress is None or progress.backfill_pending != backfill_pending:
-                progress = _Progress(backfill_pending, machine.to_backfill(uid, ENTRIES_MAX), [])
-                progress.request.commands.reverse()  # the oldest is popped first
-            elif not progress.request.commands:
-                continue  # submitted already
-            by_uid[uid] = progress
+    def step(self, machines: Mapping[int, QueueMachine]) -> None:
+        """Serve the queues in turn. `machines`: by group, those with a pending backfill that this node leads."""
+        pending = {
+            (group, uid): span
+            for group, each in machines.items()
+            for uid, span in each.backfill_pending.items()
+        }
+        self._steps += 1
+        self._progress = {
+            key: one
+            for key, one in self._progress.items()
+            if pending.get(key) == one.backfill_pending
+            and not 0 < one.submitted_at < self._steps - RESUBMIT_STEPS
+        }
+        self._waiting = {key: None for key in self._waiting if key in pending} | dict.fromkeys(pending)
+        self._left_bytes = READ_BYTES_MAX
+        # Commands that are not applied yet count, or a slow group would apply those of many ticks at once.
+        budget = reconfigure.RUNS_MAX - sum([one.cost for one in self._progress.values() if one.submitted_at])
+        for key in list(self._waiting):
+            if budget <= 0 or self._left_bytes <= 0:
+                break
+            group, uid = key
+            if (progress := self._progress.get(key)) is None:
+                request = machines[group].to_backfill(uid, ENTRIES_MAX)
+                request.commands.reverse()  # the oldest is popped first
+                progress = self._progress[key] = _Progress(pending[key], request)
+            elif progress.submitted_at:
+                continue
             if self._read_more(group, progress):
-                request = progress.request
-                last = progress.entry_traits[-1].index if request.commands else request.last
-                request.commands.clear()
-                self._submit(group, commands.backfill(uid, request.revision, last, progress.entry_traits))
+                self._finish(group, uid, progress)
+            budget -= progress.cost
+            self._waiting[key] = self._waiting.pop(key)
 
-    def leave(self, group: int) -> None:
-        """Another node leads the group now, or it has no pending backfill."""
-        self._progress.pop(group, None)
+    def _finish(self, group: int, uid: int, progress: _Progress) -> None:
+        request = progress.request
+        last = progress.entry_traits[-1].index if request.commands else request.last
+        self._submit(group, commands.backfill(uid, request.revision, last, progress.entry_traits))
+        progress.submitted_at = self._steps
 
     def _read_more(self, group: int, progress: _Progress) -> bool:
         """Read some more entries; returns whether they are enough for a command."""
-        _, request, entry_traits = progress
-        left_bytes = READ_BYTES_MAX
+        request, entry_traits = progress.request, progress.entry_traits
+        parts_max = max(reconfigure.RUNS_MAX, request.run_count)
         entry = None
-        key_count = sum([len(one.keys) for one in entry_traits])
-        while request.commands and left_bytes > 0:
+        while request.commands:
             index, command_offset = request.commands[-1]
-            if key_count >= KEYS_MAX and index != entry_traits[-1].index:
+            if progress.part_count >= parts_max and index != entry_traits[-1].index:
                 return True
             if entry is None or entry.index != index:
+                if self._left_bytes <= 0:
+                    return False
                 try:
                     entry = self._read(group, index)
                 except RepairPending:
@@ -87,8 +122,15 @@ class Backfiller:
                 except KeyError:
                     request.commands.pop()  # nobody will get these messages
                     continue
-                left_bytes -= len(entry.data)
+                self._left_bytes -= len(entry.data)
             request.commands.pop()
             entry_traits.append(request.read(entry.data, index, command_offset, entry.ts))
-            key_count += len(entry_traits[-1].keys)
-        return not request.commands
+            progress.part_count += _part_count(entry_traits[-1])
+        return True
+
+
+def _part_count(traits: EntryTraits) -> int:
+    """Each key or time may make a run of its own, and so does each size that differs from the one before."""
+    sizes = traits.sizes
+    by_size = max(sum(map(ne, sizes, sizes[1:])), len(sizes) // _SIZES_PER_COST)
+    return max(len(traits.keys), len(traits.times[0]) if traits.times else 0, by_size)

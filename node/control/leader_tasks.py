@@ -62,13 +62,13 @@ class LeaderTaskRunner:
         if self._dead_lettering.groups or self._pending:
             self.run()
         has_work = self._fire_queue_timers() or bool(self._dead_lettering.groups) or self._merger.is_busy
-        for group, machine in self._queues.items():
-            if machine.backfill_pending and self._directory[group].leads:
-                self._backfiller.step(group, machine)
-                has_work = True
-            else:
-                self._backfiller.leave(group)
-        return has_work
+        backfilled = {
+            group: machine
+            for group, machine in self._queues.items()
+            if machine.backfill_pending and self._directory[group].leads
+        }
+        self._backfiller.step(backfilled)
+        return has_work or bool(backfilled)
 
     def _fire_queue_timers(self) -> bool:
         """A machine takes its time from the log, so a timer fires only with an entry. A busy stream has one anyway.

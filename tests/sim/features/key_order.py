@@ -4,8 +4,8 @@ import random
 from typing import TYPE_CHECKING
 
 from cluster.types import METADATA_GROUP
-from node.broker import backfill
 from node.broker.metadata import changes
+from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import dispatch
 from node.broker.queues.state import parked
 from node.broker.version import NEWEST
@@ -41,7 +41,7 @@ class KeyOrder(Plain):
         run.limits.constants += [
             (parked, "BLOCK_POSITIONS", rng.choice((2, 5, 256))),
             (dispatch, "LOOK_AHEAD_RUNS", rng.choice((1, 1024))),
-            (backfill, "KEYS_MAX", rng.choice((20, 8192))),
+            (reconfigure, "RUNS_MAX", rng.choice((20, 8192))),
         ]
 
     def arguments(self) -> Table:

@@ -32,7 +32,8 @@ def restore(queue: Queue, order: KeyOrder) -> None:
         order.parked.end, order.is_rekeying = HEAD_VALUE.unpack(value)
     for value in saved.get(SINCE, {}).values():
         order.since = dict(zip(columns.column(value, 0), columns.column(value, 1), strict=True))
-    for number, runs in saved.get(PARKED_RUNS, {}).items():
-        slots = saved.get(PARKED_SLOTS, {}).get(number, b"")
-        order.parked.restore(number, Block(runs, slots))
+    runs, slots = saved.get(PARKED_RUNS, {}), saved.get(PARKED_SLOTS, {})
+    if any(columns.length(runs[number]) != len(slots.get(number, b"")) for number in runs):
+        raise ValueError(f"queue {queue.uid} has parked runs without their positions")
+    order.parked.restore((number, Block(runs[number], slots[number])) for number in runs)
     order.index(queue.outstanding_runs())

@@ -8,6 +8,7 @@ pending. The leader reads these entries (`node.broker.backfill`), and replicates
 """
 
 from collections.abc import Callable, Sequence
+from operator import itemgetter
 from typing import NamedTuple
 
 from cluster.replication.state_machine import Meta
@@ -18,7 +19,7 @@ from node.broker.queues.ordering.keys import by_key, read_all_hashes
 from node.broker.queues.replay.retaining import as_retained
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.lane import BLOCK_RUNS, Lane
+from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -36,6 +37,8 @@ from node.broker.queues.state.runs import (
     with_traits,
 )
 
+RUNS_MAX = 8_192
+"""About so many runs are rewritten by one backfill, on all replicas at once."""
 COMMANDS_MAX = 32_768
 """About so many enqueue commands are read for one backfill. The leader has them all in memory."""
 
@@ -51,6 +54,7 @@ class Backfill(NamedTuple):
         has_sizes: the queue needs the sizes of the bodies.
         commands: log index and offset of each enqueue command to read, ascending. No command of an entry is left out.
         last: log index. After this backfill, all messages up to this entry are done.
+        run_count: the runs that the queue has of these commands, or more.
         order_by: where the keys are, if the queue needs them.
     """
 
@@ -58,6 +62,7 @@ class Backfill(NamedTuple):
     has_sizes: bool
     commands: list[tuple[int, int]]
     last: int
+    run_count: int
     order_by: str = ""
 
     def read(self, data: bytes, index: int, command_offset: int, ts: int) -> EntryTraits:
@@ -111,22 +116,42 @@ def _enforce_delivery_limit(queue: Queue, lane: Lane, now: int) -> None:
 
 
 def to_backfill(queue: Queue, entries_max: int) -> Backfill:
-    """Return what the leader must read next, of at most `entries_max` entries. This scans all blocks."""
+    """Return what the leader must read next, of at most `entries_max` entries. Most blocks stay packed."""
     first, last = queue.backfill_pending
-    pending = {
-        run[:2] for run in queue.loose_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last
-    }
-    for block in queue.blocks(with_dead_letters=False):
-        if packed.may_refer(block, first, last):
-            named = zip(columns.column(block, LOG_INDEX), columns.column(block, OFFSET), strict=True)
-            pending.update([command for command in named if first <= command[0] <= last])
-            if len(pending) > 2 * COMMANDS_MAX:
-                commands, last = _first_commands(pending, entries_max, last)
-                pending = set(commands)
+    loose = [run for run in queue.loose_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last]
+    blocks = list(queue.blocks(with_dead_letters=False))
+    blocks = list(map(blocks.__getitem__, packed.referring(blocks, first, last)))
+    last = min(last, _index_after_enough(loose, blocks) or last)
+    named = [run[:2] for run in loose if run[LOG_INDEX] <= last]
+    pending, run_count = set(named), len(named)
+    for block in map(blocks.__getitem__, packed.referring(blocks, first, last)):
+        of_block = zip(columns.column(block, LOG_INDEX), columns.column(block, OFFSET), strict=True)
+        named = [command for command in of_block if first <= command[0] <= last]
+        pending.update(named)
+        run_count += len(named)
+        if len(pending) > 2 * COMMANDS_MAX:
+            commands, last = _first_commands(pending, entries_max, last)
+            pending = set(commands)
+    commands, last = _first_commands(pending, entries_max, last)
     order_by = queue.settings.order_by if queue.order is not None and queue.order.is_rekeying else ""
-    return Backfill(
-        queue.revision, queue.counts_bytes, *_first_commands(pending, entries_max, last), order_by
-    )
+    return Backfill(queue.revision, queue.counts_bytes, commands, last, run_count, order_by)
+
+
+def _index_after_enough(loose: list[Run], blocks: list[bytes]) -> int:
+    """The lowest log index up to which there are `RUNS_MAX` runs, loose or in whole blocks. 0: it takes all.
+
+    A block is rewritten as a whole. If each has messages of all times, because they had random delays, a narrower range
+    would only rewrite them all more often.
+    """
+    ends = [(columns.bounds(block, LOG_INDEX)[1], block) for block in blocks]
+    ends += [(run[LOG_INDEX], b"") for run in loose]
+    ends.sort(key=itemgetter(0))
+    count = 0
+    for index, block in ends:
+        count += columns.length(block) if block else 1
+        if count >= RUNS_MAX and index < ends[-1][0]:
+            return index
+    return 0
 
 
 def _first_commands(
@@ -162,33 +187,32 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
         if entry is None:
             return [run]
         parts = with_current_traits(queue, run, entry)
-        return by_key(parts, entry.keys, 0) if len(entry.keys) >= run[FIRST] + run[COUNT] else parts
+        if is_rekeying and len(entry.keys) >= run[FIRST] + run[COUNT]:
+            parts = by_key(parts, entry.keys, 0)
+        if entry.sizes or run[TRAITS][SIZE]:
+            queue.stored_bytes += size_of(parts) - run[COUNT] * run[TRAITS][SIZE]
+        return parts
 
     indexes = sorted({index for index, _ in by_command})
-    queue.ready_bytes = 0
-    for lane in queue.in_order:
-        queue.ready_bytes += _backfill_lane(lane, recompute, indexes[0], indexes[-1])
-    if queue.order is not None:
-        parked = queue.order.parked
-        parked.rewrite(lambda run: recompute(run)[0], indexes[0], indexes[-1])
-        queue.ready_bytes += size_of(parked.loose_runs()) + sum(map(packed.size_of, parked.blocks()))
+    first, last, stored_bytes = indexes[0], indexes[-1], queue.stored_bytes
+    for front in queue.fronts:
+        front.rewrite(recompute, first, last)
+    queue.ready_bytes += queue.stored_bytes - stored_bytes
     for due, run in sorted(queue.delayed.take_of(indexes)):
         queue.mark_undelayed(run, due)
         for part in recompute(run):
             queue.delay(part, due)
-    _backfill_held(queue, recompute)
+    _backfill_held(queue, recompute, first, last)
     if queue.history is not None:
-        queue.history.rewrite(
-            lambda run: joined([*map(as_retained, recompute(run))]), indexes[0], indexes[-1]
-        )
-    queue.stored_bytes = size_of(queue.loose_runs()) + sum(map(packed.size_of, queue.blocks()))
+        queue.history.rewrite(lambda run: joined([*map(as_retained, recompute(run))]), first, last)
 
 
 def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]:
     """Compute the traits of one run, as `admission.admit` does for a new run."""
-    own_priority = run[TRAITS][PRIORITY]
-    ttls_ms = [ttl_ms for ttl_ms in (queue.settings.ttl_ms, entry.ttl_ms) if ttl_ms >= 0]
-    expires_at = min(entry.begins_ms + min(ttls_ms), TIME_MAX) if ttls_ms else 0
+    own_priority, ttl_ms = run[TRAITS][PRIORITY], queue.settings.ttl_ms
+    if ttl_ms < 0 or 0 <= entry.ttl_ms < ttl_ms:
+        ttl_ms = entry.ttl_ms
+    expires_at = min(entry.begins_ms + ttl_ms, TIME_MAX) if ttl_ms >= 0 else 0
     has_sizes = queue.counts_bytes and len(entry.sizes) >= run[FIRST] + run[COUNT]
     parts = by_size(run, entry.sizes) if has_sizes else [run]
     end = run[FIRST] + run[COUNT]
@@ -201,30 +225,12 @@ def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]
     return [with_traits(part, (own_priority, expires_at, part[TRAITS][SIZE])) for part in parts]
 
 
-def _backfill_lane(lane: Lane, recompute: Recompute, first: int, last: int) -> int:
-    """Backfill the ready messages of a lane that are of the entries from `first` to `last`. Returns the bytes of all.
-
-    All runs get new positions, as if they were taken out and put in again.
-    """
-    lane.pack()
-    blocks = list(lane.packed)
-    returned = [part for run in lane.returned for part in reversed(recompute(run))]
-    lane.clear()
-    for number, block in blocks:
-        pieces = [block]
-        if packed.may_refer(block, first, last):
-            runs = [part for run in packed.unpack(block) for part in recompute(run)]
-            pieces = [packed.pack(runs[at : at + BLOCK_RUNS]) for at in range(0, len(runs), BLOCK_RUNS)]
-        for piece in pieces:
-            lane.put_packed(max(number, lane.packed[-1][0] + 1) if lane.packed else number, piece)
-    lane.returned.extend(returned)
-    return size_of(returned) + sum(map(packed.size_of, lane.blocks()))
-
-
-def _backfill_held(queue: Queue, recompute: Recompute) -> None:
+def _backfill_held(queue: Queue, recompute: Recompute, first: int, last: int) -> None:
     """Backfill the messages that consumers hold, because they may come back."""
     for key, consumer in queue.consumers.by_key.items():
         for number, chunk in consumer.chunks.items():
+            if not any([first <= run[LOG_INDEX] <= last for _, run in chunk]):  # noqa: C419 - a list is faster
+                continue
             recomputed = [
                 (first_id + part[FIRST] - run[FIRST], part)
                 for first_id, run in chunk

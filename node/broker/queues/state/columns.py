@@ -10,7 +10,7 @@ A block has at least one record.
 """
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -70,14 +70,36 @@ def bounds(block: bytes, field: int) -> tuple[int, int]:
     return _VALUE.unpack_from(block, at)[0], _VALUE.unpack_from(block, at + block[4] * _VALUE.size)[0]
 
 
+def overlapping(blocks: Iterable[bytes], field: int, low: int, high: int) -> list[int]:
+    """Return the positions of the blocks whose `bounds` overlap a range. It decodes nothing: they may be many."""
+    lowest, highest, at = _VALUE.pack(low), _VALUE.pack(high), _HEAD.size + field * _VALUE.size
+    return [
+        position
+        for position, block in enumerate(blocks)
+        if block[(start := at + block[4]) : start + 8] <= highest
+        and block[(start := start + 8 * block[4]) : start + 8] >= lowest
+    ]
+
+
 def column(block: bytes, field: int) -> list[int]:
+    low, distances = _distances(block, field)
+    return [low + distance for distance in distances] if distances else [low] * length(block)
+
+
+def total(block: bytes, field: int) -> int:
+    """Return the sum of a column."""
+    low, distances = _distances(block, field)
+    return low * length(block) + sum(distances)
+
+
+def _distances(block: bytes, field: int) -> tuple[int, Sequence[int]]:
+    """The lowest value of a column, and the distance of each from it. There are none if all values are equal."""
     layout, count = _layout_of(block), length(block)
     (low,) = _VALUE.unpack_from(block, layout.lows_at + field * _VALUE.size)
     if field not in layout.stored:
-        return [low] * count
+        return low, ()
     width, before = layout.stored[field]
-    distances = struct.unpack_from(f">{count}{_CODES[width]}", block, layout.start + count * before)
-    return [low + distance for distance in distances]
+    return low, struct.unpack_from(f">{count}{_CODES[width]}", block, layout.start + count * before)
 
 
 def record(block: bytes, position: int) -> list[int]:

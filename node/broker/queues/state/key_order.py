@@ -34,7 +34,7 @@ class KeyOrder:
         """Build what is not stored, after a restore or a backfill."""
         for run in outstanding:
             self.lock(run)
-        for key in self.parked.by_key:
+        for key in list(self.parked.by_key):
             self._list(key)
 
     def delivered(self, run: Run, now: int) -> None:
@@ -93,6 +93,10 @@ class KeyOrder:
         return -1
 
     def _list(self, key: int) -> None:
-        if key in self.parked.by_key and key not in self._listed:
+        if (
+            key in self.parked.by_key
+            and key not in self._listed
+            and (position := self.parked.first_of(key)) >= 0
+        ):
             self._listed.add(key)
-            heappush(self._free, (self.parked.first_of(key), key))
+            heappush(self._free, (position, key))

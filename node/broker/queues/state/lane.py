@@ -5,9 +5,10 @@ Each run has a position. Before version 18, the rows in the store are named by i
 """
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice, repeat, starmap
+from operator import itemgetter
 from typing import Any
 
 from node.broker.queues.state import columns, packed
@@ -219,6 +220,31 @@ class Lane:
         for number, block in enumerate(blocks):
             self.put_packed(number, block)
 
+    def rewrite(self, change: Callable[[Run], list[Run]], first: int, last: int) -> None:
+        """Replace the runs that may be of the log entries from `first` to `last` by their parts.
+
+        All runs get new positions, as if they were taken out and put in again.
+        """
+        low, high = _place(self.returned, (last + 1,)), _place(self.returned, (first,))
+        if low < high:
+            self.returned[low:high] = [
+                part for run in self.returned[low:high] for part in reversed(change(run))
+            ]
+            self.returned_kept = min(self.returned_kept, low)
+        self.pack()
+        self.head, self.is_head_taken = self.end, True
+        blocks, count = list(self.packed), len(self.packed)
+        for at in reversed(packed.referring(self.blocks(), first, last)):
+            number, block = blocks[at]
+            runs = [part for run in packed.unpack(block) for part in change(run)]
+            cuts = range(0, len(runs), BLOCK_RUNS)
+            blocks[at : at + 1] = [(number, packed.pack(runs[cut : cut + BLOCK_RUNS])) for cut in cuts]
+            self.packed_count += len(runs) - columns.length(block)
+        for at in range(1, len(blocks)) if len(blocks) > count else ():
+            if blocks[at][0] <= blocks[at - 1][0]:
+                blocks[at] = (blocks[at - 1][0] + 1, blocks[at][1])
+        self.packed = deque(blocks)
+
     def stretch_count(self, count_max: int, expiry_min: int) -> int:
         """Return the number of messages in the next stretch, which ends before one that expires before `expiry_min`.
 
@@ -282,7 +308,7 @@ class Lane:
         return [*self.ready, *(self.tail if self.packed else ()), *self.returned]
 
     def blocks(self) -> list[bytes]:
-        return [block for _, block in self.packed]
+        return list(map(itemgetter(1), self.packed))
 
     def runs(self) -> Iterator[Run]:
         """Iterate over the runs that were never delivered, in their order."""

@@ -55,7 +55,7 @@ def last_run(block: bytes) -> Run:
 def message_count(block: bytes) -> int:
     """Return the number of messages in all runs."""
     low, high = columns.bounds(block, COUNT)
-    return low * columns.length(block) if low == high else sum(columns.column(block, COUNT))
+    return low * columns.length(block) if low == high else columns.total(block, COUNT)
 
 
 def size_of(block: bytes) -> int:
@@ -63,6 +63,8 @@ def size_of(block: bytes) -> int:
     low, high = columns.bounds(block, TRAITS + SIZE)
     if low == high:
         return low and low * message_count(block)
+    if columns.bounds(block, COUNT) == (1, 1):
+        return columns.total(block, TRAITS + SIZE)
     return sum(map(mul, columns.column(block, COUNT), columns.column(block, TRAITS + SIZE)))
 
 
@@ -75,6 +77,11 @@ def may_refer(block: bytes, first: int, last: int) -> bool:
     """Whether a run may be of a log entry from `first` to `last`."""
     low, high = columns.bounds(block, LOG_INDEX)
     return low <= last and first <= high
+
+
+def referring(blocks: Iterable[bytes], first: int, last: int) -> list[int]:
+    """Return the positions of the blocks of which `may_refer` is true."""
+    return columns.overlapping(blocks, LOG_INDEX, first, last)
 
 
 def references(block: bytes) -> Iterable[tuple[int, int]]:

@@ -6,6 +6,7 @@ from cluster.types import Entry
 from node.broker import backfill
 from node.broker.effects import Recall
 from node.broker.queues import commands
+from node.broker.queues.handlers import reconfigure
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering import dispatch
 from node.broker.version import Behaviour
@@ -59,7 +60,7 @@ def test_order_turns_priorities_off_for_new_messages():
 
 
 def test_leader_reads_a_bounded_number_of_keys_for_one_command(monkeypatch):
-    monkeypatch.setattr(backfill, "KEYS_MAX", 4)
+    monkeypatch.setattr(reconfigure, "RUNS_MAX", 4)
     scene, submitted = Scene(""), []
     for key in "abcde":
         scene.publish(f"{key}1 {key}2")
@@ -70,7 +71,7 @@ def test_leader_reads_a_bounded_number_of_keys_for_one_command(monkeypatch):
         lambda _, command: submitted.append(command),
     )
     for expected in ("", "", "a1 b1 c1 d1 e1"):
-        leader.step(1, scene.machine)
+        leader.step({1: scene.machine})
         assert scene.do(submitted.pop()) == expected
 
 

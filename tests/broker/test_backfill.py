@@ -1,0 +1,98 @@
+"""The leader cuts a backfill into commands that each give the replicas a bounded amount of work."""
+
+import pytest
+
+from cluster.types import Entry, EntryKind
+from node.broker import backfill
+from node.broker.queues import commands
+from node.broker.queues.commands import Parts, QueueConfig
+from node.broker.queues.commands.admin import decode_backfill
+from node.broker.queues.commands.framing import HEAD
+from node.broker.queues.handlers import reconfigure
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
+from tests.broker.queues.driver import Driver, config, enqueue, packed
+
+RUNS_MAX = 300
+
+
+@pytest.fixture(autouse=True)
+def _small(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(reconfigure, "RUNS_MAX", RUNS_MAX)
+
+
+class Leader(Driver):
+    def __init__(self) -> None:
+        super().__init__()
+        self.submitted: list[Parts] = []
+        self._backfiller = backfill.Backfiller(self._read, lambda _, parts: self.submitted.append(parts))
+
+    def _read(self, _group: int, index: int) -> Entry:
+        meta, data = self.log[index - 1]
+        return Entry(index, 1, EntryKind.BATCH, meta.ts, data or b"")
+
+    def change(self, uid: int, **arguments: object) -> None:
+        self.run(commands.change_queue(0, uid, 1, QueueConfig.decode(config(**arguments)).arguments))
+
+    def step(self) -> list[Parts]:
+        self.submitted = []
+        self._backfiller.step({1: self.machine})
+        return self.submitted
+
+    def finish(self) -> list[int]:
+        """Returns the number of enqueue commands that each tick has covered."""
+        counts = []
+        while self.machine.backfill_pending:
+            batch = self.step()
+            counts.append(sum(len(decode_backfill(one, HEAD.size, len(one))[3]) for (one,) in batch))
+            self.run(*batch)
+        return counts
+
+
+def test_ordered_backlog_is_backfilled_in_pieces() -> None:
+    leader = Leader()
+    leader.queue(7, config(x_order_by="routing-key"))
+    for _ in range(20):
+        leader.run(enqueue([7], 100, b"".join([_record(b"%d" % key) for key in range(100)])))
+    leader.checkpoint()
+    leader.change(7, x_order_by="routing-key", x_message_ttl=10_000)
+    assert max(leader.finish()) <= 6  # two blocks
+    leader.wait(10_000)
+    assert leader.machine.counts(7) == (0, 0, 0)
+
+
+@pytest.mark.parametrize(("sizes", "counts"), [((1, 2), [4, 4, 2]), ((2, 2), [10])])
+def test_sizes_count_as_far_as_they_cut_runs(sizes: tuple[int, int], counts: list[int]) -> None:
+    leader = Leader()
+    leader.queue()
+    for _ in range(10):
+        leader.run(enqueue([7], 100, (packed(1, sizes[0]) + packed(1, sizes[1])) * 50))
+    leader.change(7, x_max_length_bytes=1 << 30)
+    assert leader.finish() == counts
+    assert leader.machine.message_bytes(7) == 500 * sum(sizes)
+
+
+def test_queues_share_the_work_of_a_tick_and_take_turns() -> None:
+    leader = Leader()
+    uids = range(1, 31)
+    for uid in uids:
+        leader.queue(uid)
+    leader.publish(1, *uids)
+    for uid in uids:
+        leader.change(uid, x_message_ttl=10_000)
+    assert leader.finish() == [10, 10, 10]
+
+
+def test_nothing_is_added_to_commands_that_wait_until_they_seem_lost() -> None:
+    leader = Leader()
+    for uid in (7, 8):
+        leader.queue(uid)
+        leader.run(*[enqueue([uid], 1)] * RUNS_MAX)
+        leader.change(uid, x_message_ttl=10_000)
+    assert len(leader.step()) == 1
+    assert not any(leader.step() for _ in range(backfill.RESUBMIT_STEPS))
+    assert leader.finish() == [RUNS_MAX, RUNS_MAX]
+
+
+def _record(key: bytes) -> bytes:
+    return pack_record("", key.decode(), BasicProperties(), b"")
