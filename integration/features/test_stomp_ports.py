@@ -64,8 +64,6 @@ def test_large_message_reaches_clients_of_all_ports_and_both_processes(broker: B
         assert {client.login() for client in clients} == {"CONNECTED"}
         for client in others:
             assert client.request("SUBSCRIBE", "id:1", "destination:/topic/all", "receipt:1") == "RECEIPT"
-        # A process that has applied this binding has applied the earlier ones.
-        assert sender.request("SUBSCRIBE", "id:1", "destination:/topic/other", "receipt:1") == "RECEIPT"
         assert sender.request("SEND", "destination:/topic/all", "receipt:1", body=body) == "RECEIPT"
         assert all(client.frame().endswith(b"\n\n" + body) for client in others)
 

@@ -50,8 +50,7 @@ const scenes = {
     return [...(await echo(out, into, { binaryBody: Uint8Array.of(0, 255, 10, 0) })).binaryBody];
   },
   async topic(out, into) {
-    // The publisher subscribes last, so that its node knows both bindings.
-    const inboxes = [await subscribe(into, `/topic/${NAME}.#`), await subscribe(out, `/topic/${NAME}.*`)];
+    const inboxes = [await subscribe(out, `/topic/${NAME}.*`), await subscribe(into, `/topic/${NAME}.#`)];
     out.publish({ destination: `/topic/${NAME}.news` });
     return Promise.all(inboxes.map(async (next) => (await next()).headers.destination.replace(NAME, "NAME")));
   },

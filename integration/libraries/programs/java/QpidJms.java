@@ -193,8 +193,8 @@ public class QpidJms extends Program {
   }
 
   static Object fanOut(Session out, Session in, Topic topic) throws JMSException {
+    var one = out.createConsumer(topic);
     var other = in.createConsumer(topic);
-    var one = out.createConsumer(topic); // last, so that the publisher's node knows both bindings
     send(out, topic, "first");
     send(out, topic, "second");
     return List.of(text(take(one)), text(take(other)));
