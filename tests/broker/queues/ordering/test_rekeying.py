@@ -60,10 +60,10 @@ def test_order_turns_priorities_off_for_new_messages():
 
 
 def test_leader_reads_a_bounded_number_of_keys_for_one_command(monkeypatch):
-    monkeypatch.setattr(reconfigure, "RUNS_MAX", 4)
+    monkeypatch.setattr(reconfigure, "RUNS_MAX", 6)
     scene, submitted = Scene(""), []
     for key in "abcde":
-        scene.publish(f"{key}1 {key}2")
+        scene.publish(f"{key}1 {key}2 {key}3")
     scene.change(x_order_by="routing-key")
     scene.attach(1)
     leader = backfill.Backfiller(
