@@ -65,7 +65,7 @@ def identity(metadata: MetadataMachine, record: LinkRecord) -> Identity | str:
 
 
 def local_rights(metadata: MetadataMachine, record: LinkRecord, uris: Iterable[Uri]) -> Hashable:
-    """A link restarts when this changes, because a consumer's rights are checked only when it begins."""
+    """A link restarts when this changes, and so tries at once all that its ends need."""
     user = metadata.accounts.user(record.creator)
     if user is None or record.rights != LinkRights.OF_USER:
         return ()

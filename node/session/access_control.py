@@ -1,6 +1,7 @@
 """Permission checks for a client: by its grant if it has one (a token's, or a server's), else by the metadata."""
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
@@ -9,6 +10,7 @@ from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
 from node.broker.metadata.accounts.topic_patterns import PatternRule
 from node.broker.metadata.mqtt.subscriptions import SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX
+from node.broker.metadata.records import BindingRecord
 from node.broker.topics.filter_lists import MARK, FilterListRule, is_filter_list
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
 from node.errors import AccessRefused, NotAllowed
@@ -47,6 +49,31 @@ def require_any_access(script: Sequencer[Any], kind: str, name: str) -> Script:
 
     if check() is not None and (error := (yield from decided(script, session, check))) is not None:
         raise error
+
+
+def consume_error(
+    session: ClientSession, queue: str, bound: BindingRecord | None = None
+) -> AccessRefused | None:
+    """403 where the user may not get the messages of a queue, or those that its own bindings bring there.
+
+    A binding belongs to its queue, and anybody may have made it. It is the client's own only if the queue is
+    exclusive, or if it was `bound` for this subscription.
+    """
+    node, vhost, identity = session.node, session.vhost, Identity(session.user, session.grant)
+    error = access_error(node, identity, vhost, "read", kind="queue", name=queue)
+    topology, keys_by_source = node.metadata.topology, defaultdict[str, list[str]](list)
+    record = topology.queue(vhost, queue)
+    is_own = record is not None and record.exclusive
+    for binding in topology.bindings_at(vhost, queue, is_exchange=False) if is_own else filter(None, [bound]):
+        keys_by_source[binding.source].append(binding.routing_key)
+    for source, keys in keys_by_source.items():
+        error = (
+            error
+            or access_error(node, identity, vhost, "read", kind="exchange", name=source)
+            or topic_error(session, "read", source, keys)
+            or _events_error(session, source)
+        )
+    return error
 
 
 def check_access(session: ClientSession, action: str, kind: str, name: str) -> None:
@@ -322,10 +349,16 @@ def check_events(session: ClientSession, source: str) -> None:
 
     The permission to read is not enough: `.*` gives it, also where it was set before there were events.
     """
+    if error := _events_error(session, source):
+        raise error
+
+
+def _events_error(session: ClientSession, source: str) -> AccessRefused | None:
     if not is_event_exchange(session.vhost, source) or not session.context.options.events_need_tag:
-        return
-    if not has_tag(session, "monitoring") and not has_tag(session, "administrator"):
-        raise AccessRefused(
-            f"exchange '{EVENT_EXCHANGE}' shows all vhosts: to bind to it, give the user the tag monitoring, "
-            "or set events_need_tag to false on the nodes"
-        )
+        return None
+    if has_tag(session, "monitoring") or has_tag(session, "administrator"):
+        return None
+    return AccessRefused(
+        f"exchange '{EVENT_EXCHANGE}' shows all vhosts: to bind to it, give the user the tag monitoring, "
+        "or set events_need_tag to false on the nodes"
+    )

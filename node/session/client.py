@@ -6,24 +6,26 @@ The frontend knows clients only as `ClientSession`. A protocol needs a protocol 
 
 from abc import abstractmethod
 from collections.abc import Callable, Iterable
-from typing import Any, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.errors import AmqpError, InternalError
-from node.limits import NEVER_MS
+from node.errors import AccessRefused, AmqpError, InternalError
+from node.limits import NEVER_MS, RELEASE_TIMEOUT_MS
 from node.message.field_types import Table
 from node.session.connection import ClientConnection, ProtocolCore
 from node.session.context import SessionContext
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
-from node.session.interfaces import NO_SOCKET, Fault
+from node.session.interfaces import NO_SOCKET, Fault, RequestRefused
 from node.session.pending_requests import Waiter
+from node.session.readers import RENEWAL_GRACE_MS, ReadRight, TokenTimer
 from node.session.remote_grant import RemoteGrant
 from node.session.token_scopes import Grant, Identity
 
 Row = dict[str, Any]
 """The stats of one entity as JSON values, under the field names of RabbitMQ's management API."""
 Kind = Literal["connections", "channels", "consumers"]
+EXPIRED: Final = "the token has expired"
 
 
 class Handshake(NamedTuple):
@@ -57,12 +59,15 @@ class ClientSession(ClientConnection):
     """
 
     __slots__ = (
-        "_reply_bytes", "client_id", "connected_ms", "context", "grant", "has_hung_up", "held_bytes", "is_loopback",
-        "local", "login_tags", "may_own", "plans", "requests", "timer_due_ms", "traffic", "waiting_login",
+        "_reply_bytes", "_token_timer", "client_id", "connected_ms", "context", "grant", "has_hung_up", "held_bytes",
+        "is_loopback", "local", "login_tags", "may_own", "plans", "requests", "timer_due_ms", "traffic",
+        "waiting_login",
     )  # fmt: skip
 
     keeps_original = False
     """The protocol itself writes `ORIGINAL_HEADER`, and its clients cannot."""
+    renews_tokens = False
+    """Its clients can send a new token, also after the old one has expired."""
 
     def __init__(
         self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolCore
@@ -83,6 +88,7 @@ class ClientSession(ClientConnection):
         self.waiting_login: Waiter | None = None
         self.held_bytes = 0
         self._reply_bytes = 0  # bytes of replies that were sent while its socket was full
+        self._token_timer: TokenTimer | None = None
 
     # What the subclass of a protocol does
 
@@ -108,6 +114,17 @@ class ClientSession(ClientConnection):
     @abstractmethod
     def is_known_to(self, group: int) -> bool:
         """Whether the group holds something for this client."""
+
+    @abstractmethod
+    def read_rights(self) -> Iterable[ReadRight]:
+        """Those of its subscriptions, unless each message is checked; see revocation.py."""
+
+    def lock_out(self, error: AmqpError) -> None:
+        """Close the connection, because its user may do nothing any more."""
+        self.close(error, RELEASE_TIMEOUT_MS)
+
+    def close_for_expired_token(self) -> None:
+        self.lock_out(AccessRefused(EXPIRED))
 
     @abstractmethod
     def rows(self, kind: Kind) -> "Iterable[Row]":
@@ -155,6 +172,29 @@ class ClientSession(ClientConnection):
     def forget_permissions(self) -> None:
         """Drop what was cached because it was allowed: the answers of a `RemoteGrant` have expired."""
         self.plans.clear()
+
+    def on_answers_expired(self) -> None:
+        self.forget_permissions()
+        if any(self.read_rights()):
+            self.context.readers.unconfirmed[self.conn] = None
+
+    def watch_token(self) -> None:
+        """Set the timer for the expiry of its token, if it has one. Call this again for a new token."""
+        if isinstance(self.grant, Grant) and not self.ended:
+            timer = self._token_timer = self._token_timer or TokenTimer(self._on_token_expired)
+            self.context.timers.drop(timer)
+            self.context.timers.at(self.grant.ends_s * 1000 + self.renews_tokens * RENEWAL_GRACE_MS, timer)
+
+    def _on_token_expired(self) -> None:
+        """A client without subscriptions can do nothing but renew its token. If it can do that, it may stay."""
+        if self.ended:
+            return
+        if not self.renews_tokens:
+            self.close_for_expired_token()
+        elif any(self.read_rights()):
+            reason = f"deliveries end: the token of user '{self.user}' has expired, and was not renewed"
+            self.context.outputs.append(RequestRefused(self.conn, reason))
+            self.close_for_expired_token()
 
     # Flow control
 
@@ -212,6 +252,10 @@ class ClientSession(ClientConnection):
         self.context.input_budget.remove(self)
         self.context.output_budget.remove(self)
         self.context.metadata_sync.cancel(self)
+        self.context.readers.remove(self)
+        if self._token_timer is not None:
+            self.context.timers.drop(self._token_timer)
+            self._token_timer = None
         if isinstance(self.grant, RemoteGrant):
             self.context.timers.drop(self.grant)
             self.grant.on_expiry = None

@@ -28,6 +28,7 @@ from node.session.pending_requests import PendingRequests
 from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
 from node.session.publishing.topic_routes import TopicRoutes
 from node.session.queue_creation import QueueCreator
+from node.session.readers import Readers
 from node.session.remote_grant import RemoteGrant
 from node.session.taps import Taps
 from node.session.timers import Timers
@@ -73,8 +74,8 @@ class SessionContext:
     __slots__ = (
         "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
-        "output_budget", "outputs", "pressure", "queue_creator", "repair_waits", "requests", "stalled", "successions",
-        "taps", "throttles", "tickets", "timers", "topics",
+        "output_budget", "outputs", "pressure", "queue_creator", "readers", "repair_waits", "requests", "stalled",
+        "successions", "taps", "throttles", "tickets", "timers", "topics",
     )  # fmt: skip
 
     def __init__(
@@ -87,6 +88,7 @@ class SessionContext:
         self.timers = Timers(node)
         self.tickets = LoginTickets(node)
         self.taps = Taps(node, self.timers)
+        self.readers = Readers()
         self.counters = NodeCounters(node.now_ms(), self._flush_counts)
         self.outputs: list[Output] = []
         self.requests = PendingRequests(node, options.request_timeout_ms)

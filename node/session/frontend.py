@@ -50,6 +50,7 @@ from node.session.interfaces import (
 )
 from node.session.metadata_sync import MetadataSync
 from node.session.remote_grant import Answers
+from node.session.revocation import Revocation
 from node.session.shared_port import SharedPort, UndecidedClient
 from node.session.token_scopes import Grant, Identity
 
@@ -65,8 +66,8 @@ class Frontend:
     """
 
     __slots__ = (
-        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_sessions", "_undecided", "_unlimited_windows",
-        "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
+        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_revocation", "_sessions", "_undecided",
+        "_unlimited_windows", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
@@ -74,6 +75,7 @@ class Frontend:
         self._sessions: dict[int, ClientSession] = {}  # by connection
         self._undecided: dict[int, UndecidedClient] = {}
         self._context = SessionContext(options, node, self._sessions)
+        self._revocation = Revocation(self._context, self._sessions)
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
         self.dead_lettering = DeadLetterForwarders(self._context)
@@ -223,6 +225,7 @@ class Frontend:
         self._context.locator.tick()
         self._resume_gets()
         self._context.timers.tick()
+        self._revocation.tick()
         self._context.events.tick()
         self._context.counters.tick(self._node.now_ms(), self._node.metadata)
 
@@ -317,7 +320,7 @@ class Frontend:
     def has_pending_work(self) -> bool:
         """Whether `take_output` would do anything."""
         context = self._context
-        return bool(context.dirty or context.outputs or context.stalled)
+        return bool(context.dirty or context.outputs or context.stalled or self._revocation.has_news)
 
     @property
     def connection_count(self) -> int:
@@ -374,6 +377,8 @@ class Frontend:
 
     def on_effects(self, group: int, effects: Iterable[object]) -> None:
         """Dispatch the effects of `group` to waiters and consumers, in order."""
+        if self._node.metadata.accounts.change_count != self._revocation.seen:
+            self._revocation.follow_accounts()
         answer = self._context.requests.answer
         consumers = self._context.consumers.by_id
         for effect in effects:
@@ -395,15 +400,18 @@ class Frontend:
                 answer_to = transient_group_of(effect.origin)  # type: ignore[attr-defined]
                 self._node.submit(answer_to, commands.answer(effect.request_id, effect.is_here))  # type: ignore[attr-defined]
             elif kind is Cancelled:
-                consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
-                if consumer is not None and consumer.writer is not None:
-                    consumer.writer.cancelled(consumer)
+                self._on_cancelled(effect.consumer)  # type: ignore[attr-defined]
             elif kind is Challenged or kind is Vouched:
                 self._context.successions.receive(group, effect)  # type: ignore[arg-type]
             elif group == METADATA_GROUP:
                 self._on_metadata_effect(effect)
             elif kind in self.effect_handlers:
                 self.effect_handlers[kind](effect)
+
+    def _on_cancelled(self, consumer_id: int) -> None:
+        consumer = self._context.consumers.by_id.get(consumer_id)
+        if consumer is not None and consumer.writer is not None:
+            consumer.writer.cancelled(consumer)
 
     def on_records(self) -> None:
         """Resume the deliveries that wait for `NodeInterface.fetch_records`."""
@@ -449,7 +457,11 @@ class Frontend:
 
     def take_output(self) -> list[Output]:
         """Return everything that the shell has to do, in order. There is at most one Write for each connection."""
-        context = self._context
+        context, revocation = self._context, self._revocation
+        if self._node.metadata.accounts.change_count != revocation.seen:  # not every change has an effect
+            revocation.follow_accounts()
+        if revocation.has_news:
+            revocation.tell_clients()
         if context.stalled:
             self._flush_stalled()
         outputs: list[Output] = []

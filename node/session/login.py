@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.errors import AccessRefused, AmqpError, ResourceError
-from node.session import client_events, connection_limits
+from node.session import client_events, connection_limits, revocation
 from node.session.access_control import vhost_error
 from node.session.client import ClientSession
 from node.session.flow_control.charges import Charge
@@ -105,10 +105,11 @@ def enter(session: ClientSession, vhost: str) -> None:
     context.counters.churn.connection_created += 1
     client_events.connection_created(session)
     context.throttles.apply_limits(session)
+    session.watch_token()
 
 
 def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script:
-    """Adopt the scopes of a new token of the same user. Raises LoginFailed."""
+    """Adopt the scopes of a new token of the same user, also for running subscriptions. Raises LoginFailed."""
     answer: Identity | str = "the new secret is no token"
     if is_token(token):
         answer = yield from _check(
@@ -125,6 +126,8 @@ def renew_token(script: AnyRunner, session: ClientSession, token: str) -> Script
         raise LoginFailed(answer)
     session.grant = answer.grant
     session.reset_plans()
+    session.watch_token()
+    revocation.recheck(session)
 
 
 def _take(session: ClientSession, charge: Charge) -> None:

@@ -36,7 +36,7 @@ def decided(script: AnyRunner, session: ClientSession, check: Callable[[], T]) -
         answers |= new
         grant.learn(answers)
         if not session.ended:
-            grant.on_expiry = session.forget_permissions
+            grant.on_expiry = session.on_answers_expired
             session.context.timers.after(max(valid_ms, VALID_MS_MIN), grant)
 
 

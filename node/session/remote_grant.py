@@ -54,7 +54,8 @@ class RemoteGrant:
     """
 
     __slots__ = (
-        "_answers", "_current", "_vhosts", "_wanted", "on_expiry", "open_kinds", "principal", "tags", "timer_due_ms",
+        "_answers", "_current", "_is_reconsidering", "_vhosts", "_wanted", "on_expiry", "open_kinds", "principal",
+        "tags", "timer_due_ms",
     )  # fmt: skip
 
     ends_s: Final = NEVER_MS
@@ -66,9 +67,10 @@ class RemoteGrant:
         self.open_kinds = open_kinds
         self.timer_due_ms = NEVER_MS
         self.on_expiry: Callable[[], None] | None = None
-        self._vhosts: dict[Question, bool | None] = {}  # these never expire: who is in, stays in
+        self._vhosts: dict[Question, bool | None] = {}  # only `reconsider` asks for these again
         self._answers: dict[Question, bool | None] = {}  # the last ones, oldest first
-        self._current: set[Question] = set()  # those of them that have not expired
+        self._current: set[Question] = set()  # the answers of both kinds that have not expired
+        self._is_reconsidering = False
         self._wanted: dict[Question, bool] | None = None
 
     # Questions and answers
@@ -81,6 +83,14 @@ class RemoteGrant:
         finally:
             self._wanted = None
 
+    def reconsider(self, check: Callable[[], T]) -> T:
+        """Run the check of something that was allowed, and goes on. Only a refusal counts, also one of the vhost."""
+        self._is_reconsidering = True
+        try:
+            return check()
+        finally:
+            self._is_reconsidering = False
+
     def learn(self, answers: Answers) -> None:
         """All of them stay until the next call at least, however many they are."""
         for question in answers:
@@ -90,16 +100,18 @@ class RemoteGrant:
             del self._answers[question]
             self._current.discard(question)
         for question, answer in answers.items():
-            if question.kind == "vhost":
-                self._vhosts[question] = answer
-            else:
+            if question.kind != "vhost":
                 self._answers[question] = answer
-                self._current.add(question)
+            elif answer is not None or question not in self._vhosts:
+                self._vhosts[question] = answer
+            self._current.add(question)
 
     @property
     def is_unanswered(self) -> bool:
         """Whether a refusal may come from a question that the server has not answered."""
-        return None in self._vhosts.values() or any(self._answers[each] is None for each in self._current)
+        return None in self._vhosts.values() or any(
+            self._answers.get(each, False) is None for each in self._current
+        )
 
     def on_timer(self, _now_ms: int) -> None:
         self._current.clear()
@@ -109,12 +121,14 @@ class RemoteGrant:
     def allows(self, question: Question) -> bool:
         if question.kind in self.open_kinds:
             return True
+        answers = self._vhosts if question.kind == "vhost" else self._answers
         if question in self._current:
-            return bool(self._answers[question])
-        if question in self._vhosts:
+            answer = answers[question]
+            return self._is_reconsidering if answer is None else answer
+        if question in self._vhosts and not self._is_reconsidering:
             return bool(self._vhosts[question])
         if self._wanted is not None and len(question.name) + len(question.routing_key) <= NAME_CHARS_MAX:
-            self._wanted[question] = bool(self._answers.get(question))
+            self._wanted[question] = bool(answers.get(question))
         return False
 
     # Checks, as those of a `Grant`

@@ -5,11 +5,12 @@ from collections.abc import Callable
 
 import pytest
 
+from cluster.cluster_time import TICK_MS
 from node.auth import backend_chain
 from node.auth.remote.backend import Account, Login, Unavailable
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.session import remote_grant
+from node.session import remote_grant, revocation
 from node.session.remote_grant import Question
 from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
 from tests.contract.client import DONE, REFUSED, WAITING
@@ -163,6 +164,47 @@ def test_revocation_reaches_a_known_route(start, server: Server, ttl_ms: int) ->
     server.forbids = lambda question: question.kind == "topic"
     broker.wait(max(ttl_ms, 5_000) + 500)
     assert (publish(broker, client), len(witness.messages)) == (REFUSED, 2)
+
+
+def test_running_subscription_ends_when_the_server_refuses_reading(
+    broker: Broker, server: Server, sees
+) -> None:
+    client, publisher = eve(broker), broker.client()
+    assert subscribe(broker, client) is DONE
+    broker.wait(TTL_MS + 500)
+    publisher.publish(body=b"still allowed")
+    server.forbids = lambda question: question.action == "read"
+    broker.wait(TTL_MS + 500)
+    publisher.publish()
+    assert client.bodies == [b"still allowed"]
+    sees("a running subscription, after a server refuses read", client)
+
+
+def test_running_subscription_ends_when_the_server_refuses_the_vhost(broker: Broker, server: Server) -> None:
+    """A directory often decides nothing else."""
+    server.open_kinds = frozenset({"queue", "exchange", "topic"})
+    client = eve(broker)
+    broker.wait(TTL_MS + 500)
+    assert subscribe(broker, client) is DONE
+    server.forbids = lambda _question: True
+    broker.wait(TTL_MS + 500)
+    assert not client.is_open
+
+
+def test_server_is_asked_again_at_a_bounded_rate_and_only_for_subscribers(
+    broker: Broker, server: Server, monkeypatch
+) -> None:
+    monkeypatch.setattr(revocation, "CONFIRMATIONS_PER_S_MAX", 1000 // TICK_MS)
+    assert publish(broker, eve(broker)) is DONE
+    clients = [eve(broker) for _ in range(3)]
+    assert {subscribe(broker, client) for client in clients} == {DONE}
+    frontend = broker.cores[1].frontend
+    for session in frontend.sessions():
+        session.grant.on_timer(0)
+    waiting = frontend.context.readers.unconfirmed
+    assert len(waiting) == 3
+    frontend.tick()
+    assert len(waiting) == 2
 
 
 def test_revocation_by_a_slow_server_is_not_lost(start, server: Server) -> None:

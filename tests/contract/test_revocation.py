@@ -4,6 +4,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
+from node.session.readers import RENEWAL_GRACE_MS
 from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL, ALL_SCOPES, NONE, USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED
@@ -54,26 +55,68 @@ def test_withdrawn_write_holds_at_once_for_a_known_route(broker: Broker, sees, w
 
 
 def test_withdrawn_read_holds_for_the_next_subscription(broker: Broker, sees) -> None:
-    client = broker.subscriber(user=USER)
+    client = broker.client()
     broker.permit(read=NONE)
     assert client.subscribe("u") is REFUSED
     sees("read is withdrawn", client)
 
 
-def test_running_subscription_after_read_is_withdrawn(broker: Broker, sees) -> None:
+@pytest.mark.parametrize(
+    "withdrawal",
+    [changes.set_permissions(0, USER, VHOST, ALL, ALL, NONE), changes.clear_permissions(0, USER, VHOST)],
+    ids=["read", "vhost"],
+)
+def test_running_subscription_ends_on_every_node_with_its_right(start, sees, withdrawal) -> None:
+    broker = start(3)
+    client, witness = broker.subscriber(user=USER, node=2), broker.subscriber()
+    broker.change(withdrawal)
+    broker.client(WITNESS).publish()
+    assert (client.messages, len(witness.messages)) == ([], 1)
+    sees("a running subscription, after read is withdrawn", client)
+
+
+def test_running_subscription_after_its_topic_is_forbidden(broker: Broker, sees) -> None:
     client = broker.subscriber(user=USER)
+    broker.change(changes.set_topic_permission(0, USER, VHOST, "amq.topic", ALL, "^other$"))
+    broker.client(WITNESS).publish()
+    sees("a running subscription, after its topic is forbidden", client, with_messages=True)
+
+
+def test_running_subscription_outlasts_changes_that_still_allow_it(broker: Broker) -> None:
+    client = broker.subscriber(user=USER)
+    broker.permit(configure=NONE, write=NONE)
+    broker.change(changes.set_topic_permission(0, USER, VHOST, "amq.topic", NONE, "^t$"))
+    broker.client(WITNESS).publish()
+    assert (client.seen, client.bodies) == ("nothing", [b"x"])
+
+
+def test_publisher_needs_no_right_to_read(broker: Broker) -> None:
+    client = broker.client()
+    assert client.publish() is DONE
+    broker.permit(read=NONE)
+    assert (client.publish(), client.seen) == (DONE, "nothing")
+
+
+def test_no_subscription_slips_past_a_withdrawal(broker: Broker) -> None:
+    """A client subscribes in each millisecond around it."""
+    clients = [broker.client() for _ in range(30)]
+    for delay_ms, client in enumerate(clients):
+        client.driver.subscribe("t")
+        broker.world.after(delay_ms, lambda each=client: each.link.send(each.driver.data_to_send()))
+    broker.wait(26)
     broker.permit(read=NONE)
     broker.client(WITNESS).publish()
-    sees("a running subscription, after read is withdrawn", client, with_messages=True)
+    assert not any(client.messages for client in clients)
 
 
-def test_running_subscription_after_its_token_has_expired(oauth_broker: Broker, signer: Signer, sees) -> None:
+def test_running_subscription_ends_with_its_token(oauth_broker: Broker, signer: Signer, sees) -> None:
     broker = oauth_broker
     client = broker.client("", signer.token(*ALL_SCOPES, exp=broker.world.now_ms // 1000 + 2))
     assert client.subscribe() is DONE
-    broker.wait(2_000)
+    broker.wait(2_000 + RENEWAL_GRACE_MS)
     broker.client(WITNESS).publish()
-    sees("a running subscription, after its token has expired", client, with_messages=True)
+    assert (client.messages, client.is_open) == ([], False)
+    sees("a running subscription, after its token has expired", client)
 
 
 def test_expired_token_allows_nothing_more(oauth_broker: Broker, signer: Signer, sees) -> None:

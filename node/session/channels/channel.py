@@ -5,7 +5,7 @@ While a channel waits for an answer, other channels go on. A channel is the `Pub
 """
 
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any, Final
 
@@ -25,6 +25,8 @@ from node.message.channel_events import (
     Settle,
 )
 from node.message.published_run import PublishedRun
+from node.session import direct_reply
+from node.session.access_control import consume_error
 from node.session.channels.events import consumer_deleted
 from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit
@@ -44,6 +46,7 @@ from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
 from node.session.publishing.publish import publish
 from node.session.publishing.routing import try_permissions
+from node.session.readers import ReadRight
 from node.session.remote_checks import decided, is_decided
 from node.session.sequencer import Sequencer
 
@@ -61,9 +64,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
     """
 
     __slots__ = (
-        "_awaits_move", "_deferred_bytes", "_holders_max", "_is_leaving", "_on_end", "_start", "attaching", "consumers",
-        "free_rate", "getters", "groups", "holders", "id", "in_flight", "is_silenced", "last_link", "limit", "method",
-        "numbering", "outcomes", "prefetch", "reply_consumer", "traffic", "transaction", "wire",
+        "_awaits_move", "_deferred_bytes", "_holders_max", "_is_leaving", "_on_end", "_start", "attaching",
+        "checked_get", "consumers", "free_rate", "getters", "groups", "holders", "id", "in_flight", "is_silenced",
+        "last_link", "limit", "method", "numbering", "outcomes", "prefetch", "reply_consumer", "traffic", "transaction",
+        "wire",
     )  # fmt: skip
 
     def __init__(
@@ -92,6 +96,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
         self._holders_max = SPARE_HOLDERS_MIN
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
+        self.checked_get: object = (
+            None  # the queue and the state of the permissions that the last get has checked
+        )
         self.groups: dict[int, None] = {}  # the groups that hold state for this channel
         self.in_flight = 0  # outstanding replies of groups, to publishes or to the close
         self.free_rate: TokenBucket | None = None
@@ -134,6 +141,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def send_returned(self, count: int, packed: bytes) -> None:
         """Send messages back that no queue takes. Only a protocol with mandatory messages needs it."""
         raise NotImplementedError
+
+    def _end_forbidden(self, consumer: ClientConsumer, error: AmqpError) -> None:  # noqa: ARG002 - for overrides
+        """Tell the client that it may no longer read what a consumer delivers."""
+        self.fail(error)
 
     # The end
 
@@ -298,6 +309,17 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def cancelled(self, consumer: ClientConsumer) -> None:
         self.remove_consumer(consumer)
         consumer.read_ahead.keep(0)
+
+    def read_rights(self) -> Iterator[ReadRight]:
+        for consumer in self.consumers.values():
+            holder = self.holders[consumer.id]
+            if holder.queue != direct_reply.QUEUE and consumer.writer is not None:
+                check = partial(consume_error, self.session, holder.queue, holder.options.bound)
+                yield ReadRight(check, partial(self._revoke, consumer), consumer)
+
+    def _revoke(self, consumer: ClientConsumer, error: AmqpError) -> None:
+        if self.consumers.get(consumer.tag) is consumer and not self.is_silenced:
+            self._end_forbidden(consumer, error)
 
     def join(self, group: int) -> None:
         self.groups[group] = None

@@ -8,7 +8,7 @@ from cluster.interfaces import LostEntry, RepairPending
 from cluster.types import transient_group_of
 from node.broker.effects import GetResult, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.metadata.records import OUTSIDE_METADATA
+from node.broker.metadata.records import OUTSIDE_METADATA, BindingRecord, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
 from node.broker.queues.commands.streams import attach_reader
@@ -22,12 +22,13 @@ from node.errors import (
     ResourceError,
     ResourceLocked,
 )
-from node.session import direct_reply
-from node.session.access_control import require_access
+from node.session import direct_reply, revocation
+from node.session.access_control import consume_error, require_access
 from node.session.channels.channel import ClientChannel
 from node.session.channels.consumer_arguments import ConsumerArguments, Reading
 from node.session.channels.events import consumer_created
 from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
+from node.session.client import ClientSession
 from node.session.counters import Traffic
 from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
 from node.session.delivery.filtered_reader import FilteredReader
@@ -39,6 +40,8 @@ from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
 from node.session.lookup import find_queue, rejection_error
 from node.session.pending_requests import Script
+from node.session.remote_checks import decided
+from node.session.remote_grant import RemoteGrant
 
 NEEDS_UPGRADE = "a link can use this cluster once all of its nodes run the newest release"
 
@@ -81,6 +84,10 @@ def _start_consumer(
     else:
         yield from require_access(channel, "read", "queue", name)
         record = yield from find_queue(channel, name)
+        if record.exclusive and (
+            error := (yield from decided(channel, session, partial(consume_error, session, name)))
+        ):
+            raise error
         is_single_active = record.settings.single_active
         if options.exclusive and is_single_active:
             raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
@@ -115,6 +122,11 @@ def _start_consumer(
     group, uid = consumer.group, consumer.uid
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
+    if name != direct_reply.QUEUE:
+        channel.attaching = consumer  # the end of the channel detaches it
+        _check_again(channel.session, name, options.bound)
+        channel.attaching = None
+        revocation.watch(session)
     # The first delivery comes after the reply of the group. So none of them was missed.
     channel.consumers[tag] = consumer
     of_queue = (
@@ -128,6 +140,12 @@ def _start_consumer(
     consumer_created(session, channel.id, consumer, holder)
     if channel.is_silenced:  # without acks, messages that are written to nobody would be lost
         consumer.suspend()
+
+
+def _check_again(session: ClientSession, name: str, bound: BindingRecord | None = None) -> None:
+    """Raise 403 if the right to read has ended while the group was asked. A server's answers hold for a while."""
+    if not isinstance(session.grant, RemoteGrant) and (error := consume_error(session, name, bound)):
+        raise error
 
 
 def _consumer_class(
@@ -270,6 +288,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
             result = getter.keep(value)
         if channel.is_silenced:
             return None
+        _check_get(channel, record)
         try:
             data, offset = session.context.locator.locate(getter.group, result.slice)
         except LostEntry:
@@ -285,6 +304,15 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
         else:
             _sent(channel.holders[getter.id], getter, result, no_ack=no_ack)
             return getter.id, result, data, offset
+
+
+def _check_get(channel: ClientChannel, record: QueueRecord) -> None:
+    """A queue may have many bindings, so they are checked only when something has changed."""
+    session = channel.session
+    checked = (record.uid, session.node.metadata.accounts.change_count, session.grant)
+    if checked != channel.checked_get:
+        _check_again(session, record.name)
+        channel.checked_get = checked
 
 
 def _sent(holder: Holder, getter: Getter, result: GetResult, *, no_ack: bool) -> None:

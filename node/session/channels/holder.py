@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from node.broker.metadata.records import BindingRecord
 from node.message.field_types import Table
 from node.session.counters import Traffic
 from node.session.delivery.filtered_reader import RecordFilter
@@ -12,6 +13,7 @@ class ConsumerOptions(NamedTuple):
     """What a client asks of a consumer. `no_ack`: its messages are settled when they are sent.
 
     `link` is the key of the link that consumes, or 0. `filter` is for a stream, beside that of the arguments.
+    `bound` is the binding that a protocol has made for a subscription to an exchange.
     """
 
     arguments: Table
@@ -19,6 +21,7 @@ class ConsumerOptions(NamedTuple):
     exclusive: bool = False
     link: int = 0
     filter: RecordFilter | None = None
+    bound: BindingRecord | None = None
 
 
 class Holder(NamedTuple):

@@ -24,6 +24,7 @@ from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.pending_requests import Runner, Script
+from node.session.readers import ReadRight
 from node.session.stats import consumer_row
 
 Channel = TypeVar("Channel", bound=ClientChannel)
@@ -171,6 +172,10 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
 
     def is_known_to(self, group: int) -> bool:
         return any(group in channel.groups for channel in self.channels.values())
+
+    def read_rights(self) -> Iterator[ReadRight]:
+        for channel in self.channels.values():
+            yield from channel.read_rights()
 
     def consumer_rows(self) -> Iterator[Row]:
         """Channels and consumers may come and go between two rows."""

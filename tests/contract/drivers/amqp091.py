@@ -16,7 +16,11 @@ from tests.amqp_client import (
 from tests.contract.driver import Dialect, Done, Driver, Event, Login, Message, Notice, Refused
 
 CONFIRMED, UNCONFIRMED, CONSUMING = CHANNELS = 1, 2, 3
-CAPABILITIES = {"authentication_failure_close": True, "connection.blocked": True}
+CAPABILITIES = {
+    "authentication_failure_close": True,
+    "connection.blocked": True,
+    "consumer_cancel_notify": True,
+}
 
 
 class AmqpDriver(Driver):
@@ -62,6 +66,8 @@ class AmqpDriver(Driver):
                     yield Message(method.routing_key, body, headers or {})
                 case Replied(_, m.ConnectionBlocked()):
                     yield Notice("connection.blocked")
+                case Replied(_, m.BasicCancel()):
+                    yield Notice("basic.cancel")
                 case ChannelGone(channel, code):
                     self._open(channel)
                     yield Refused(f"channel.close {code}")

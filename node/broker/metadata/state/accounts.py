@@ -2,8 +2,10 @@
 
 # ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
 
+from collections import deque
 from collections.abc import Iterable, Iterator
-from typing import Any
+from itertools import islice
+from typing import Any, Final
 
 from cluster.replication.state_machine import Meta
 from node.broker.metadata.accounts.passwords import uses_scrypt
@@ -30,8 +32,12 @@ from node.broker.topics.filter_lists import is_filter_list
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, NotFound
 
+CHANGES_KEPT: Final = 1024
+
 
 class Accounts(MetadataPart):
+    """`change_count` rises with each change of a user or its permissions. It is not replicated, and never reset."""
+
     ROW_KINDS = (RowKind.USER, RowKind.PERMISSION, RowKind.TOPIC_PERMISSION)
 
     def __init__(self, context: MetadataContext) -> None:
@@ -42,6 +48,15 @@ class Accounts(MetadataPart):
         self._topic_permissions: dict[
             tuple[str, str], dict[str, TopicPermissionRow]
         ] = {}  # by (user, vhost), exchange
+        self.change_count = 0
+        self._changed: deque[str] = deque(maxlen=CHANGES_KEPT)  # the users of the last changes
+
+    def changed_since(self, change_count: int) -> list[str] | None:
+        """The users whom the changes after that count concern. None: any user."""
+        count = self.change_count - change_count
+        if count > len(self._changed):
+            return None
+        return list(dict.fromkeys(islice(reversed(self._changed), count)))
 
     def user(self, name: str) -> UserRecord | None:
         return self._users.get(name)
@@ -222,6 +237,12 @@ class Accounts(MetadataPart):
         self._scrypt_users.clear()
         self._permissions.clear()
         self._topic_permissions.clear()
+        self._changed.clear()
+        self.change_count += 1
+
+    def _count_change(self, user: str) -> None:
+        self._changed.append(user)
+        self.change_count += 1
 
     def _put_user(self, uid: int, name: str, salt: bytes, password_hash: bytes, tags: str) -> None:
         record = self._users[name] = UserRecord(uid, name, salt, password_hash, split_tags(tags))
@@ -230,11 +251,13 @@ class Accounts(MetadataPart):
         else:
             self._scrypt_users.discard(name)
         self._permissions.setdefault(name, {})
+        self._count_change(name)
         self._context.rows.put(RowKind.USER, uid, record)
 
     def _put_permission(self, uid: int, user: str, vhost: str, *patterns: str) -> None:
         row = self._permissions[user][vhost] = PermissionRow(uid, user, vhost, Permission(*patterns))
         self._context.routes_version.increment()
+        self._count_change(user)
         self._context.rows.put(RowKind.PERMISSION, uid, row)
 
     def _drop_permission(self, user: str, vhost: str) -> bool:
@@ -242,6 +265,7 @@ class Accounts(MetadataPart):
         if row is None:
             return False
         self._context.routes_version.increment()
+        self._count_change(user)
         self._context.rows.drop(RowKind.PERMISSION, row.uid)
         return True
 
@@ -249,6 +273,7 @@ class Accounts(MetadataPart):
         row = TopicPermissionRow(uid, user, vhost, exchange, TopicPermission(*patterns))
         self._topic_permissions.setdefault((user, vhost), {})[exchange] = row
         self._context.routes_version.increment()
+        self._count_change(user)
         self._context.rows.put(RowKind.TOPIC_PERMISSION, uid, row)
 
     def _drop_topic_permissions(self, user: str, vhost: str, exchange: str = "") -> None:
@@ -257,6 +282,7 @@ class Accounts(MetadataPart):
         for row in [row for row in rows.values() if exchange in {"", row.exchange}]:
             del rows[row.exchange]
             self._context.routes_version.increment()
+            self._count_change(user)
             self._context.rows.drop(RowKind.TOPIC_PERMISSION, row.uid)
         if not rows:
             self._topic_permissions.pop((user, vhost), None)

@@ -13,7 +13,14 @@ from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import AmqpHandle
 from node.protocols.amqp091.wire import codec
 from node.protocols.amqp091.wire.link_methods import LinkDeliveries
-from node.protocols.amqp091.wire.methods import BasicCancel, BasicPublish, ChannelOpenOk, Method, QueueDelete
+from node.protocols.amqp091.wire.methods import (
+    BasicCancel,
+    BasicConsume,
+    BasicPublish,
+    ChannelOpenOk,
+    Method,
+    QueueDelete,
+)
 from node.protocols.amqp091.wire.scan_items import FRAME_OVERHEAD_BYTES
 from node.session.channels.channel import ClientChannel
 from node.session.client import ClientSession
@@ -180,6 +187,16 @@ class AmqpChannel(ClientChannel):
             frames, _ = codec.content_frames(packed, 0, count, number, _RETURN, -1, b"", b"", frame_max)
             self.wire.send_content(frames)
             self.count_output(len(frames))
+
+    def _end_forbidden(self, consumer: ClientConsumer, error: AmqpError) -> None:
+        """As in RabbitMQ, the channel stays, and the client may settle what it holds. But no client is left untold."""
+        if not self._connection.capabilities.get("consumer_cancel_notify"):
+            error.class_id, error.method_id = BasicConsume.class_id, BasicConsume.method_id
+            self.fail(error)
+            return
+        self.session.context.consumers.submit_settlements(consumer.group)
+        self.session.node.submit(consumer.group, consumer.detaching(0))
+        self.cancelled(consumer)
 
     def cancelled(self, consumer: ClientConsumer) -> None:
         """queue.delete-ok must precede the basic.cancel for the client's own consumers, or some clients disconnect."""

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache
 
-from node.errors import AmqpError, CommandInvalid, NotAllowed, ResourceError
+from node.errors import AmqpError, CommandInvalid, ConnectionForced, NotAllowed, ResourceError
 from node.limits import NAME_BYTES_MAX
 from node.message.channel_events import ChannelClosed, ChannelClosing
 from node.protocols.amqp091.connection.connection import Connection
@@ -34,7 +34,7 @@ from node.protocols.amqp091.wire.methods import (
 from node.session import login
 from node.session.channels.consume import share_prefetch
 from node.session.channels.session import SessionWithChannels
-from node.session.client import Handshake, Kind, Row
+from node.session.client import EXPIRED, Handshake, Kind, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.interfaces import LoginRefused
@@ -49,6 +49,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
     __slots__ = ("_options", "_starting")
 
     core: Connection
+    renews_tokens = True
 
     def __init__(
         self,
@@ -85,6 +86,10 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
         self.core.send(0, ConnectionUnblocked() if reason is None else ConnectionBlocked(reason=reason))
         self.touch()
         return True
+
+    def close_for_expired_token(self) -> None:
+        """RabbitMQ's code, after which clients connect again by themselves."""
+        self.lock_out(ConnectionForced(EXPIRED))
 
     def rows(self, kind: Kind) -> Iterable[Row]:
         if kind == "connections":

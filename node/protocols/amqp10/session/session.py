@@ -57,7 +57,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
     __slots__ = ("_default_vhost", "_link_groups", "_properties", "_timeout_s")
 
     core: Connection
-    keeps_original = publishes_by_credit = True
+    keeps_original = publishes_by_credit = renews_tokens = True
     protocol_label = "amqp10"
 
     def __init__(

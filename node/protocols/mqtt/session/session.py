@@ -35,8 +35,8 @@ from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import client_events
-from node.session.client import Kind, Row
+from node.session import client_events, readers
+from node.session.client import EXPIRED, Kind, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
@@ -297,15 +297,24 @@ class MqttSession(MqttClient):
 
     def on_timer(self, now_ms: int) -> None:
         self._handle(self.mqtt.tick(now_ms))
-        if self.grant is not None and self.grant.ends_s * 1000 <= now_ms:
-            self.leave(Refusal(Reason.MAXIMUM_CONNECT_TIME, "the token has expired"))
-        elif not self.mqtt.closing:
+        if not self.mqtt.closing:
             self.set_timer()
 
     def set_timer(self) -> None:
         self.context.timers.at(self.mqtt.due_ms, self)
-        if self.grant is not None:
-            self.context.timers.at(self.grant.ends_s * 1000, self)
+
+    # Rights
+
+    def read_rights(self) -> Iterable[readers.ReadRight]:
+        return self._subscriptions.read_rights() if self._subscriptions is not None else ()
+
+    def lock_out(self, error: AmqpError) -> None:
+        self.leave(Refusal(Reason.NOT_AUTHORIZED, error.text))
+
+    def close_for_expired_token(self) -> None:
+        self.leave(
+            Refusal(Reason.MAXIMUM_CONNECT_TIME if self.mqtt.is_open else Reason.NOT_AUTHORIZED, EXPIRED)
+        )
 
     def forget_permissions(self) -> None:
         if self._publishing is not None:

@@ -223,6 +223,12 @@ class StompChannel(ClientChannel):
         self.wire.send(frames)
         self.count_output(sum(map(len, frames)))
 
+    def _end_forbidden(self, consumer: ClientConsumer, error: AmqpError) -> None:
+        consumer.suspend()
+        if not self.wire.is_leaving:
+            self.wire.blame(error, 0)
+            self.leave()
+
     def cancelled(self, consumer: ClientConsumer) -> None:
         """Clients subscribe again only on a new connection, so this one ends."""
         queue = self.holders[consumer.id].queue

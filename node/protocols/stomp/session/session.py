@@ -3,8 +3,8 @@
 from collections.abc import Iterable
 from functools import partial
 
-from node.errors import AccessRefused, AmqpError, NotAllowed
-from node.limits import LEAVING_TIMEOUT_MS, NEVER_MS, RELEASE_TIMEOUT_MS
+from node.errors import AmqpError, NotAllowed
+from node.limits import LEAVING_TIMEOUT_MS
 from node.protocols.stomp.connection.connection import RUNNING, Connection
 from node.protocols.stomp.connection.events import Closed, Connect
 from node.protocols.stomp.connection.requests import Names
@@ -25,7 +25,6 @@ from node.session.interfaces import LoginRefused, RequestRefused
 from node.session.lookup import generate_name
 from node.session.pending_requests import Runner, Script
 from node.session.stats import connection_row
-from node.session.token_scopes import Grant
 
 
 class StompSession(SessionWithChannels[StompChannel]):
@@ -150,23 +149,6 @@ class StompSession(SessionWithChannels[StompChannel]):
         self.receive(b"")
 
     # The end
-
-    @property
-    def _expires_ms(self) -> int:
-        """STOMP cannot renew a token, so the connection ends with it."""
-        return (
-            self.grant.ends_s * 1000
-            if isinstance(self.grant, Grant) and self.core.state is RUNNING
-            else NEVER_MS
-        )
-
-    def _set_timer(self) -> None:
-        self.context.timers.at(min(self.core.due_ms, self._expires_ms), self)
-
-    def on_timer(self, now_ms: int) -> None:
-        if now_ms >= self._expires_ms:
-            self.close(AccessRefused("the token has expired"), RELEASE_TIMEOUT_MS)
-        super().on_timer(now_ms)
 
     def _leave_in_order(self) -> None:
         self.core.leave(self.node.now_ms() + LEAVING_TIMEOUT_MS)

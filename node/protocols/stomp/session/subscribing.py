@@ -3,6 +3,7 @@
 from collections.abc import Generator
 from typing import Any, Final
 
+from node.broker.metadata.records import BindingRecord
 from node.errors import ResourceError
 from node.limits import NAME_BYTES_MAX, STOMP_SUBSCRIPTIONS_MAX
 from node.message.field_types import FieldValue, Long, Table, Timestamp
@@ -45,6 +46,10 @@ def subscribe(channel: StompChannel, frame: Frame) -> Script:
         channel.prefetch = number_in(headers, b"prefetch-count", PREFETCH_MAX)
     options = ConsumerOptions(_consumer_arguments(headers), no_ack=mode is AckMode.AUTO)
     queue = yield from _queue_for(channel, path, headers)
+    if path.exchange:
+        options = options._replace(
+            bound=BindingRecord(channel.session.vhost, path.exchange, queue, False, path.key, {})
+        )
     yield from consume(
         channel, queue, tag, options, channel.subscriptions.open(tag, headers.get(b"id"), mode)
     )

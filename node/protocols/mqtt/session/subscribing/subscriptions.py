@@ -2,20 +2,23 @@
 
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.topics.names import SHARE_PREFIX, SYSTEM_LEVEL, has_wildcards, is_valid_filter
+from node.errors import AccessRefused
 from node.limits import MQTT_FILTER_SHAPES_MAX, MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
 from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
-from node.protocols.mqtt.session.permissions import subscribe_error
+from node.protocols.mqtt.session.permissions import queue_error, read_error, subscribe_error
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.subscribing.shares import Shares
 from node.protocols.mqtt.session.subscribing.system_topics import SystemTopics
 from node.protocols.mqtt.wire.reasons import Reason
+from node.session import readers, revocation
 from node.session.flow_control.charges import Charge
 from node.session.pending_requests import Script
 from node.session.remote_grant import RemoteGrant
@@ -194,8 +197,23 @@ class Subscriptions(ABC):
     def is_known_to(self, group: int) -> bool:
         return self._shares is not None and group in self._shares.groups
 
+    def read_rights(self) -> Iterator[readers.ReadRight]:
+        """`ReadableTopics` checks each message by its topic. That leaves the queues, and the filters of a server."""
+        session = self.session
+        for consumer in self.consumers():
+            is_subscribed = consumer.uid != self.queue_uid or len(self.filters) > self._share_count
+            if is_subscribed and consumer.writer is not None:
+                check = partial(_as_error, queue_error, session, consumer.queue, "read")
+                yield readers.ReadRight(check, session.lock_out, consumer)
+        for topic_filter in self.filters if isinstance(session.grant, RemoteGrant) else ():
+            yield readers.ReadRight(partial(_as_error, read_error, session, topic_filter), session.lock_out)
+
     def begin(self) -> None:
         """CONNACK or SUBACK is sent, or filters are removed. So messages may follow."""
+        if self.has_consumers or self.session.grant is not None:
+            revocation.watch(self.session)
+        if self.session.grant is None:  # the permissions may have changed while a consumer was attached
+            revocation.recheck(self.session)
         for consumer in self.consumers():
             consumer.is_held = False
         self.flush()
@@ -212,6 +230,11 @@ class Subscriptions(ABC):
             self._shares.close()
         if self._system is not None:
             self._system.close()
+
+
+def _as_error(why_not: Callable[..., str], *arguments: object) -> AccessRefused | None:
+    text = why_not(*arguments)
+    return AccessRefused(text) if text else None
 
 
 def is_shared(topic_filter: str) -> bool:
