@@ -3,7 +3,7 @@
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from node import __version__
+from node import RABBITMQ_VERSION, __version__
 from node.config.settings import Config
 from node.net.websocket.endpoint import Endpoint
 from node.protocols.stomp.options import StompOptions
@@ -13,13 +13,16 @@ if TYPE_CHECKING:
     from node.core import NodeCore
     from node.session.client import SessionFactory
 
+SERVER: Final = f"RabbitMQ/{RABBITMQ_VERSION} Warren/{__version__}"
+"""Libraries choose their dialect by it. stomp-php and stompjms ask only RabbitMQ for a durable subscription."""
+
 
 def _sessions(config: Config, _core: "NodeCore", port: ClientPort) -> "SessionFactory":
     from node.protocols.stomp.session.session import StompSession  # noqa: PLC0415
 
     user = config.stomp_anonymous_user
     options = StompOptions(
-        server=f"Warren/{__version__}",
+        server=SERVER,
         is_websocket=port.websocket is not None,
         body_bytes_max=config.message_size_bytes_max,
         anonymous_login=(user, config.stomp_anonymous_password) if user else None,
