@@ -16,6 +16,7 @@ from node.broker.metadata.policies.definition import ALTERNATE
 from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.metadata.rows import MetadataRows, RowKind
+from node.broker.topics.names import TEMPORARY_KEY_PREFIX
 
 ROUTE_CACHE_WEIGHT_MAX = 1 << 18
 """The cached routes of a vhost take some 16 MiB at most. This limit counts routes, and the queues in them."""
@@ -286,6 +287,8 @@ class Vhost:
     ) -> Collection[Binding]:
         if node.record.name:
             matched = node.matcher.match(routing_keys, message)
+            if node.record.name == "amq.topic" and TEMPORARY_KEY_PREFIX in "".join(routing_keys):
+                matched = _without_wildcards_for_temporary_topics(node, routing_keys, message)
         else:  # the default exchange is the alternate exchange of another one, or a message is being traced
             self._has_looked_up_queues = True
             queue_names = [key for key in routing_keys if key in self.queues]
@@ -364,3 +367,14 @@ class Vhost:
             exists = self.exchanges.get(node.record.name) is node
             if node.record.auto_delete and not node.outgoing and exists:
                 work.extend(binding.source for binding in self._detach_exchange(node))
+
+
+def _without_wildcards_for_temporary_topics(
+    node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
+) -> list[Binding]:
+    return [
+        binding
+        for key in routing_keys
+        for binding in node.matcher.match((key,), message)
+        if binding.routing_key == key or not key.startswith(TEMPORARY_KEY_PREFIX)
+    ]

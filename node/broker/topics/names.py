@@ -11,6 +11,9 @@ TOPIC_HEADER: Final = "x-mqtt-topic"
 """The topic of a message whose routing key does not tell it."""
 SHARE_PREFIX: Final = "$share/"
 SYSTEM_LEVEL: Final = "$SYS"
+TEMPORARY_KEY_PREFIX: Final = "amq.dyn-topic."
+"""Of the routing key of a temporary topic. It carries private replies, so in `amq.topic` no wildcard matches it."""
+TEMPORARY_TOPIC_PREFIX: Final = TEMPORARY_KEY_PREFIX.replace(".", "/")
 
 _BRIDGE_STATE: Final = f"{SYSTEM_LEVEL}/broker/connection/+/state"
 """A bridge of Mosquitto publishes here, and has its will here, at the broker to which it connects."""

@@ -8,8 +8,10 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes
 from cpython.ref cimport PyObject
 from cpython.unicode cimport PyUnicode_DecodeUTF8
 from libc.stdint cimport int64_t, uint8_t
+from libc.string cimport memcmp
 
 from node import limits
+from node.broker.topics import names
 from node.message import published_run
 from node.session.flow_control import accounting
 
@@ -19,6 +21,7 @@ cdef enum:
 cdef int SPECIAL_FLAG = published_run.SPECIAL_FLAG
 cdef int64_t RUN_BYTES = accounting.RUN_BYTES
 cdef int64_t BUNDLE_BYTES_MAX = limits.RUN_BYTES_MAX_DEFAULT
+cdef bytes TEMPORARY_KEY_PREFIX = names.TEMPORARY_KEY_PREFIX.encode()
 
 # The nodes of a trie that a lookup has reached. The references are borrowed: the trie does not change meanwhile.
 cdef struct Reached:
@@ -113,6 +116,9 @@ cdef tuple class_of(bytes args, dict indexes):
     exchange = PyBytes_FromStringAndSize(data + 1, key_at - 2)
     searched = indexes.get(exchange)
     if searched is None or (key_bytes and data[key_at] == c"$"):
+        return None
+    cdef Py_ssize_t prefix_bytes = PyBytes_GET_SIZE(TEMPORARY_KEY_PREFIX)
+    if key_bytes >= prefix_bytes and memcmp(data + key_at, PyBytes_AS_STRING(TEMPORARY_KEY_PREFIX), prefix_bytes) == 0:
         return None
     try:
         routing_key = PyUnicode_DecodeUTF8(data + key_at, key_bytes, NULL)

@@ -9,6 +9,7 @@ from collections.abc import Hashable
 from typing import Final
 
 from cluster.replication.histogram import Histogram
+from node.broker.topics.names import TEMPORARY_KEY_PREFIX
 from node.message.published_run import SPECIAL_FLAG, PublishedRun
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.publishing.bundler import Bundler
@@ -16,6 +17,7 @@ from node.session.publishing.route_cache import CacheEntry, Indexes
 
 PATHS_MAX: Final = 32
 """A key that follows more paths of a trie at once has no class. It is matched once, and cached by itself."""
+_CLASSLESS: Final = (b"$", TEMPORARY_KEY_PREFIX.encode())
 
 
 def sort_runs(  # noqa: PLR0917 - called for each burst
@@ -49,12 +51,13 @@ def sort_runs(  # noqa: PLR0917 - called for each burst
 def key_class(args: bytes, indexes: Indexes) -> tuple[Hashable, ...] | None:
     """The class of the routing key in the arguments of a run. None: it has none, or its exchange has no `indexes`.
 
-    A key that is no UTF-8, or that begins with `$`, has no class, because it may have to be refused.
+    A key that is no UTF-8, or that begins with `$`, has no class, because it may have to be refused. Nor has that of a
+    temporary topic, which does not follow the wildcards that it matches.
     """
     key_at = 1 + args[0]
     exchange, encoded = args[1:key_at], args[key_at + 1 : -1]
     searched = indexes.get(exchange)
-    if searched is None or encoded.startswith(b"$"):
+    if searched is None or encoded.startswith(_CLASSLESS):
         return None
     try:
         routing_key = encoded.decode()

@@ -13,7 +13,7 @@ from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.topics.filter_trie import FilterTrie
-from node.broker.topics.names import is_reserved, topic_of
+from node.broker.topics.names import TEMPORARY_TOPIC_PREFIX, is_reserved, topic_of
 from node.broker.topics.topic_tree import TopicTree
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import PlanCache
@@ -106,7 +106,8 @@ class TopicRoutes:
             sender: the uid of the publisher's own queue, for the option No Local.
             is_local: False: the caller delivers to this node's clean sessions itself.
         """
-        if is_reserved(topic):  # it has come through another exchange, or as a dead letter
+        # A reserved topic has come through another exchange, or as a dead letter.
+        if is_reserved(topic) or topic.startswith(TEMPORARY_TOPIC_PREFIX):
             return Targets(queues)
         node = self._node
         metadata = node.metadata
@@ -137,7 +138,8 @@ class TopicRoutes:
         """The subscribers of each filter in `local` that matches."""
         matched = self._matches.get((vhost, topic))
         if matched is None:
-            matched = self.local[vhost].matching(topic) if vhost in self.local else ()
+            is_wanted = vhost in self.local and not topic.startswith(TEMPORARY_TOPIC_PREFIX)
+            matched = self.local[vhost].matching(topic) if is_wanted else ()
             if matched and len(topic) <= MATCHED_TOPIC_SIZE_MAX and len(self._matches) < MATCHES_MAX:
                 self._matches[vhost, topic] = matched
         return matched

@@ -234,3 +234,14 @@ def test_a_later_pubrel_does_not_excuse_too_many_messages(
         "a repetition counts once"
     )
     assert kinds(device.send(publishes(3, 4) + wire.ack("PUBREL", 2))) == [("DISCONNECT", 0x93)]
+
+
+def test_reply_to_a_temporary_topic_of_jms_reaches_no_wildcard(fleet: Fleet) -> None:
+    kept = fleet.kept("a")
+    kept.subscribe(("#", 1))
+    watchers = [kept, fleet.subscriber("amq/#"), fleet.subscriber("#", node=2)]
+    worker, responder = bound_queue(fleet, "amq.dyn-topic.x"), fleet.connect()
+    for topic in ("amq/dyn-topic/x", "amq/other"):
+        responder.publish(topic, qos=1)
+    assert [each.messages() for each in watchers] == [[("amq/other", b"x")]] * 3
+    assert len(consumed(fleet, worker)) == 1
