@@ -40,6 +40,7 @@ public class QpidJms extends Program {
     play("missing queue", (out, in) -> in.createConsumer(in.createQueue("/queues/" + NAME + ".missing")));
     play("full queue", (out, in) -> send(out, out.createQueue("/queues/" + NAME + ".full"), "sent"));
     play("no subscriber", (out, in) -> send(out, out.createTopic("/topic/" + NAME + ".nobody"), "sent"));
+    show("context", QpidJms::context);
     play("browser", QpidJms::browser);
     play("selector", QpidJms::selector);
     play("delivery delay", QpidJms::delay);
@@ -198,6 +199,18 @@ public class QpidJms extends Program {
     send(out, topic, "first");
     send(out, topic, "second");
     return List.of(text(take(one)), text(take(other)));
+  }
+
+  /** The producers of a context have no destination of their own. */
+  static Object context() throws JMSException {
+    try (var context = new JmsConnectionFactory(url(0, "")).createContext("guest", "guest")) {
+      var topic = context.createTopic(NAME + ".context");
+      var queue = context.createQueue(NAME + ".context");
+      var producer = context.createProducer().send(topic, "nobody").send(queue, "queued");
+      var subscriber = context.createConsumer(topic);
+      producer.send(topic, "published");
+      return List.of(text(subscriber.receive(WAIT_MS)), text(context.createConsumer(queue).receive(WAIT_MS)));
+    }
   }
 
   static Object browser(Session out, Session in) throws JMSException {

@@ -5,11 +5,13 @@ are still read. Credit counts no bytes and is never taken back, so the bounds of
 """
 
 from collections.abc import Iterator
-from typing import Final
+from itertools import groupby
+from typing import Final, NamedTuple
 
 from node.broker.metadata.accounts.permissions import resource_name
-from node.errors import AmqpError, NotFound
+from node.errors import AmqpError, NotFound, SoftError
 from node.message.channel_events import ChannelEvent, Publish, Request
+from node.message.published_run import PublishedRun
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.session.link import LinkChannel, OnEnd
 from node.protocols.amqp10.session.termini import Inbound, Terminus
@@ -17,16 +19,24 @@ from node.protocols.amqp10.wire.codec import to_runs
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import RELEASED, Outcome, Rejected, error_of
 from node.session.client import ClientSession
+from node.session.destinations import Path
 from node.session.pending_requests import Script
 
 CREDIT_MAX: Final = 8192
 """A link's credit and its messages without an outcome, together. A quarter is renewed at a time."""
 
 
+class _Declare(NamedTuple):
+    """The queue of the next burst is missing. `last_seq` is that of its last message; 0: they came settled."""
+
+    path: Path
+    last_seq: int
+
+
 class PublishingLink(LinkChannel):
     """It is its own `Outcomes`. `unconfirmed` counts the messages that wait for one."""
 
-    __slots__ = ("_inbound", "_is_doomed", "unconfirmed")
+    __slots__ = ("_inbound", "_is_doomed", "_unroutable", "unconfirmed")
 
     wire: IncomingLink
 
@@ -36,6 +46,7 @@ class PublishingLink(LinkChannel):
         self.unconfirmed = 0
         self._inbound: Inbound | None = None
         self._is_doomed = False  # its target is gone, and its detach waits for earlier events
+        self._unroutable: tuple[int, Outcome] = 0, RELEASED  # up to this number, the outcome without a queue
 
     def _attach(self, terminus: Terminus, /) -> Script:
         inbound = self._inbound = yield from terminus.open_target(self.wire.attach.target)
@@ -46,13 +57,17 @@ class PublishingLink(LinkChannel):
 
     def events_of(self, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
         """The bursts of transfers. A wrong message is rejected; if the client has settled it, it ends the link."""
-        assert self._inbound is not None, "credit is granted after the attach"
+        inbound = self._inbound
+        assert inbound is not None, "credit is granted after the attach"
         if first_seq:
             self.unconfirmed += len(messages)
         start = 0
         while start < len(messages):
-            runs, end, error = to_runs(messages, start, self._inbound.destination)
-            if runs:
+            runs, end, error = to_runs(messages, start, inbound.destination)
+            if self._terminus is not None and self._terminus.missing:
+                missing, self._terminus.missing = self._terminus.missing, {}
+                yield from self._with_declarations(runs, first_seq and first_seq + start, missing)
+            elif runs:
                 yield Publish(self.wire, runs, first_seq and first_seq + start)
             if error is not None and not first_seq:
                 yield Request(self.wire, error)
@@ -63,8 +78,32 @@ class PublishingLink(LinkChannel):
         if not first_seq:
             self.renew_credit()
 
-    def execute(self, error: AmqpError, /) -> None:
-        self.run(self._fail_when_confirmed(error))
+    def _with_declarations(
+        self, runs: list[PublishedRun], first_seq: int, missing: dict[bytes, Path]
+    ) -> Iterator[ChannelEvent]:
+        for path, neighbours in groupby(runs, lambda run: missing.get(run[0][:-1])):
+            burst = list(neighbours)
+            next_seq = first_seq and first_seq + sum([count for _, count, _ in burst])
+            if path is not None:
+                yield Request(self.wire, _Declare(path, next_seq and next_seq - 1))
+            yield Publish(self.wire, burst, first_seq)
+            first_seq = next_seq
+
+    def execute(self, method: AmqpError | _Declare, /) -> None:
+        self.run(
+            self._declare(*method) if isinstance(method, _Declare) else self._fail_when_confirmed(method)
+        )
+
+    def _declare(self, path: Path, last_seq: int) -> Script:
+        """A refusal concerns only the next burst: the link's other messages have other addresses."""
+        assert self._terminus is not None, "an ended link executes nothing"
+        try:
+            if self._terminus.is_missing(path.key):
+                yield from self._terminus.check_target(path)
+        except SoftError as error:
+            if not last_seq:
+                yield from self._fail_when_confirmed(error)
+            self._unroutable = last_seq, Rejected(error_of(error))
 
     def _fail_when_confirmed(self, error: AmqpError) -> Script:
         yield from self._await_in_flight()
@@ -79,7 +118,8 @@ class PublishingLink(LinkChannel):
         self.renew_credit()
 
     def unroutable(self, first_seq: int, last_seq: int) -> None:
-        self._settle(first_seq, last_seq, RELEASED)
+        until_seq, outcome = self._unroutable
+        self._settle(first_seq, last_seq, outcome if last_seq <= until_seq else RELEASED)
         self._detach_from_queue()
 
     def send_returned(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - an override

@@ -4,7 +4,7 @@ What they raise refuses the link. A refused link leaves no queue of its own behi
 """
 
 import re
-from collections.abc import Callable, Generator
+from collections.abc import Generator
 from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple, TypeVar
@@ -14,6 +14,7 @@ from node.broker.effects import Rejection
 from node.broker.metadata import changes
 from node.broker.metadata.records import BindingRecord, QueueRecord
 from node.broker.queues import commands
+from node.broker.topics.names import TEMPORARY_KEY_PREFIX
 from node.message.field_types import Table, encode_shortstr
 from node.message.published_run import MANDATORY_FLAG
 from node.protocols.amqp10.session import addresses
@@ -22,6 +23,7 @@ from node.protocols.amqp10.session.arguments import to_table
 from node.protocols.amqp10.session.filters import read_filters
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Coordinator, Source, Target
+from node.protocols.amqp10.wire.reference import Destination
 from node.protocols.amqp10.wire.types import Described, Symbol, Ulong
 from node.session import declare, direct_reply
 from node.session.access_control import require_access
@@ -39,6 +41,9 @@ CAPABILITIES: Final = ("queue", "temporary-queue", TOPIC, TEMPORARY_TOPIC, VOLAT
 OUTCOMES: Final = tuple(f"amqp:{name}:list" for name in ("accepted", "rejected", "released", "modified"))
 PRIORITY: Final = "rabbitmq:priority"
 DYNAMIC_PREFIX: Final = "amq.dyn-"
+_JMS_QUEUE: Final = 0
+_JMS_TOPICS: Final = (1, 3)
+"""Values of the annotation x-opt-jms-dest. A temporary queue is 2, and a temporary topic 3."""
 _DELETE_ON_CLOSE: Final = Described(Ulong(0x2B), [])
 _PLAIN_TO: Final = re.compile(rb"/exchanges/(?!amq\.default/)([^/%]{1,255})/([^/%]{0,255})")
 """An address that needs no decoding. Keys often have an id, so no cache would spare the parsing of each."""
@@ -51,12 +56,11 @@ class Inbound(NamedTuple):
 
     Args:
         target: for the answer to the client.
-        destination: the arguments of their runs, or a function from a message's `to` and `subject` to them.
         queue: "" unless the target is one queue.
     """
 
     target: Target
-    destination: bytes | Callable[[str | None, str | None], bytes]
+    destination: Destination
     queue: str = ""
 
 
@@ -70,13 +74,19 @@ class Outbound(NamedTuple):
 
 
 class Terminus:
-    """The node's end of one link. It owns the queue that was made for the link, if any."""
+    """The node's end of one link. It owns the queue that was made for the link, if any.
 
-    __slots__ = ("_channel", "_owned")
+    Attributes:
+        missing: queues that messages of JMS have named in `to`, and that must be declared before these are published.
+            The keys are the arguments of their runs, without the flags.
+    """
+
+    __slots__ = ("_channel", "_owned", "missing")
 
     def __init__(self, channel: ClientChannel) -> None:
         self._channel = channel
         self._owned: QueueRecord | None = None
+        self.missing: dict[bytes, Path] = {}
 
     def close(self) -> None:
         """Call this however the link ends. It needs no permission: the user's may have been withdrawn."""
@@ -95,16 +105,36 @@ class Terminus:
             raise invalid_field("a sender needs a target")
         target = yield from self._with_node(target)
         if target.address is None:
-            return Inbound(target, _by_to)
+            return Inbound(target, self._by_to)
         path = addresses.parse_target(target.address, is_topic=_is_topic(target))
-        yield from self._check_target(path)
-        # JMS takes `released` for a failure, and a topic without subscribers is none.
-        by_subject = partial(_destination, path, 0 if path.exchange and _is_topic(target) else MANDATORY_FLAG)
+        yield from self.check_target(path)
+        by_subject = partial(_destination, path, _flags(path, is_topic=_is_topic(target)))
         if not path.has_key:
-            return Inbound(target, lambda _, subject: by_subject(subject))
+            return Inbound(target, lambda _to, subject, _jms_kind: by_subject(subject))
         return Inbound(target, by_subject(None), "" if path.exchange else path.key)
 
-    def _check_target(self, path: Path) -> Script:
+    def _by_to(self, to: str | None, subject: str | None, jms_kind: int | None) -> bytes:
+        """The kind that JMS gives a message counts like the capability of a target."""
+        if to is None:
+            raise Amqp10Error(
+                Condition.PRECONDITION_FAILED, "the link has no address, so a message needs 'to'"
+            )
+        is_topic = jms_kind in _JMS_TOPICS
+        if plain := _PLAIN_TO.fullmatch(to.encode()):
+            exchange, key = plain.groups()
+            return b"%c%b%c%b%c" % (len(exchange), exchange, len(key), key, 0 if is_topic else MANDATORY_FLAG)
+        path = _parse_to(to, is_topic=is_topic)
+        args = _destination(path, _flags(path, is_topic=True) if is_topic else MANDATORY_FLAG, subject)
+        if jms_kind == _JMS_QUEUE and path.kind is PathKind.QUEUE and self.is_missing(path.key):
+            self.missing[args[:-1]] = path
+        return args
+
+    def is_missing(self, queue: str) -> bool:
+        session = self._channel.session
+        is_direct_reply = queue.startswith(direct_reply.QUEUE)
+        return not is_direct_reply and session.node.metadata.topology.queue(session.vhost, queue) is None
+
+    def check_target(self, path: Path) -> Script:
         channel, session = self._channel, self._channel.session
         yield from require_access(channel, "write", "exchange", path.exchange)
         if path.exchange:
@@ -180,7 +210,7 @@ class Terminus:
         if end.address:
             raise invalid_field("a dynamic source or target cannot have an address")
         if TEMPORARY_TOPIC in end.capabilities:
-            key = generate_name(self._channel.session, DYNAMIC_PREFIX)
+            key = generate_name(self._channel.session, TEMPORARY_KEY_PREFIX)
             return _as_dynamic(end, addresses.topic_address(key))
         record = yield from self._declare(DYNAMIC_PREFIX)
         return _as_dynamic(end, addresses.queue_address(record.name))
@@ -209,13 +239,9 @@ def _is_topic(end: Source | Target) -> bool:
     return TOPIC in end.capabilities or TEMPORARY_TOPIC in end.capabilities
 
 
-def _by_to(to: str | None, subject: str | None) -> bytes:
-    if to is None:
-        raise Amqp10Error(Condition.PRECONDITION_FAILED, "the link has no address, so a message needs 'to'")
-    if plain := _PLAIN_TO.fullmatch(to.encode()):
-        exchange, key = plain.groups()
-        return b"%c%b%c%b%c" % (len(exchange), exchange, len(key), key, MANDATORY_FLAG)
-    return _destination(_parse_to(to), MANDATORY_FLAG, subject)
+def _flags(path: Path, *, is_topic: bool) -> int:
+    """JMS takes `released` for a failure, and a topic without subscribers is none."""
+    return 0 if path.exchange and is_topic else MANDATORY_FLAG
 
 
 _parse_to = lru_cache(1024)(addresses.parse_target)  # only valid addresses are kept, and those are short

@@ -196,7 +196,7 @@ def to_runs(list messages not None, Py_ssize_t start, destination):
     cdef Span properties, body
     cdef bint is_fixed = isinstance(destination, bytes)
     cdef bytes message, target = destination if is_fixed else None
-    to = subject = asked_to = asked_subject = None
+    to = subject = jms_kind = asked_to = asked_subject = asked_kind = None
     try:
         for message in messages[start:]:
             published.message = span_of(message)
@@ -204,11 +204,14 @@ def to_runs(list messages not None, Py_ssize_t start, destination):
                 properties, body = span(out.data, out.size), published.sections.body
                 if not is_fixed:
                     to, subject = str_of(published.fields[TO]), str_of(published.fields[SUBJECT])
+                    jms_kind = None if published.jms_kind < 0 else published.jms_kind
             else:
-                to, subject, rare_properties, rare_body, published.is_special = to_record.to_record(message, find_sections)
+                to, subject, jms_kind, rare_properties, rare_body, published.is_special = to_record.to_record(
+                    message, find_sections
+                )
                 properties, body = span_of(rare_properties), span_of(rare_body)
-            if not is_fixed and (target is None or to != asked_to or subject != asked_subject):
-                target, asked_to, asked_subject = destination(to, subject), to, subject
+            if not is_fixed and (target is None or to != asked_to or subject != asked_subject or jms_kind != asked_kind):
+                target, asked_to, asked_subject, asked_kind = destination(to, subject, jms_kind), to, subject, jms_kind
             runs.add(target, published.is_special, properties, body)
             start += 1
     except SoftError as refusal:

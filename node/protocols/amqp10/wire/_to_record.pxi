@@ -17,6 +17,7 @@ cdef enum:
     URN_BYTES = 45
 
 cdef int64_t HEADERS_BYTES_MAX = to_record.HEADERS_BYTES_MAX
+cdef uint8_t DEFAULT_PRIORITY = to_record.DEFAULT_PRIORITY
 cdef uint64_t TIME_MS_MAX = field_values.TIME_MS_MAX
 cdef uint8_t[256] TAGS_BY_CODE = [field_values.TAGS_BY_CODE.get(number, 0) for number in range(256)]
 cdef const char* LOWER_HEX = b"0123456789abcdef"
@@ -26,6 +27,7 @@ cdef struct Published:
     Layout sections
     Value[FIELD_COUNT] fields
     Span kind  # the property `type`
+    int jms_kind  # negative: none
     bint is_special
     Names seen
 
@@ -57,9 +59,8 @@ cdef bint write_properties(Buffer out, Published* published) except -1:
         return False
     set_flag(out, BASIC_DELIVERY_MODE)
     out.octet(1 + flag_of(header[0]))
-    if header[1][0] == UBYTE:
-        set_flag(out, BASIC_PRIORITY)
-        out.octet(header[1][1])
+    set_flag(out, BASIC_PRIORITY)
+    out.octet(header[1][1] if header[1][0] == UBYTE else DEFAULT_PRIORITY)
     put_property(out, BASIC_CORRELATION_ID, id_text(fields[CORRELATION_ID], text))
     cdef Span queue = reply_queue(text_of(fields[REPLY_ADDRESS]), text)
     published.is_special |= equals(queue, REPLY_TO + 1)
@@ -93,7 +94,7 @@ cdef int put_property(Buffer out, int number, Span text) except -1:
 cdef bint write_headers(Buffer out, Published* published) except -1:
     cdef int64_t start = out.size
     published.seen.count = 0
-    published.kind = NO_SPAN
+    published.kind, published.jms_kind = NO_SPAN, -1
     out.take(4)
     if not (
         write_entries(out, published, published.sections.annotations, True)
@@ -128,6 +129,10 @@ cdef bint write_entries(Buffer out, Published* published, Value entries, bint ar
             continue
         elif starts_with(name, b"x-basic-") or equals(name, b"x-cc"):
             return False
+        elif equals(name, b"x-opt-jms-dest"):
+            if value[0] != 0x51:  # a byte, as the JMS mapping prescribes
+                return False
+            published.jms_kind = value[1]
         elif not starts_with(name, b"x-") or is_route(name) or equals(name, b"x-death") or equals(name, b"x-opt-deaths"):
             continue
         if not write_name(out, published, name):

@@ -22,8 +22,8 @@ from node.protocols.amqp10.wire.to_record import to_record
 
 __all__ = ["find_sections", "frame_fault", "message_frames", "scan", "to_runs", "transfer_frames"]
 
-Destination: TypeAlias = bytes | Callable[[str | None, str | None], bytes]
-"""The arguments of a run, or a function that finds them by `to` and `subject`, or raises why there are none."""
+Destination: TypeAlias = bytes | Callable[[str | None, str | None, int | None], bytes]
+"""The arguments of a run, or a function that finds them by `to`, `subject` and `jms_kind`, or raises why not."""
 
 _FRAME_HEAD: Final = struct.Struct(">IBBH")  # size, offset of the body in words, type, channel
 _TRANSFER: Final = b"\x00\x53\x14"
@@ -123,7 +123,7 @@ def to_runs(
 ) -> tuple[list[PublishedRun], int, SoftError | None]:
     """Pack the messages from index `start` on, up to the first that is refused.
 
-    A function as `destination` is asked once for neighbours with the same `to` and `subject`.
+    A function as `destination` is asked once for neighbours with the same `to`, `subject` and `jms_kind`.
 
     Returns:
         The runs, the index after their last message, and why the message there is refused.
@@ -132,10 +132,10 @@ def to_runs(
     target, asked, run_bytes, error = b"", None, 0, None
     try:
         for message in messages[start:]:
-            to, subject, properties, body, is_special = to_record(message)
-            if asked != (to, subject):
-                target = destination if isinstance(destination, bytes) else destination(to, subject)
-                asked = to, subject
+            to, subject, jms_kind, properties, body, is_special = to_record(message)
+            if asked != (to, subject, jms_kind):
+                target = destination if isinstance(destination, bytes) else destination(to, subject, jms_kind)
+                asked = to, subject, jms_kind
             args = target[:-1] + (target[-1] | SPECIAL_FLAG * is_special).to_bytes()
             record = joined_record(target[:-1], properties, body)
             if not runs or runs[-1][0] != args or run_bytes + len(record) > RUN_BYTES_MAX_DEFAULT:

@@ -19,6 +19,10 @@ properties and deaths."""
 ENCODED_TYPE: Final = b"amqp-1.0"
 """The property `type` of a record whose body is encoded sections."""
 QUEUES: Final = b"/queues/"
+DEFAULT_PRIORITY: Final = 4
+"""Of a message whose header, or its field, is left out (3.2.1). In a record, a missing priority would mean 0."""
+JMS_DESTINATION: Final = b"x-opt-jms-dest"
+"""The annotation that says whether `to` is a queue or a topic."""
 
 _DIRECTIVES: Final = DIRECTIVE_HEADERS - {ORIGINAL}
 _UNMAPPED_PROPERTIES: Final = frozenset((b"CC", b"BCC", ORIGINAL))
@@ -29,10 +33,14 @@ _UNMAPPED_ANNOTATIONS: Final = frozenset(
 
 
 class Converted(NamedTuple):
-    """A record without its destination. `properties` is its content header, from the flags on."""
+    """A record without its destination. `properties` is its content header, from the flags on.
+
+    `jms_kind` is the number in `JMS_DESTINATION`, if that is an integer.
+    """
 
     to: str | None
     subject: str | None
+    jms_kind: int | None
     properties: bytes
     body: bytes
     is_special: bool
@@ -70,9 +78,8 @@ def to_record(message: bytes, find_sections: SectionFinder = layout.find_section
     )
     flags = sum(0x8000 >> number for number, value in enumerate(values) if value)
     is_special = bool(user) or reply_queue == REPLY_TO or not _DIRECTIVES.isdisjoint(headers)
-    return Converted(
-        _str(to), _str(subject), b"".join((flags.to_bytes(2), *filter(None, values))), body, is_special
-    )
+    properties = b"".join((flags.to_bytes(2), *filter(None, values)))
+    return Converted(_str(to), _str(subject), _jms_kind(annotations), properties, body, is_special)
 
 
 def checked_sections(message: bytes, find_sections: SectionFinder) -> Sections:
@@ -104,7 +111,11 @@ def _header(section: bytes) -> tuple[bytes, bytes, bytes | None]:
     ):
         raise DecodeError("durable, priority or ttl in the header has a wrong type")
     expiration = None if ttl == NULL else b"%d" % encoded.unsigned(ttl)
-    return b"\x02" if encoded.FLAGS[durable] else b"\x01", priority[1:], expiration
+    return (
+        b"\x02" if encoded.FLAGS[durable] else b"\x01",
+        priority[1:] or DEFAULT_PRIORITY.to_bytes(),
+        expiration,
+    )
 
 
 def _headers(annotations: dict[bytes, bytes], application: dict[bytes, bytes]) -> dict[bytes, bytes]:
@@ -144,6 +155,11 @@ def _type(sections: Sections, annotations: dict[bytes, bytes]) -> bytes | None:
     tagged = annotations.get(b"x-basic-type", b"")
     text = tagged[5:]
     return text if tagged.startswith(b"S") and text != ENCODED_TYPE and encoded.is_utf8(text) else None
+
+
+def _jms_kind(annotations: dict[bytes, bytes]) -> int | None:
+    tagged = annotations.get(JMS_DESTINATION)
+    return int.from_bytes(tagged[1:]) if tagged and tagged[0] in b"bBsuIil" else None
 
 
 def _check_size(size_bytes: int) -> None:

@@ -69,8 +69,8 @@ def test_a_damaged_original_still_gives_a_well_formed_message(random: Generator)
 def pack(module: Any, messages: list[bytes]) -> object:
     asked = []
 
-    def destination(to: str | None, subject: str | None) -> bytes:
-        asked.append((to, subject))
+    def destination(to: str | None, subject: str | None, jms_kind: int | None) -> bytes:
+        asked.append((to, subject, jms_kind))
         if to == "text":
             raise NotFound("no such address")
         return b"\x00\x01q\x00" if to else ARGS
