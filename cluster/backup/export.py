@@ -43,7 +43,7 @@ class GroupCut:
 
     def __init__(self, group: Group, store: LogStore) -> None:
         self.group = group
-        self.position = position_of(group)
+        self.position = position_of(group)._replace(incarnations=group.incarnations.known)
         self.live = group.machine.live_snapshot()
         self._store = store
         self._changed = dict(group.compactor.gather())
@@ -138,7 +138,7 @@ class Export:
         yield End()
 
     def _existed(self, gid: int, index: int, time_ms: int) -> bool:
-        """Whether an entry was there at that time. If all disks were rolled back since, its index has a new entry."""
+        """Whether an entry was there at that time. This shows most rollbacks, also to a base without incarnations."""
         try:
             return self._store.entry(gid, index).ts <= time_ms
         except (KeyError, DamagedRow):

@@ -6,14 +6,21 @@ from typing import NamedTuple
 from cluster.backup.export import Pause
 from cluster.backup.pin_set import Answer, AnyPinSet, Step, positions_in
 from cluster.backup.stream import End, Header, Position, Record
+from cluster.replication.incarnations import incarnation_at
 
 
 class Base(NamedTuple):
-    """The backup on which an increment builds: `lineage` and `time_ms` of its header, and each group's index."""
+    """The backup on which an increment builds, with `lineage` and `time_ms` of its header.
+
+    Args:
+        indexes: by group, the index up to which the client has the entries.
+        cuts: by group, the index and the incarnation of its cut. Releases up to 0.5.0 know none.
+    """
 
     lineage: str
     time_ms: int
     indexes: Mapping[int, int]
+    cuts: Mapping[int, tuple[int, int]] = {}
 
 
 def records(pin_sets: list[AnyPinSet], header: Header, base: Base | None) -> Iterator[Record | Pause]:
@@ -55,7 +62,17 @@ def _count(pin_sets: list[AnyPinSet], base: Base) -> Generator[Pause, None, tupl
         answer = yield from _answer(pin_set)
         positions |= positions_in(pin_set, answer)
         fits = fits and isinstance(answer, Header) and answer.is_incremental
+    fits = fits and all(_has_passed(positions.get(gid), *cut) for gid, cut in base.cuts.items())
     return tuple([positions[gid] for gid in range(len(positions))]) if fits else None
+
+
+def _has_passed(position: Position | None, index: int, incarnation: int) -> bool:
+    """Whether a cut is in the group's own past. Otherwise its parts may lack messages that a rollback brought back."""
+    return (
+        position is not None
+        and index <= position.index
+        and incarnation_at(position.incarnations, index) == incarnation
+    )
 
 
 def _read(pin_set: AnyPinSet) -> Iterator[Record | Pause]:

@@ -7,10 +7,11 @@ record is one frame: its kind, the size and the CRC-32 of its body, and the body
 import json
 import struct
 import zlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import IntEnum
 from typing import NamedTuple
 
+from cluster.replication.incarnations import Incarnation, incarnation_at
 from cluster.types import Entry
 
 FORMAT = 1
@@ -36,6 +37,7 @@ class Position(NamedTuple):
         live: how many entries have live messages.
         entries: how many of them are sent.
         messages: how many messages are live. One that is in two queues counts twice.
+        incarnations: those of the group that are known.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -45,6 +47,11 @@ class Position(NamedTuple):
     live: int = 0
     entries: int = 0
     messages: int = 0
+    incarnations: Sequence[Incarnation] = ()
+
+    @property
+    def incarnation(self) -> int:
+        return incarnation_at(self.incarnations, self.index)
 
 
 class Header(NamedTuple):
@@ -55,6 +62,7 @@ class Header(NamedTuple):
         time_ms: the cluster's time at the cut. No entry in the cut is later.
         pause_ms: how long the leaders were asked to defer commands for this cut.
         groups: by group id.
+        ancestors: the lineage and the metadata's index of each backup from which the cluster descends by restores.
     """
 
     lineage: str
@@ -63,6 +71,7 @@ class Header(NamedTuple):
     pause_ms: int
     is_incremental: bool
     groups: tuple[Position, ...]
+    ancestors: Sequence[tuple[str, int]] = ()
 
     @classmethod
     def of(cls, positions: Iterable[Position]) -> "Header":
@@ -212,7 +221,7 @@ def _decode_header(body: bytes) -> Header:
     if fields["format"] != FORMAT:
         raise _newer_node()
     fields["groups"] = tuple([Position(*each[: len(Position._fields)]) for each in fields["groups"]])
-    return Header._make(fields[name] for name in Header._fields)
+    return Header(**{name: fields[name] for name in Header._fields if name in fields})
 
 
 def _decode_rows(body: bytes) -> Iterator[tuple[bytes, bytes]]:

@@ -1,15 +1,17 @@
-"""The rows of a group's checkpoint: its origin streams, its state machine, its roster, and the hash of its log."""
+"""The rows of a group's checkpoint: its origin streams, its state machine, its roster, and the identity of its log."""
 
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from cluster.replication.checksums import RollingHash
+from cluster.replication.incarnations import Incarnations
 from cluster.replication.origin import Origins
 from cluster.replication.roster_register import RosterRegister
 from cluster.replication.state_machine import Row, StateMachine
 from cluster.types import SnapshotMeta
 
+INCARNATIONS_ROW = b"i"
 ORIGIN_ROWS = b"o"
 MACHINE_ROWS = b"m"
 ROSTER_ROW = b"r"
@@ -24,6 +26,7 @@ class GroupState:
     origins: Origins = field(default_factory=Origins)
     register: RosterRegister = field(default_factory=RosterRegister)
     rolling_hash: RollingHash = field(default_factory=RollingHash)
+    incarnations: Incarnations = field(default_factory=Incarnations)
 
 
 def changed_rows(state: GroupState) -> list[Row]:
@@ -31,6 +34,8 @@ def changed_rows(state: GroupState) -> list[Row]:
     rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in state.origins.changed_rows()]
     if (roster := state.register.changed_row()) is not None:
         rows.append((ROSTER_ROW, roster))
+    if (incarnations := state.incarnations.changed_row()) is not None:
+        rows.append((INCARNATIONS_ROW, incarnations))
     rows.append((ROLLING_HASH_ROW, state.rolling_hash.row()))
     rows += [(MACHINE_ROWS + k, v) for k, v in state.machine.checkpoint(full=False)]
     return rows
@@ -54,6 +59,7 @@ def restore(rows: Iterable[tuple[bytes, bytes]], applied: int, state: GroupState
     state.origins.restore([(k[cut:], v) for k, v in others if k.startswith(ORIGIN_ROWS)])
     state.register.restore([v for k, v in others if k == ROSTER_ROW])
     state.rolling_hash.restore([v for k, v in others if k == ROLLING_HASH_ROW], applied)
+    state.incarnations.restore([v for k, v in others if k == INCARNATIONS_ROW])
 
 
 def is_state(rows: list[tuple[bytes, bytes]], meta: SnapshotMeta, machine: StateMachine) -> bool:

@@ -64,6 +64,7 @@ class Group:
         self.stream = stream
         state = GroupState(machine)
         self.origins, self.register, self.rolling_hash = state.origins, state.register, state.rolling_hash
+        self.incarnations = state.incarnations
         self.intake = Intake(raft)
         self.throttle = CatchUpThrottle(raft)
         self.applied = 0
@@ -454,6 +455,8 @@ class Group:
             assert entry.index == self.applied + 1
             if self.state is MUTE:
                 self._take_over_if_due(entry, output)
+            if entry.term != self.applied_term:
+                self._begin_incarnation(entry)
             self.applied, self.applied_term = entry.index, entry.term
             self.last_ts = max(self.last_ts, entry.ts)  # time never falls, whatever a leader wrote
             self.compactor.applied_bytes += len(entry.data)
@@ -471,6 +474,7 @@ class Group:
                 output.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
             elif entry.kind == EntryKind.VERSION:
                 self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
+                self._begin_incarnation(entry)
                 self._update_outboxes()
             if self.intake.term != entry.term and entry.term == self.raft.term and self.raft.is_leader:
                 self._begin_leading(output)
@@ -479,13 +483,19 @@ class Group:
         self.raft.time.last_ts = max(self.raft.time.last_ts, self.last_ts)
         self.raft.on_applied(self.applied)
 
+    def _begin_incarnation(self, entry: Entry) -> None:
+        if self.machine.version >= version.RELEASE_1_0:
+            self.incarnations.begin(entry)
+
     def _apply_batch(self, entry: Entry, output: GroupOutput) -> None:
         node, epoch, seq = HEADER.unpack_from(entry.data)
         if not self.origins.accepts(node, epoch, seq):
             return
-        meta = Meta(entry.index, self.last_ts, node)
+        meta = Meta(entry.index, self.last_ts, node, self.incarnations.present)
         current_epoch, expected = self.origins.get(node)
         if current_epoch != epoch:
+            self._begin_incarnation(entry)
+            meta = meta._replace(incarnation=self.incarnations.present)
             if expected:
                 self.publish_effects(self.machine.origin_gone(meta), output)
             if self._relays_to(node):
@@ -520,7 +530,7 @@ class Group:
         self.intake.refused.pop(node, None)
         if self.outboxes.pop(node, None) is not None:
             self.outboxes.fresh[node] = None
-        effects = self.machine.origin_gone(Meta(entry.index, self.last_ts, node))
+        effects = self.machine.origin_gone(Meta(entry.index, self.last_ts, node, self.incarnations.present))
         if node != self.node:
             self.publish_effects(effects, output)
             return

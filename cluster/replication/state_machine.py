@@ -16,11 +16,13 @@ class Meta(NamedTuple):
         index: index of the log entry; together with an offset in its data it names a message.
         ts: time of the log in milliseconds since the epoch. It never falls.
         origin: the node that submitted the batch.
+        incarnation: the id of the group's; see incarnations.py.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
     ts: int
     origin: int
+    incarnation: int = 0
 
 
 class RemoteReply(NamedTuple):

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -122,6 +123,18 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
 def test_streams_and_links_in_the_backup_of_a_release_go_on(tmp_path: Path, release: str) -> None:
     with restored(tmp_path, GOLDEN / release, 1) as cluster:
         released_streams.check(cluster.nodes[0], 2)
+
+
+def test_restored_cluster_goes_on_in_the_target_of_its_original(tmp_path: Path) -> None:
+    target = shutil.copytree(GOLDEN / WITHOUT_MQTT, tmp_path / "backups")
+    for name in ("child", "grandchild"):
+        with restored(tmp_path / name, target, 1) as cluster:
+            (node,) = cluster.nodes
+            with channel_of(node.url) as channel:
+                channel.queue_declare(name, durable=True)
+            assert "ancestors" not in json.dumps(node.api("GET", "definitions"))
+            succeed("backup", target, "--url", api_url(node))
+    assert "in 5 queues" in succeed("restore", target, "--data", tmp_path / "last")
 
 
 def test_the_commands_of_the_page_succeed(node: Node, tmp_path: Path) -> None:

@@ -63,8 +63,8 @@ class Catalog:
     def rivals(self) -> list[Manifest]:
         """The backups that `latest` may stand for, newest first; none if that is not in doubt.
 
-        The newest backup supersedes only those of its own past. It may be of the empty cluster that has replaced a
-        lost one, or of nodes that came back with old data.
+        The newest backup supersedes only those of its own past, which reaches back through restores. It may be of the
+        empty cluster that has replaced a lost one, or of nodes that came back with old data.
         """
         rivals: list[Manifest] = []
         for backup_id in reversed(self.ids):
@@ -93,8 +93,7 @@ class Catalog:
 
 def _supersedes(newer: Manifest, older: Manifest) -> bool:
     """Two backups have one number if targets were merged. Only the clock could tell them apart, and it may be wrong."""
-    is_later = number_of(newer.id) > number_of(older.id) and newer.position >= older.position
-    return is_later and newer.cluster_id == older.cluster_id
+    return number_of(newer.id) > number_of(older.id) and newer.descends_from(older)
 
 
 class Pruned(NamedTuple):

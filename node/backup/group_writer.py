@@ -89,6 +89,7 @@ class GroupWriter:
             term=position.term,
             ts=position.ts,
             version=position.version,
+            incarnation=position.incarnation,
             messages=position.messages,
             rows=tuple(self._rows.parts),
             live=tuple(self._live.parts),

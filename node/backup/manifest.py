@@ -58,6 +58,7 @@ class Group(_Frozen):
 
     Attributes:
         version: the behaviour version of the group. The rows of an unreleased one are read by its successor.
+        incarnation: of the group at the cut. 0: its version has none.
         messages: how many it holds. One that is in two queues counts twice.
         rows: its checkpoint.
         live: the indexes of the log entries that hold its messages.
@@ -69,6 +70,7 @@ class Group(_Frozen):
     term: NonNegativeInt
     ts: int
     version: Annotated[NonNegativeInt, AfterValidator(lambda number: UNRELEASED.get(number, number))]
+    incarnation: NonNegativeInt = 0
     messages: NonNegativeInt
     rows: tuple[Part, ...]
     live: tuple[Part, ...]
@@ -81,6 +83,7 @@ class Manifest(_Frozen):
 
     Attributes:
         lineage: within one lineage, a log entry never changes. A restore or a recovery begins a new one.
+        ancestors: the `cut` of each backup from which the cluster descends by restores, oldest first.
         pause_ms: for how long the cut has held publishers.
         groups: by group id.
     """
@@ -89,6 +92,7 @@ class Manifest(_Frozen):
     written_by: str
     cluster_name: str
     lineage: str
+    ancestors: tuple[tuple[str, NonNegativeInt], ...] = ()
     time_ms: int
     pause_ms: int
     is_incremental: bool
@@ -118,14 +122,25 @@ class Manifest(_Frozen):
         return self.lineage.partition("/")[0]
 
     @property
-    def position(self) -> tuple[int, int]:
-        """The number of recoveries, and the index of the metadata. Within one cluster it never goes back."""
-        generation = self.lineage.partition("/")[2]
-        return int(generation) if generation.isdecimal() else 0, self.groups[0].index
+    def cut(self) -> tuple[str, int]:
+        """The lineage, and the index of the metadata."""
+        return self.lineage, self.groups[0].index
+
+    def descends_from(self, other: "Manifest") -> bool:
+        """Whether the other cut is in the past of this cluster, or of one from which it was restored."""
+        cluster_id, position = _position(*other.cut)
+        own = (_position(*cut) for cut in (*self.ancestors, self.cut))
+        return any(each == cluster_id and reached >= position for each, reached in own)
 
     @property
     def taken_at(self) -> str:
         return f"{datetime.fromtimestamp(self.time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def _position(lineage: str, index: int) -> tuple[str, tuple[int, int]]:
+    """The cluster's id, and what never goes back in it: its number of recoveries, and the index of its metadata."""
+    cluster_id, _, generation = lineage.partition("/")
+    return cluster_id, (int(generation) if generation.isdecimal() else 0, index)
 
 
 def make_id(*, time_ms: int, number: int) -> str:

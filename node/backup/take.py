@@ -119,6 +119,7 @@ def _finish(backup_id: str, header: Header, writers: list[GroupWriter], progress
         written_by=node.__version__,
         cluster_name=header.cluster_name,
         lineage=header.lineage,
+        ancestors=tuple(header.ancestors),
         time_ms=header.time_ms,
         pause_ms=header.pause_ms,
         is_incremental=header.is_incremental,

@@ -3,11 +3,11 @@
 import contextlib
 import http.client
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
-from cluster.backup.stream import BackupFailed, Header, Record, read_records
+from cluster.backup.stream import BackupFailed, Header, Position, Record, read_records
 from node.backup.errors import BackupError, Dropped
-from node.backup.manifest import Manifest
+from node.backup.manifest import Group, Manifest
 from node.backup.progress import Progress
 from node.cli.api_client import ApiClient
 from node.cli.http_client import RequestError
@@ -28,7 +28,13 @@ class ApiSource:
 
     @contextlib.contextmanager
     def cut(self, previous: Manifest | Header | None, since: Mapping[int, int]) -> Iterator[Iterator[Record]]:
-        body = {"lineage": previous.lineage, "time_ms": previous.time_ms, "since": since} if previous else {}
+        body: dict[str, object] = {}
+        if previous:
+            groups: Iterable[Group | Position] = previous.groups
+            cuts = {
+                gid: (each.index, each.incarnation) for gid, each in enumerate(groups) if each.incarnation
+            }
+            body = {"lineage": previous.lineage, "time_ms": previous.time_ms, "since": since, "cuts": cuts}
         with self._api.stream("backup", body=body) as response:
             yield self._records(response)
 

@@ -75,7 +75,8 @@ def _load(config: Config, backup: VerifiedBackup) -> None:
         progress.begin("restoring", manifest.size_bytes)
         reader = PartReader(catalog.target, progress.advance)
         try:
-            restore(config, [_restored(reader, group) for group in manifest.groups])
+            groups = [_restored(reader, group) for group in manifest.groups]
+            restore(config, groups, (*manifest.ancestors, manifest.cut))
         except RestoreRefused as error:
             raise BackupError(str(error)) from error
         except Damaged as error:

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 
 from cluster.backup.export import Pause
@@ -10,6 +10,7 @@ from cluster.backup.manager import Backup, BackupManager
 from cluster.backup.merge import Base
 from cluster.backup.stream import Aborted, BackupFailed, End, Header, Lost, Record, encode
 from cluster.cluster_time import TICK_MS
+from node.broker.metadata.ancestors import Ancestor
 from node.system.cooperative import yield_if_due
 
 logger = logging.getLogger(__name__)
@@ -26,7 +27,9 @@ class Backups:
         self._cluster_name = cluster_name
         self.cluster_id = cluster_id
 
-    async def stream(self, user: str, base: Base | None) -> AsyncGenerator[bytes, None]:
+    async def stream(
+        self, user: str, base: Base | None, ancestors: Sequence[Ancestor] = ()
+    ) -> AsyncGenerator[bytes, None]:
         """The frames of a backup. Close the generator to release it.
 
         Raises:
@@ -40,7 +43,7 @@ class Backups:
         try:
             while (record := await self._read(backup, progress)) is not None:
                 _log(user, record)
-                frame = encode(record)
+                frame = encode(record._replace(ancestors=ancestors) if isinstance(record, Header) else record)
                 sent_bytes += len(frame)
                 yield frame
             failure = ""

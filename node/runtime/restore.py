@@ -8,6 +8,7 @@ from cluster.backup.restore import RestoredGroup, first_rows, first_snapshot
 from cluster.backup.stream import Position
 from cluster.replication.checkpoint import MACHINE_ROWS
 from cluster.types import METADATA_GROUP
+from node.broker.metadata.ancestors import Ancestor, ancestors_row
 from node.broker.metadata.last_backup import is_last_backup_row
 from node.broker.metadata.restored_links import with_links_paused
 from node.broker.version import NEWEST
@@ -46,22 +47,25 @@ def check_restorable(config: Config, positions: Sequence[Position]) -> None:
         )
 
 
-def restore(config: Config, groups: Sequence[RestoredGroup]) -> None:
-    """Load the groups, by group id: all of them, or nothing. Raises RestoreRefused, and what the iterables raise."""
+def restore(config: Config, groups: Sequence[RestoredGroup], ancestors: Sequence[Ancestor] = ()) -> None:
+    """Load the groups, by group id: all of them, or nothing. Raises RestoreRefused, and what the iterables raise.
+
+    `ancestors` are those of the new cluster, so this backup is the last of them.
+    """
     positions = [group.position for group in groups]
     check_restorable(config, positions)
     try:
         with closing(claim(config)):
             check_restorable(config, positions)  # a node or another restore may have come first
             with restored_store.writing(config.data) as path:
-                _load(config, path, groups)
+                _load(config, path, groups, ancestors)
     except (StartupError, StoreError) as error:
         raise RestoreRefused(str(error)) from error
     except OSError as error:
         raise RestoreRefused(f"{error.filename or config.data}: {describe(error)}") from error
 
 
-def _load(config: Config, path: Path, groups: Sequence[RestoredGroup]) -> None:
+def _load(config: Config, path: Path, groups: Sequence[RestoredGroup], ancestors: Sequence[Ancestor]) -> None:
     environment = Environment(
         path, cluster=config.cluster_name, node=config.name, map_bytes=config.store_size_bytes_max
     )
@@ -69,13 +73,19 @@ def _load(config: Config, path: Path, groups: Sequence[RestoredGroup]) -> None:
         for gid, group in enumerate(groups):
             rows = first_rows(group.rows)
             if gid == METADATA_GROUP:
-                rows = _for_new_cluster(rows)
+                rows = _for_new_cluster(rows, ancestors)
             load_group(environment, gid, first_snapshot(group.position), rows, group.entries)
 
 
-def _for_new_cluster(rows: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+def _for_new_cluster(
+    rows: Iterable[tuple[bytes, bytes]], ancestors: Sequence[Ancestor]
+) -> Iterator[tuple[bytes, bytes]]:
+    ancestors_key, ancestors_value = ancestors_row(ancestors)
     for key, value in rows:
         if not key.startswith(MACHINE_ROWS):
             yield key, value
-        elif not is_last_backup_row(row_key := key.removeprefix(MACHINE_ROWS), value):
+        elif (row_key := key.removeprefix(MACHINE_ROWS)) != ancestors_key and not is_last_backup_row(
+            row_key, value
+        ):
             yield key, with_links_paused(row_key, value)
+    yield MACHINE_ROWS + ancestors_key, ancestors_value

@@ -2,7 +2,7 @@
 
 import contextlib
 import random
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from cluster.backup.stream import Entries, Header, Live, Lost, Position, Record, Rows
 from cluster.types import Entry
@@ -28,7 +28,9 @@ class Notes(list[str]):
 class FakeCluster:
     time_ms = 1_800_000_000_000
 
-    def __init__(self, lineage: str = "a") -> None:
+    def __init__(self, lineage: str = "a", ancestors: Sequence[tuple[str, int]] = ()) -> None:
+        self.ancestors = ancestors
+        self.metadata_index = 1
         self.lineage = lineage
         self.live: dict[int, Entry] = {}
         self.lost: set[int] = set()
@@ -64,8 +66,8 @@ class FakeCluster:
         yield self._records(is_incremental, since[1] if is_incremental else 0)
 
     def _records(self, is_incremental: bool, since: int) -> Iterator[Record]:
-        groups = (Position(1, 1, 0, 16), Position(self.index, 1, 0, 16))
-        yield Header(self.lineage, "test", self.time_ms, 3, is_incremental, groups)
+        groups = (Position(self.metadata_index, 1, 0, 16), Position(self.index, 1, 0, 16))
+        yield Header(self.lineage, "test", self.time_ms, 3, is_incremental, groups, self.ancestors)
         yield Rows(0, [(b"key", b"value"), (b"empty", b"")])
         yield Live(1, list(self.live))
         for index, entry in self.live.items():

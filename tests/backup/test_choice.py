@@ -30,6 +30,27 @@ def test_the_newest_backup_supersedes_only_its_own_past(
     assert [each.id for each in Catalog(target).rivals()] == [ids[place] for place in rivals]
 
 
+@pytest.mark.parametrize(
+    ("ancestors", "is_in_doubt"),
+    [
+        ([("a/0", 2)], False),
+        ([("a/0", 2), ("between/0", 7)], False),
+        ([("a/1", 1)], False),  # restored from a later backup in another target
+        ([("a/0", 1)], True),  # the original has gone further
+        ([("other/0", 2)], True),
+        ([], True),
+    ],
+)
+def test_a_restored_cluster_supersedes_the_backups_up_to_its_own(
+    tmp_path: Path, ancestors: list[tuple[str, int]], is_in_doubt: bool
+) -> None:
+    target, original = open_target(str(tmp_path)), FakeCluster("a/0")
+    for original.metadata_index in (1, 2):
+        original.backup(target)
+    FakeCluster("b/0", ancestors).backup(target)
+    assert bool(Catalog(target).rivals()) == is_in_doubt
+
+
 @pytest.mark.parametrize("wanted", [None, "latest"])
 def test_a_restore_in_doubt_names_the_choices_and_writes_nothing(tmp_path: Path, wanted: str | None) -> None:
     target = open_target(str(tmp_path / "backups"))

@@ -65,7 +65,12 @@ class Taken:
 
     def as_base(self) -> Base:
         indexes = {group: position.index for group, position in enumerate(self.header.groups)}
-        return Base(self.header.lineage, self.header.time_ms, indexes)
+        cuts = {
+            gid: (each.index, each.incarnation)
+            for gid, each in enumerate(self.header.groups)
+            if each.incarnation
+        }
+        return Base(self.header.lineage, self.header.time_ms, indexes, cuts)
 
 
 class RestoredCluster(SimCluster):

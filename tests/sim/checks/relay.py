@@ -19,6 +19,7 @@ from cluster.replica_set import ReplicaSet
 from cluster.replication import outbox, version
 from cluster.replication.envelope import Envelope, RecordsRequest, RelayFrame
 from cluster.replication.group import Group, Handle
+from cluster.replication.incarnations import Incarnations
 from cluster.replication.origin import GONE, HEADER, Origins
 from cluster.replication.state_machine import Meta
 from cluster.replication.turn import GroupOutput, Turn
@@ -64,24 +65,39 @@ class Reference:
         self._machine = QueueMachine(NOBODY)
         self._machine.version, self._machine.relayed = first_version, range(1, NODE_ID_MAX + 1)
         self._origins = Origins()
-        self._ts = 0
+        self._incarnations = Incarnations()
+        self._ts = self._term = 0
 
     def apply(self, entry: Entry) -> None:
         machine, origins = self._machine, self._origins
         self._ts = max(self._ts, entry.ts)
+        if entry.term != self._term:
+            self._begin_incarnation(entry)
         if entry.kind == EntryKind.VERSION:
             machine.version = version.decode(entry.data)
+            self._begin_incarnation(entry)
         elif entry.kind == EntryKind.ORIGIN_GONE:
             node, epoch = GONE.unpack(entry.data)
             if origins.end(node, epoch):
-                self._keep(entry, machine.origin_gone(Meta(entry.index, self._ts, node)))
+                self._keep(entry, machine.origin_gone(self._meta(entry, node)))
         elif entry.kind == EntryKind.BATCH and origins.accepts(*HEADER.unpack_from(entry.data)):
             node, epoch, seq = HEADER.unpack_from(entry.data)
-            meta, (known, next_seq) = Meta(entry.index, self._ts, node), origins.get(node)
+            known, next_seq = origins.get(node)
+            if known != epoch:
+                self._begin_incarnation(entry)
+            meta = self._meta(entry, node)
             if known != epoch and next_seq:
                 self._keep(entry, machine.origin_gone(meta))
             origins.advance(node, epoch, seq)
             self._keep(entry, machine.apply(meta, entry.data, HEADER.size))
+
+    def _begin_incarnation(self, entry: Entry) -> None:
+        self._term = entry.term
+        if self._machine.version >= version.RELEASE_1_0:
+            self._incarnations.begin(entry)
+
+    def _meta(self, entry: Entry, node: int) -> Meta:
+        return Meta(entry.index, self._ts, node, self._incarnations.present)
 
     def _keep(self, entry: Entry, effects: list[Any]) -> None:
         for node, own in effects[-1].by_origin.items() if effects else ():

@@ -8,6 +8,7 @@ from cluster.backup.manager import STALLED_MS_MAX, BackupBusy
 from cluster.backup.merge import Base
 from cluster.backup.stream import BackupFailed
 from cluster.cluster_time import CLOSE_MS
+from node.broker.metadata.ancestors import ancestors_of
 from node.broker.metadata.last_backup import last_backup_ms, set_last_backup
 from node.broker.version import Behaviour
 from node.management.api import errors
@@ -25,6 +26,10 @@ class BackupBody(Model):
     since: Object = Field(
         default_factory=dict,
         description="For an increment: by group, the index up to which entries are not sent.",
+    )
+    cuts: dict[str, list[Count]] = Field(
+        default_factory=dict,
+        description="For an increment: by group, the index and the incarnation in the same header.",
     )
 
 
@@ -44,7 +49,7 @@ class Backup(Resource, path="backup", write_tag=ADMINISTRATOR):
         """
         base = _base(request.body(BackupBody))
         await request.require(Behaviour.RELEASE_0_4)
-        frames = request.node.backups.stream(request.caller.name, base)
+        frames = request.node.backups.stream(request.caller.name, base, ancestors_of(request.metadata))
         try:
             return ByteStream(await anext(frames), frames, STALLED_MS_MAX / 1000)
         except BackupBusy as error:
@@ -77,10 +82,16 @@ class LastBackup(Resource, path="backup/last", read_tag=Tag.MONITORING, write_ta
 
 
 def _base(body: BackupBody) -> Base | None:
-    if not all(
-        group.isascii() and group.isdigit() and len(group) < 10 and type(index) is int and index >= 0
-        for group, index in body.since.items()
-    ):
+    if not all(_is_group(group) and type(index) is int and index >= 0 for group, index in body.since.items()):
         raise errors.bad_request("since must be an object of group numbers and log indexes")
+    if not all(_is_group(group) and len(cut) == 2 for group, cut in body.cuts.items()):
+        raise errors.bad_request(
+            "cuts must be an object of group numbers, each with an index and an incarnation"
+        )
     indexes = {int(group): index for group, index in body.since.items()}
-    return Base(body.lineage, body.time_ms, indexes) if indexes else None
+    cuts = {int(group): (cut[0], cut[1]) for group, cut in body.cuts.items()}
+    return Base(body.lineage, body.time_ms, indexes, cuts) if indexes else None
+
+
+def _is_group(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) < 10

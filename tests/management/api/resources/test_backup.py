@@ -40,7 +40,8 @@ def _backup(api: ApiDriver, body: Any = None) -> tuple[Header, list[Record]]:
 
 def _after(header: Header) -> dict[str, Any]:
     since = {str(group): position.index for group, position in enumerate(header.groups)}
-    return {"lineage": header.lineage, "time_ms": header.time_ms, "since": since}
+    cuts = {str(group): [each.index, each.incarnation] for group, each in enumerate(header.groups)}
+    return {"lineage": header.lineage, "time_ms": header.time_ms, "since": since, "cuts": cuts}
 
 
 def _sent(records: list[Record]) -> bytes:
@@ -50,11 +51,11 @@ def _sent(records: list[Record]) -> bytes:
 def test_increment_lists_all_live_entries_and_sends_the_new_ones(api: ApiDriver) -> None:
     _publish(api, b"first", b"second")
     header, records = _backup(api)
-    assert (header.is_incremental, header.pause_ms, header.groups[1][-3:]) == (False, 0, (2, 2, 2))
+    assert (header.is_incremental, header.pause_ms, header.groups[1][4:7]) == (False, 0, (2, 2, 2))
     assert b"first" in _sent(records) and b"second" in _sent(records)
     _publish(api, b"third")
     header, records = _backup(api, _after(header))
-    assert (header.is_incremental, header.groups[1][-3:]) == (True, (3, 1, 3))
+    assert (header.is_incremental, header.groups[1][4:7]) == (True, (3, 1, 3))
     assert [len(each.indexes) for each in records if isinstance(each, Live)] == [3]
     assert b"third" in _sent(records) and b"first" not in _sent(records)
 
@@ -67,8 +68,18 @@ def test_increment_lists_all_live_entries_and_sends_the_new_ones(api: ApiDriver)
         {"since": {"1": 3}},
         {"since": {"0": 1, "1": 999}},
         {"time_ms": 5},
+        {"cuts": {"1": [3, 12345]}},
+        {"cuts": {"7": [3, 12345]}},
     ],
-    ids=["other cluster", "recovered", "other shards", "log is shorter", "entries are newer"],
+    ids=[
+        "other cluster",
+        "recovered",
+        "other shards",
+        "log is shorter",
+        "entries are newer",
+        "other past",
+        "no such shard",
+    ],
 )
 def test_base_that_does_not_fit_gets_a_full_backup(api: ApiDriver, change: dict[str, Any]) -> None:
     _publish(api, b"first")
@@ -79,6 +90,11 @@ def test_base_that_does_not_fit_gets_a_full_backup(api: ApiDriver, change: dict[
 @pytest.mark.parametrize("since", [{"x": 1}, {"0": -1}, {"0": "1"}, {"9" * 5000: 1}, [1]])
 def test_malformed_base_is_refused(api: ApiDriver, since: Any) -> None:
     assert api("POST", "backup", {"since": since}).status == 400
+
+
+@pytest.mark.parametrize("cuts", [{"x": [1, 1]}, {"0": [1]}, {"0": [1, -1]}, {"0": 1}, [1]])
+def test_malformed_cuts_are_refused(api: ApiDriver, cuts: Any) -> None:
+    assert api("POST", "backup", {"since": {"0": 1}, "cuts": cuts}).status == 400
 
 
 def test_only_an_administrator_takes_or_records_a_backup(api: ApiDriver) -> None:

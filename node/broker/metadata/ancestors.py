@@ -1,0 +1,31 @@
+"""The backups from which this cluster descends by restores. Like last_backup.py, it is a parameter of the broker."""
+
+from collections.abc import Sequence
+from typing import Final
+
+from node.broker.metadata.changes import pack_fields
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.policies.parameter import write_value
+from node.broker.metadata.rows import FIELDS, RowKind
+
+Ancestor = tuple[str, int]
+"""The lineage of a backup, and its index of the metadata."""
+
+ANCESTORS_MAX: Final = 64
+_NAME: Final = ("", "backup", "ancestors")
+_UID: Final = 0xFFFF
+"""It stands for the log index 0, whose only uids are the few of a new cluster's defaults."""
+
+
+def ancestors_of(metadata: MetadataMachine) -> tuple[Ancestor, ...]:
+    """Oldest first. The cluster was restored from the last one."""
+    parameter = metadata.parameters.get(*_NAME)
+    return () if parameter is None else tuple([(lineage, index) for lineage, index in parameter.value])
+
+
+def ancestors_row(ancestors: Sequence[Ancestor]) -> tuple[bytes, bytes]:
+    """The row of the metadata machine that a restore writes. It replaces that of the backup."""
+    fields = (*_NAME, write_value(ancestors[-ANCESTORS_MAX:]))
+    return bytes([RowKind.PARAMETER]) + _UID.to_bytes(8, "big"), pack_fields(
+        FIELDS[RowKind.PARAMETER], fields
+    )
