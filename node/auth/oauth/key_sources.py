@@ -14,6 +14,7 @@ from node.auth.oauth.proxy import proxy_for
 from node.config.pem import as_file, clean_pem, read_pem
 from node.config.textfile import TextError
 from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.system.tls_client import verifying_context
 
 KEYS_BYTES_MAX: Final = 256 << 10
 FETCH_S_MAX: Final = HANDSHAKE_TIMEOUT_MS / 1000 / 2
@@ -111,10 +112,10 @@ def discovery_url(*, issuer: str, path: str) -> str:
 def client_context(ca_file: Path | None) -> ssl.SSLContext:
     """The TLS context for requests to the server. Raises KeysError."""
     if ca_file is None:
-        return ssl.create_default_context()
+        return verifying_context()
     try:
         with as_file(read_pem(ca_file)) as path:
-            return ssl.create_default_context(cafile=path)
+            return verifying_context(path)
     except TextError as error:
         raise KeysError(str(error)) from None
     except OSError:

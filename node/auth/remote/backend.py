@@ -7,6 +7,7 @@ from typing import Protocol
 
 from node.config.settings import ConfigError
 from node.session.remote_grant import Question
+from node.system.tls_client import verifying_context
 
 
 @dataclass(slots=True, frozen=True)
@@ -68,7 +69,7 @@ def client_context(
     """It always verifies the server and its name. `prefix` is that of the settings. Raises ConfigError."""
     setting = "ca_file"
     try:
-        context = ssl.create_default_context(cafile=ca)
+        context = verifying_context(ca)
         if certificate is not None:
             setting = "certificate_file"
             context.load_cert_chain(certificate, key, password="")  # without one, OpenSSL would prompt
