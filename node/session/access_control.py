@@ -41,6 +41,7 @@ def require_any_access(script: Sequencer[Any], kind: str, name: str) -> Script:
     identity = Identity(session.user, session.grant)
 
     def check() -> AccessRefused | None:
+        error = None
         for action in ACTIONS:
             error = access_error(session.node, identity, session.vhost, action, kind=kind, name=name)
             if error is None:
