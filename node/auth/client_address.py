@@ -1,6 +1,10 @@
 """Classifies a client's IP address, for loopback-only users and for limits per client."""
 
 import ipaddress
+from typing import Final
+
+OUTSIDER: Final = "127.255.255.254"
+"""A link connects from here if it dials this machine for a user who may be anywhere. So it is no local client."""
 
 
 def is_loopback(host: str | None) -> bool:
@@ -9,7 +13,8 @@ def is_loopback(host: str | None) -> bool:
         address = ipaddress.ip_address(_bare(host or ""))
     except ValueError:
         return False
-    return (getattr(address, "ipv4_mapped", None) or address).is_loopback
+    address = getattr(address, "ipv4_mapped", None) or address
+    return address.is_loopback and str(address) != OUTSIDER
 
 
 def network_of(host: str) -> str:

@@ -42,7 +42,7 @@ class LinkTargets:
         networks = [(each, is_exception) for each, _, is_exception in rules if not isinstance(each, str)]
         refusal = f"the setting link_targets does not allow {Address(resolved or host, port)}"
         if resolved is not None:
-            address = _reached(resolved)
+            address = reached_address(resolved)
             networks = [(each, is_exception) for each, is_exception in networks if address in each]
             if any(is_exception for _, is_exception in networks):
                 return refusal
@@ -90,7 +90,7 @@ def _parse_rule(text: str) -> _Rule:
     return _Rule(network, ports, bool(match["not"]))
 
 
-def _reached(text: str) -> _IpAddress:
+def reached_address(text: str) -> _IpAddress:
     """Where the kernel takes a connection to this address."""
     address = ipaddress.ip_address(text.partition("%")[0])
     address = getattr(address, "ipv4_mapped", None) or address

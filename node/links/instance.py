@@ -60,7 +60,7 @@ class Instance:
         self.rights = rights.local_rights(node.core.metadata, wanted.record, wanted.uris)
         self.status = Status(since_ms=node.core.now_ms())
         self.stop_reason: Stop | None = None
-        self._guard = Guard(node.dialer)
+        self._guard = Guard(rights.dialer_for(node.core.metadata, wanted.record, node.dialer))
         self._link: RunningLink | None = None
         self._ended_ms: int | None = None
         self._saved = LinkProgress()  # what the metadata has of `status`

@@ -5,11 +5,13 @@ An administrator could grant them all to a stored user anyway; any other names a
 """
 
 from collections.abc import Hashable, Iterable, Sequence
-from typing import Final
+from dataclasses import replace
+from typing import Final, NamedTuple
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import LinkCreator, LinkRecord, LinkRights
 from node.limits import NEVER_MS
+from node.links.interfaces import Dialer, Receiver, Socket
 from node.links.uri import Uri
 from node.session.token_scopes import Identity, read_scopes
 
@@ -69,9 +71,27 @@ def local_rights(metadata: MetadataMachine, record: LinkRecord, uris: Iterable[U
     user = metadata.accounts.user(record.creator)
     if user is None or record.rights != LinkRights.OF_USER:
         return ()
-    return tuple(
-        [(user.tags, metadata.accounts.rights_in(user.name, vhost)) for vhost in _local_vhosts(uris)]
-    )
+    of_vhosts = [(user.tags, metadata.accounts.rights_in(user.name, vhost)) for vhost in _local_vhosts(uris)]
+    return (_is_administrator(metadata, record), *of_vhosts)
+
+
+def dialer_for(metadata: MetadataMachine, record: LinkRecord, dialer: Dialer) -> Dialer:
+    """Otherwise a policymaker could log in as guest, by a link to localhost."""
+    return dialer if _is_administrator(metadata, record) else _OutsiderDialer(dialer)
+
+
+class _OutsiderDialer(NamedTuple):
+    dialer: Dialer
+
+    def dial(self, uri: Uri, receiver: Receiver) -> Socket:
+        return self.dialer.dial(replace(uri, is_outsider=True), receiver)
+
+
+def _is_administrator(metadata: MetadataMachine, record: LinkRecord) -> bool:
+    if record.rights != LinkRights.OF_USER:
+        return record.rights == LinkRights.ALL
+    user = metadata.accounts.user(record.creator)
+    return user is not None and user.uid == record.creator_uid and "administrator" in user.tags
 
 
 def _local_vhosts(uris: Iterable[Uri]) -> list[str]:

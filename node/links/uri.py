@@ -21,7 +21,10 @@ _ESCAPES: Final = "in a user, password or vhost, write @ as %40, / as %2F, ? as 
 
 @dataclass(slots=True, frozen=True)
 class Uri:
-    """`str` gives it without credentials and options. A part that is None was left out."""
+    """`str` gives it without credentials and options. A part that is None was left out.
+
+    `is_outsider`: whoever has given it must not count as a local client of a broker on this machine.
+    """
 
     scheme: str
     host: str
@@ -30,6 +33,7 @@ class Uri:
     user: str | None = None
     password: str | None = field(default=None, repr=False)
     options: Mapping[str, str] = field(default_factory=dict, repr=False, hash=False)
+    is_outsider: bool = False
 
     @property
     def is_local(self) -> bool:

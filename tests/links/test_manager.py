@@ -1,5 +1,7 @@
 """Which links run, with whose rights, and what they leave."""
 
+from itertools import groupby
+
 import pytest
 
 from node.broker.metadata import changes
@@ -217,6 +219,17 @@ def test_only_an_administrator_passes_on_the_user_id_of_others(site, user, count
     site.wait(1)
     assert [got.properties.user_id for got in site.here.take("out")] == ["bo"] * count
     assert ("user_id" in site.row["reason"]) == (not count)
+
+
+def test_only_the_link_of_an_administrator_dials_as_a_local_client(site, monkeypatch):
+    dialled, dial = [], site.here.dial
+    monkeypatch.setattr(site.here, "dial", lambda uri, receiver: dialled.append(uri) or dial(uri, receiver))
+    site.add_user("ann")
+    site.shovel(user="ann", src_uri="amqp://there", dest_uri="amqp://there")
+    for tags in ("administrator",), ("policymaker",):
+        site.submit(changes.add_user(0, "ann", b"", b"", tags), seconds=4)
+    site.shovel(user=None, src_uri="amqp://there", dest_uri="amqp://there", seconds=4)
+    assert [key for key, _ in groupby(uri.is_outsider for uri in dialled)] == [True, False, True, False]
 
 
 def test_a_ticket_is_for_one_prompt_login(site):

@@ -11,7 +11,8 @@ from functools import partial
 from typing import Final
 
 from cluster.transport.resolver import Resolver, is_ip_address
-from node.config.link_targets import LinkTargets
+from node.auth.client_address import OUTSIDER
+from node.config.link_targets import LinkTargets, reached_address
 from node.links.interfaces import Receiver, Socket
 from node.links.uri import Uri
 from node.net.outbound.local_socket import LocalSocket
@@ -45,7 +46,7 @@ class NetworkDialer:
     async def _connect(self, uri: Uri, protocol: asyncio.Protocol) -> None:
         addresses = await self._allowed_addresses(uri)
         tls = await asyncio.to_thread(client_tls, uri) if uri.has_tls else None
-        await _attach(await _first_to_answer(addresses, uri.port), protocol, tls)
+        await _attach(await _first_to_answer(addresses, uri), protocol, tls)
 
     async def _allowed_addresses(self, uri: Uri) -> list[str]:
         if refusal := self._targets.refusal(uri.host, uri.port):
@@ -78,12 +79,14 @@ class NetworkDialer:
         answered.set()
 
 
-async def _first_to_answer(addresses: Sequence[str], port: int) -> socket.socket:
+async def _first_to_answer(addresses: Sequence[str], uri: Uri) -> socket.socket:
     reasons = []
     for address in addresses:
         try:
             async with asyncio.timeout(STEP_S / len(addresses)):
-                return await _open(address, port)
+                return await (_open_as_outsider if uri.is_outsider else _open)(address, uri.port)
+        except DialError as error:
+            reasons.append(str(error))
         except TimeoutError:
             reasons.append("no answer in time: check the host, and the firewalls on the way")
         except OSError as error:
@@ -91,9 +94,21 @@ async def _first_to_answer(addresses: Sequence[str], port: int) -> socket.socket
     raise DialError("; ".join(dict.fromkeys(reasons)))
 
 
-async def _open(address: str, port: int) -> socket.socket:
+async def _open_as_outsider(address: str, port: int) -> socket.socket:
+    """Raises DialError for the loopback of IPv6, which has no second address."""
+    reached = reached_address(address)
+    if not reached.is_loopback:
+        return await _open(address, port)
+    if reached.version == 6:
+        raise DialError("only an administrator's link may connect to ::1: use 127.0.0.1")
+    return await _open(str(reached), port, OUTSIDER)
+
+
+async def _open(address: str, port: int, source: str = "") -> socket.socket:
     opened = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
     try:
+        if source:
+            opened.bind((source, 0))
         opened.setblocking(False)
         opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # for a URI with heartbeat=0

@@ -7,12 +7,14 @@ import socket
 import ssl
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives import serialization
 
 from cluster.transport import resolver
+from node.auth.client_address import is_loopback
 from node.config.link_targets import LinkTargets
 from node.links.interfaces import Socket
 from node.links.uri import parse_uri
@@ -69,7 +71,12 @@ async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
 
 @contextlib.asynccontextmanager
 async def dialled(
-    uri: str, serve: Serve = echo, tls: ssl.SSLContext | None = None, targets: str = "*"
+    uri: str,
+    serve: Serve = echo,
+    tls: ssl.SSLContext | None = None,
+    targets: str = "*",
+    *,
+    is_outsider: bool = False,
 ) -> AsyncIterator[tuple[Socket, Events]]:
     """`{}` in `uri` is the server's port."""
 
@@ -80,7 +87,8 @@ async def dialled(
     server = await asyncio.start_server(handle, "127.0.0.1", 0, ssl=tls)
     with contextlib.closing(server), contextlib.closing(new_dialer(targets)) as made:
         events = Events()
-        yield made.dial(parse_uri(uri.format(server.sockets[0].getsockname()[1])), events), events
+        parsed = parse_uri(uri.format(server.sockets[0].getsockname()[1]))
+        yield made.dial(replace(parsed, is_outsider=is_outsider), events), events
 
 
 def new_dialer(targets: str = "*") -> NetworkDialer:
@@ -239,3 +247,25 @@ def test_fault_of_the_receiver_is_its_loss(caplog: pytest.LogCaptureFixture) -> 
 
     run(scenario())
     assert "Traceback" in caplog.text
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "mq.test", "0.0.0.0", "[::ffff:127.0.0.1]"])
+@pytest.mark.parametrize("is_outsider", [False, True])
+def test_outsider_is_no_local_client(host: str, is_outsider: bool) -> None:
+    async def tell(_reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"local" if is_loopback(writer.get_extra_info("peername")[0]) else b"remote")
+
+    async def scenario() -> None:
+        async with dialled(f"amqp://{host}:{{}}", tell, is_outsider=is_outsider) as (_, events):
+            assert ("remote" if is_outsider else "local") in await events.outcome()
+
+    run(scenario())
+
+
+@pytest.mark.parametrize("host", ["[::1]", "[::]"])
+def test_outsider_cannot_dial_the_loopback_of_ipv6(host: str) -> None:
+    async def scenario() -> None:
+        async with dialled(f"amqp://{host}:{{}}", is_outsider=True) as (_, events):
+            assert "use 127.0.0.1" in await events.outcome()
+
+    run(scenario())
