@@ -141,6 +141,8 @@ class Driver:
         self._tick_timer: asyncio.TimerHandle | None = None
         self._stall_timer: asyncio.TimerHandle | None = None
         self._stopped = False
+        self.ticked_s = 0.0
+        """`time.perf_counter` just before the core was last told the time by a tick."""
 
     def start(self) -> None:
         self._tick_timer = self._loop.call_later(TICK_S, self._tick)
@@ -194,6 +196,7 @@ class Driver:
     def _tick(self) -> None:
         # Always a full period from now, also if this tick was late: a long pause is one tick, not many.
         self._tick_timer = self._loop.call_later(TICK_S, self._tick)
+        self.ticked_s = time.perf_counter()
         self._guarded(self._core.tick, self._clock.now_ms())
         self._guarded(self._on_tick)
         self.notice()

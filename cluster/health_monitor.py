@@ -7,6 +7,7 @@ from cluster.interfaces import GroupWrite, LogStore
 from cluster.membership.availability import Availability, Readiness
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
+from cluster.membership.metadata_lease import MetadataLease
 from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
 from cluster.open_turn import OpenTurn
 from cluster.replica_set import ReplicaSet
@@ -41,7 +42,11 @@ class HealthMonitor:
         self.detector = detector
         self.stalls = StallDetector(detector.grace_ms, usual_ms=self.usual_ms, processor_ms=processor_ms)
         self.leases = Leases(replicas.handles, detector)
-        self.availability = Availability(replicas.handles, detector, self.leases, clock.now_ms)
+        metadata = replicas.groups[METADATA_GROUP]
+        self.metadata_lease = MetadataLease(metadata, detector, self.leases, clock, open_turn)
+        self.availability = Availability(
+            replicas.handles, detector, self.leases, self.metadata_lease, clock.now_ms
+        )
         self.shortage = Health(0)
         self.has_stalled = self._is_drained = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
@@ -61,6 +66,11 @@ class HealthMonitor:
     def set_drained(self, *, is_drained: bool) -> None:
         """Whether this node is leaving, and its clients have gone."""
         self._is_drained = is_drained
+
+    def give_up_lease(self) -> None:
+        """This process is about to end, and has closed its clients. Tell the peers now."""
+        self.metadata_lease.stop()
+        self.update()
 
     def forget_stall(self) -> None:
         self.has_stalled = False
@@ -104,13 +114,14 @@ class HealthMonitor:
         detector.update(now_ms)
         detector.health = self.stalls.health  # the leases depend on this part, and the rest on them
         self.leases.update()
+        self.metadata_lease.update()
         detector.health |= self._health()
         self.availability.update(now_ms)
         for node, report in detector.due_reports(now_ms, self._open.turn.envelopes):
-            self._messenger.send(node, report)
+            self._messenger.send(node, self.metadata_lease.with_promise(node, report))
             self._relay.report_to(node)
         self._transients.reroute(detector)
-        is_serving = self.availability.readiness is Readiness.SERVING
+        is_serving = self.availability.readiness is Readiness.SERVING and self.metadata_lease.is_valid
         self.calm_until_ms = detector.calm_until_ms() if is_serving and not self.stalls.is_in_doubt else 0
 
     def _health(self) -> Health:

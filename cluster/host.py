@@ -16,6 +16,7 @@ from cluster.group_runner import GroupRunner, outbox_ticks
 from cluster.health_monitor import HealthMonitor
 from cluster.interfaces import LogStore
 from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.invalidations import Invalidations
 from cluster.membership.leader_balancer import LeaderBalancer
 from cluster.membership.manager import MembershipManager
 from cluster.membership.peer import Peer
@@ -132,6 +133,7 @@ class Host:
         self._open_control_loops()
         self._update_peers(options.roster)
         self._adopt_applied_roster()
+        self.lease.update()
 
     def _new_group(
         self,
@@ -220,6 +222,10 @@ class Host:
     def _open_control_loops(self) -> None:
         options, groups, peers, detector = self.options, self.groups, self.peers, self.health.detector
         self.balancer = LeaderBalancer(self.node, groups, peers, detector)
+        self.lease = self.health.metadata_lease
+        self.invalidations = Invalidations(
+            groups[METADATA_GROUP], self.lease, detector, self.clock, self.messenger, self.open
+        )
         self.upgrade = Upgrade(options.version, groups, peers)
         self._session_expiry = SessionExpiry(groups, peers, self.transients.links, detector)
         self.membership = MembershipManager(
@@ -312,6 +318,8 @@ class Host:
         pause_ms = now_ms - self.clock.now_ms
         # Even if no time has passed: the clocks that others have reported must count before this node can lead.
         self.clock.advance(max(self.clock.now_ms, now_ms))
+        if now_ms >= self.lease.ends_ms:
+            self.lease.update()
         if pause_ms > self.health.pause_ms_max:
             self.health.resume(pause_ms)
 
@@ -342,6 +350,9 @@ class Host:
                 self.health.detector.reset_reported(node)
         if not (is_calm and self.health.leases.are_valid()):
             self.health.update()
+        if self.invalidations.is_busy:
+            self.invalidations.tick()
+            self.rest.note_activity()
         self.transients.tick(now_ms)
         self.repair.tick(self.membership.roster)
         is_low_on_disk = Health.LOW_ON_DISK in self.health.shortage
@@ -422,6 +433,8 @@ class Host:
     def _receive_report(self, node: int, report: HealthReport) -> None:
         previous = self.peers[node].report
         self.health.detector.receive(node, report, self.clock.now_ms)
+        self.lease.receive(node, report)
+        self.invalidations.receive_report(node, report)
         if previous is None or previous[1:] != report[1:]:
             self.health.calm_until_ms = 0
         if previous is None or previous.contacts != report.contacts:
@@ -500,6 +513,9 @@ class Host:
             origins = self.groups[METADATA_GROUP].origins
             for link in transients.links.values():
                 transients.follow_owner(link, origins.get(link.owner)[0] >> EPOCH_SHIFT)
+            self.lease.update()
+            if self.invalidations.is_busy:
+                self.invalidations.advance()
         if self.backups.running is not None or self.backups.served:
             self.backups.collect()
         if transients.own.dirty or transients.dirty_links:
@@ -518,6 +534,8 @@ class Host:
         """Return the open turn, which must now be carried out, and begin the next one."""
         turn, runner = self.open.turn, self._runner
         if turn.envelopes:
+            if self.lease.unstamped:
+                self.lease.stamp()
             mark, now_ms = self._store.mark, self.clock.now_ms
             for envelope in turn.envelopes.values():
                 envelope.mark, envelope.clock_ms = mark, now_ms
@@ -551,4 +569,5 @@ class Host:
         return self.has_work() or bool(
             turn.envelopes or turn.effects or turn.writes or turn.passed or turn.lost or turn.expired_sessions
             or turn.unreachable or turn.roster or turn.later_boot or self.senders.is_busy or self.receivers.is_busy
+            or turn.has_lease_news
         )  # fmt: skip

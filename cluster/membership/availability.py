@@ -1,9 +1,10 @@
 """Readiness: whether a node can serve clients, and how many failures its cluster tolerates.
 
 A node that is alive but partitioned must disconnect its clients, or they wait for ever although other nodes would
-serve them. It is cut off in two ways: it has no contact with a majority of the metadata's voters, or it lacks the
-leader of one group, which a peer has. Shards that have no leader anywhere cut nobody off: no other node would do
-better, and the other shards still work. A node that is stalled (stall_detector.py) disconnects its clients, too.
+serve them. It is cut off in three ways: it has no contact with a majority of the metadata's voters, it lacks its
+lease on the metadata, or it lacks the leader of one group, which a peer has. Shards that have no leader anywhere cut
+nobody off: no other node would do better, and the other shards still work. A node that is stalled (stall_detector.py)
+disconnects its clients, too.
 """
 
 from collections.abc import Mapping
@@ -12,6 +13,7 @@ from itertools import combinations
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
+from cluster.membership.metadata_lease import MetadataLease
 from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
 from cluster.types import METADATA_GROUP
@@ -23,7 +25,7 @@ class Readiness(Enum):
     STARTING = "starting"  # it has not had its leases yet: clients wait
     SERVING = "serving"
     NO_MAJORITY = "no majority"
-    NO_LEADER = "no leader"  # for some groups, although a peer has one for each
+    NO_LEADER = "no leader"  # for the metadata lease; or for some groups, although a peer has one for each
     STALLED = "stalled"  # its disk or its processor is far too slow, and those of the others are not
 
     @property
@@ -39,11 +41,13 @@ class Availability:
         groups: Mapping[int, Handle],
         detector: FailureDetector,
         leases: Leases,
+        metadata_lease: MetadataLease,
         now_ms: int,
     ) -> None:
         self._groups = groups
         self._detector = detector
         self._leases = leases
+        self._metadata_lease = metadata_lease
         self.readiness = Readiness.STARTING
         self.since_ms = now_ms
         self._awake_ms = now_ms  # the node has been running without a pause since then
@@ -81,6 +85,9 @@ class Availability:
                 now_ms - max(detector.majority_ms(self._metadata_voters, now_ms), self._awake_ms) > grace_ms
             )
             return Readiness.NO_MAJORITY if is_over else self.readiness
+        if lacking_ms := self._metadata_lease.lacking_ms:
+            is_over = now_ms - max(lacking_ms, self._awake_ms, self._minority_ms) > grace_ms
+            return Readiness.NO_LEADER if is_over else self.readiness
         if self._leases.lapsed and any(detector.reports_health(n, Health.LEASED) for n in detector.contacts):
             # Each group counts alone: while leaderships move one after the other, some lease is always being renewed.
             self._behind_ms = {gid: self._behind_ms.get(gid, now_ms) for gid in self._leases.lapsed}

@@ -7,7 +7,7 @@ contact with the leader or with a majority, which is before any leader may give 
 (failure_detector.py). A barrier renews the lease: when it has passed, the node has applied whatever was decided about
 it meanwhile. A stalled node has no leases: leaders end its sessions when it reports that.
 
-No confirm and no read depends on a lease.
+No confirm and no read depends on these leases. That on the metadata is another one (metadata_lease.py).
 """
 
 from collections.abc import Mapping

@@ -32,6 +32,7 @@ from cluster.replication.envelope import (
     Expect,
     Freeze,
     HealthReport,
+    Invalidate,
     PeerMessage,
     PeerProtocolError,
     RecordsRequest,
@@ -88,6 +89,7 @@ class PeerValidator:
             ChecksumReport: self._checksum_report,
             RepairReply: self._repair_reply,
             HealthReport: _check_report,
+            Invalidate: self._invalidate,
             Beat: _check_beat,
             RosterProposal: _check_proposal,
             Freeze: _check_freeze,
@@ -207,6 +209,10 @@ class PeerValidator:
         if check is not None:
             check(message)
         return True
+
+    def _invalidate(self, request: Invalidate) -> None:
+        if request.index > self._groups[METADATA_GROUP].raft.last_index + LEAP_MAX:
+            raise PeerProtocolError(f"the metadata cannot have come to entry {request.index}")
 
     def _checksum_report(self, report: ChecksumReport) -> None:
         self.check_group(report.group, 0)

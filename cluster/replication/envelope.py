@@ -271,6 +271,7 @@ class HealthReport(NamedTuple):
         contacts: the peers that the sender is in contact with.
         shortages: (node, what it is low on) of these peers.
         write_ms, pause_ms: the longest that a write has taken lately, and that the event loop has been behind.
+        index, is_promise, is_stopping: for the metadata lease (cluster/membership/metadata_lease.py).
     """
 
     echo_ms: int
@@ -279,6 +280,27 @@ class HealthReport(NamedTuple):
     shortages: tuple[tuple[int, Health], ...]
     write_ms: int = 0
     pause_ms: int = 0
+    index: int = 0  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    is_promise: bool = False
+    is_stopping: bool = False
+
+
+class Invalidate(NamedTuple):
+    """The receiver must not act on metadata older than this committed entry (cluster/membership/invalidations.py).
+
+    Args:
+        unreached: peers from which the sender expects no reply.
+    """
+
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    unreached: tuple[int, ...]
+
+
+class InvalidateReply(NamedTuple):
+    """The sender does not, and none of its promises lets the nodes in `cleared` do so."""
+
+    index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
+    cleared: tuple[int, ...]
 
 
 class Beat(NamedTuple):
@@ -305,6 +327,8 @@ PeerMessage = (
     | BackupRequest
     | BackupReply
     | HealthReport
+    | Invalidate
+    | InvalidateReply
     | Beat
     | RelayStatus
     | RelayRequest

@@ -19,6 +19,8 @@ from cluster.replication.envelope import (
     Freeze,
     Health,
     HealthReport,
+    Invalidate,
+    InvalidateReply,
     PeerMessage,
     RelayFrame,
     RelayRequest,
@@ -138,13 +140,17 @@ def _read_expect(m: pb.Expect) -> Expect:
 def _write_report(out: Any, report: HealthReport) -> None:
     proto = out.add(echo_ms=report.echo_ms, contacts=report.contacts, health=report.health)
     proto.write_ms, proto.pause_ms = report.write_ms, report.pause_ms
+    proto.index, proto.is_promise, proto.is_stopping = report.index, report.is_promise, report.is_stopping
     for node, health in report.shortages:
         proto.shortages.add(node=node, health=health)
 
 
 def _read_report(m: pb.HealthReport) -> HealthReport:
     shortages = tuple([(each.node, _health(each.health)) for each in m.shortages])
-    return HealthReport(m.echo_ms, tuple(m.contacts), _health(m.health), shortages, m.write_ms, m.pause_ms)
+    lease = (m.index, m.is_promise, m.is_stopping)
+    return HealthReport(
+        m.echo_ms, tuple(m.contacts), _health(m.health), shortages, m.write_ms, m.pause_ms, *lease
+    )
 
 
 def _health(bits: int) -> Health:
@@ -170,6 +176,8 @@ _NAMES: dict[type, str] = {
     RelayFrame: "relay_frame",
     BackupRequest: "backup_request",
     BackupReply: "backup_reply",
+    Invalidate: "invalidate",
+    InvalidateReply: "invalidate_reply",
 }
 _TYPES: dict[str, Any] = {name: kind for kind, name in _NAMES.items()}
 

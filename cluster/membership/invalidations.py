@@ -1,0 +1,176 @@
+"""Invalidations: the node that has changed the metadata waits until no node can act on the older state.
+
+It sends each peer an `Invalidate` with the index of the change, once for all changes of a turn. A peer replies when it
+has applied that entry. One that lags replies from memory, and is without its lease until it has (metadata_lease.py).
+
+A peer that this node does not reach is named to the others. Each of them asks it in turn, and clears it when it has
+replied, or when their last promise to it has run out. The change is settled once the voters that have not cleared
+that peer are too few for a lease. So a broken link costs a detour, and a dead node delays changes once.
+"""
+
+from typing import NamedTuple
+
+from cluster.cluster_time import Clock
+from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.metadata_lease import MetadataLease
+from cluster.open_turn import OpenTurn
+from cluster.replication import version
+from cluster.replication.envelope import HealthReport, Invalidate, InvalidateReply
+from cluster.replication.group import Group
+from cluster.replication.messenger import Messenger
+
+PATIENCE_TICKS = 5
+"""For so long a peer that has clients lets a change wait. If it lags more, its own clients wait instead."""
+RESEND_TICKS = 2
+
+
+class _Asked(NamedTuple):
+    node: int
+    request: Invalidate
+    due_at: int
+
+
+class Invalidations:
+    """Both ends of the exchange. The turn has `has_lease_news` when `settled` rises.
+
+    Attributes:
+        settled: no node can act on a state of the metadata that is older than this entry.
+        is_busy: `tick` and `advance` have something to do.
+    """
+
+    def __init__(  # noqa: PLR0917 - its collaborators
+        self,
+        group: Group,
+        lease: MetadataLease,
+        detector: FailureDetector,
+        clock: Clock,
+        messenger: Messenger,
+        open_turn: OpenTurn,
+    ) -> None:
+        self._group = group
+        self._lease = lease
+        self._node, self._peers = detector.node, detector.peers
+        self._clock = clock
+        self._messenger = messenger
+        self._open = open_turn
+        self.settled = 0
+        self.is_busy = False
+        self._wanted: list[int] = []  # the indexes that are not settled yet, ascending
+        self._sent_at = 0
+        self._indexes: dict[int, int] = {}  # by peer: its `MetadataLease.index`
+        self._replies: dict[int, InvalidateReply] = {}  # by peer: its newest
+        self._asked: list[_Asked] = []
+        messenger.on(Invalidate, self._receive_request)
+        messenger.on(InvalidateReply, self._receive_reply)
+
+    # -- the node that has made a change ---------------------------------------------------------------
+
+    def is_settled(self, index: int) -> bool:
+        """For an entry that is applied here. Until all nodes run a release with leases, nothing can be awaited."""
+        if index > self.settled and (self._group.version < version.RELEASE_1_0 or self._is_known(index)):
+            self._raise_settled(index)
+        return index <= self.settled
+
+    def request(self, index: int) -> None:
+        """Settle an entry that is applied here, and all before it."""
+        if not self._wanted or index > self._wanted[-1]:
+            self._wanted.append(index)
+            self.is_busy = True
+            self._send()
+
+    def _send(self) -> None:
+        index, self._sent_at = self._wanted[-1], self._clock.ticks
+        lacking = [node for node in self._peers if self._indexes.get(node, 0) < index]
+        unreached = tuple([node for node in lacking if not self._lease.vouches_for(node)])
+        for node in self._peers if unreached else lacking:
+            if self._peers[node].up:
+                self._messenger.send(node, Invalidate(index, unreached))
+
+    def _receive_reply(self, node: int, reply: InvalidateReply) -> None:
+        self._indexes[node] = max(self._indexes.get(node, 0), reply.index)
+        if reply.cleared:
+            self._replies[node] = reply
+        self.advance()
+
+    def receive_report(self, node: int, report: HealthReport) -> None:
+        """So a node without changes of its own also learns what is known everywhere.
+
+        An older claim holds only for what is applied here: a recovery may give later indexes to other entries.
+        """
+        self._indexes[node] = max(report.index, min(self._indexes.get(node, 0), self._group.applied))
+
+    def _is_known(self, index: int) -> bool:
+        return all(
+            self._indexes.get(node, 0) >= index or self._is_cleared(node, index) for node in self._peers
+        )
+
+    def _is_cleared(self, node: int, index: int) -> bool:
+        if self._lease.is_bound_to(node):
+            return False
+        cleared = {self._node}
+        cleared.update(
+            other for other, reply in self._replies.items() if reply.index >= index and node in reply.cleared
+        )
+        configuration = self._group.configuration
+        return all(
+            2 * len(set(voters) - cleared) <= len(voters)
+            for voters in (configuration.voters, configuration.outgoing)
+        )
+
+    def _raise_settled(self, index: int) -> None:
+        self.settled = index
+        if self._wanted:
+            self._wanted = [each for each in self._wanted if each > index]
+            self._open.turn.has_lease_news = True
+
+    # -- its peers -------------------------------------------------------------------------------------
+
+    def _receive_request(self, node: int, request: Invalidate) -> None:
+        for other in self._awaited_for(request):
+            self._messenger.send(other, Invalidate(request.index, ()))
+        self._asked.append(_Asked(node, request, self._clock.ticks + PATIENCE_TICKS))
+        self.advance()
+
+    def _awaited_for(self, request: Invalidate) -> list[int]:
+        """Those that the sender does not reach, and that will soon reply to this node."""
+        return [
+            node
+            for node in request.unreached
+            if self._indexes.get(node, 0) < request.index and self._lease.vouches_for(node)
+        ]
+
+    def _reply_due(self) -> None:
+        group, ticks = self._group, self._clock.ticks
+        asked, self._asked = self._asked, []
+        due: dict[int, Invalidate] = {}
+        for each in asked:
+            # A node without clients gets entries only with the next heartbeat, and nobody there waits for its lease.
+            is_ready = each.request.index <= self._lease.index or not group.machine.serves()
+            if each.due_at > ticks and (not is_ready or self._awaited_for(each.request)):
+                self._asked.append(each)
+            elif each.node in self._peers:
+                due[each.node] = max(each.request, due.get(each.node, each.request))
+        for node, (index, unreached) in due.items():
+            self._lease.expect(index)
+            cleared = [
+                other
+                for other in unreached
+                if other in self._peers
+                if self._indexes.get(other, 0) >= index or not self._lease.is_bound_to(other)
+            ]
+            self._messenger.send(node, InvalidateReply(index, tuple(cleared)))
+
+    # -- both ------------------------------------------------------------------------------------------
+
+    def advance(self) -> None:
+        """Settle and reply as far as possible, because a message has come, entries are applied, or time has passed."""
+        while self._wanted and self._is_known(self._wanted[0]):
+            self._raise_settled(self._wanted[0])
+        if self._asked:
+            self._reply_due()
+        self.is_busy = bool(self._wanted or self._asked)
+
+    def tick(self) -> None:
+        self.advance()
+        if self._wanted and self._clock.ticks - self._sent_at >= RESEND_TICKS:
+            self._send()

@@ -1,0 +1,200 @@
+"""The metadata lease: whether a node may route and check rights by its own replica of the metadata.
+
+It is a quorum lease, so it needs no leader, and outlasts an election. Each health report carries a promise: "I vouch
+for you, once you have applied the metadata up to this index". A node holds its lease while it has such promises from a
+majority of the metadata's voters. Each lasts as long as a contact (failure_detector.py), counted from the holder's own
+clock that the report echoes. So no two clocks are compared, and an idle node sends nothing extra.
+
+Whoever has changed the metadata answers only when no lease is left that allows the older state (invalidations.py).
+
+Invariant: while `is_valid`, this replica has every change that any node has answered.
+"""
+
+from cluster.cluster_time import TICK_MS, Clock
+from cluster.interfaces import Compacted, DamagedRow, RepairPending
+from cluster.membership.failure_detector import CONTACTS_PER_GRACE, NEVER_MS, FailureDetector
+from cluster.membership.leases import Leases
+from cluster.open_turn import OpenTurn
+from cluster.raft.quorum import joint_value
+from cluster.replication import version
+from cluster.replication.envelope import Health, HealthReport
+from cluster.replication.group import Group
+from cluster.types import METADATA_GROUP, EntryKind
+
+CLOCK_AGE_MS_MAX = 2 * TICK_MS
+"""If a node's last tick is older than this, its shell calls `check` before it hands over what a client has sent."""
+UNAPPLIED_BYTES_MAX = 1 << 20
+"""A node that has more of the metadata to apply does not search that for a membership change, and promises nothing."""
+
+
+def binding_ms(lease_ms: int) -> int:
+    """How long a promise binds its maker. While clocks are slewed, one runs up to 11/9 as fast as another."""
+    return lease_ms * 5 // 4 + CLOCK_AGE_MS_MAX
+
+
+class MetadataLease:
+    """One node's lease, and its promises to the others. The turn has `has_lease_news` when the lease becomes valid.
+
+    Attributes:
+        ends_ms: when `check` is due.
+        lacking_ms: since when clients have had to wait for the lease; 0: they do not.
+        unstamped: the peers that get a new promise in this turn. Call `stamp` before it leaves.
+    """
+
+    def __init__(
+        self, group: Group, detector: FailureDetector, leases: Leases, clock: Clock, open_turn: OpenTurn
+    ) -> None:
+        self._group = group
+        self._detector = detector
+        self._peers = detector.peers
+        self._leases = leases
+        self._clock = clock
+        self._open = open_turn
+        self._lease_ms = detector.grace_ms // CONTACTS_PER_GRACE
+        self._configuration = group.configuration
+        self.is_valid = False
+        self.ends_ms = NEVER_MS
+        self.lacking_ms = 0
+        self.is_stopping = False
+        self._checked_ms = 0
+        # An earlier process may have told its peers to count on an index. A barrier or an election covers it.
+        self._has_caught_up = False
+        self._expected = 0
+        self._expected_at_barrier: int | None = None
+        self._promised_ms: dict[int, int] = {}  # by peer: the echo of its newest promise that can be used
+        self._conditional: dict[int, HealthReport] = {}  # by peer: its oldest promise that cannot be used yet
+        self.unstamped: list[int] = []
+        self._echoed_ms: dict[int, int] = {}  # by peer: the echo in the newest promise to it
+        self._bound_until_ms: dict[int, int] = {}
+        self._fence_ms = clock.now_ms + binding_ms(self._lease_ms)  # for promises of others than this process
+
+    @property
+    def index(self) -> int:
+        """This node acts on no state that is older than this entry, and promises nothing to a node that does."""
+        return max(self._group.applied, self._expected)
+
+    # -- holding ---------------------------------------------------------------------------------------
+
+    def expect(self, index: int) -> None:
+        """Act on nothing until this entry, which is committed, is applied."""
+        if index > self.index:
+            self._expected = index
+            self.update()
+
+    def stop(self) -> None:
+        """Give up the lease for good, so that no change waits for this process once it has ended."""
+        self.is_stopping = True
+        self._report_at_once()
+        self.update()
+
+    def receive(self, node: int, report: HealthReport) -> None:
+        if report.is_stopping:
+            self._bound_until_ms.pop(node, None)
+        if report.is_promise:
+            if report.index <= self._group.applied:
+                self._conditional.pop(node, None)
+                self._use(node, report)
+            else:
+                self._conditional.setdefault(node, report)
+        self.update()
+
+    def check(self, now_ms: int) -> None:
+        """Let the lease lapse if its time is over. The process may have stood still since it last read its clock."""
+        self._checked_ms = now_ms
+        if now_ms >= self.ends_ms:
+            self.update()
+
+    def update(self) -> None:
+        """Decide anew whether the lease is valid: time has passed, or entries are applied."""
+        applied, now_ms = self._group.applied, max(self._clock.now_ms, self._checked_ms)
+        self._follow_barriers()
+        if self._group.configuration != self._configuration:
+            # Voters that have left may have made promises, and the new majorities need not include them.
+            self._configuration, self._fence_ms = (
+                self._group.configuration,
+                now_ms + binding_ms(self._lease_ms),
+            )
+        for node, report in list(self._conditional.items()):
+            if report.index <= applied:
+                self._use(node, self._conditional.pop(node))
+        ends_ms = self._quorum_ms() + self._lease_ms if self._peers else NEVER_MS
+        is_promised = now_ms < ends_ms and self._has_caught_up and not self.is_stopping
+        is_valid = is_promised and applied >= self._expected
+        if is_valid and not self.is_valid:
+            self._open.turn.has_lease_news = True
+        self.is_valid, self.ends_ms = is_valid, ends_ms if is_valid else NEVER_MS
+        is_lacking = not is_valid and (not is_promised or self._group.machine.serves())
+        self.lacking_ms = (self.lacking_ms or now_ms) if is_lacking else 0
+
+    def _use(self, node: int, report: HealthReport) -> None:
+        self._promised_ms[node] = max(self._promised_ms.get(node, 0), min(report.echo_ms, self._clock.now_ms))
+
+    def _quorum_ms(self) -> int:
+        """The time from which a majority has promised. Older releases promise nothing, so their contact must do."""
+        times = self._promised_ms | {self._detector.node: NEVER_MS - self._lease_ms}
+        if self._group.version < version.RELEASE_1_0:
+            times |= {node: peer.contact_ms for node, peer in self._peers.items()}
+        configuration = self._configuration
+        return joint_value(configuration.voters, configuration.outgoing, times) if configuration.voters else 0
+
+    def _follow_barriers(self) -> None:
+        """`Leases` passes a read barrier after each change of the leader."""
+        has_passed = METADATA_GROUP not in self._leases.lapsed
+        if has_passed:
+            if self._expected == self._expected_at_barrier:
+                self._expected = 0  # it is applied, or was lost together with a majority (cluster/recovery/)
+            self._expected_at_barrier = None
+        elif self._expected_at_barrier is None:
+            self._expected_at_barrier = self._expected
+        if not self._has_caught_up and (has_passed or self._group.leads):
+            self._has_caught_up = True
+            self._report_at_once()
+
+    def _report_at_once(self) -> None:
+        for node in self._peers:
+            self._detector.reset_reported(node)
+
+    # -- promising -------------------------------------------------------------------------------------
+
+    def with_promise(self, node: int, report: HealthReport) -> HealthReport:
+        """Complete a report that goes to a peer in this turn."""
+        is_promise = self._has_caught_up and self.vouches_for(node) and not self._may_reconfigure()
+        if is_promise and report.echo_ms != self._echoed_ms.get(node):
+            self._echoed_ms[node], self._bound_until_ms[node] = report.echo_ms, NEVER_MS
+            self.unstamped.append(node)
+        return report._replace(index=self.index, is_promise=is_promise, is_stopping=self.is_stopping)
+
+    def stamp(self) -> None:
+        """Call this right after reading the clock: between turns it may be older than what a promise echoes."""
+        for node in self.unstamped:
+            if node in self._bound_until_ms:
+                self._bound_until_ms[node] = self._clock.now_ms + binding_ms(self._lease_ms)
+        self.unstamped.clear()
+
+    def vouches_for(self, node: int) -> bool:
+        """Whether a peer gets promises now. Such a peer can be expected to answer soon."""
+        detector = self._detector
+        if node not in detector.contacts or detector.reports_health(node, Health.STALLED):
+            return False
+        report = self._peers[node].report
+        return report is None or not report.is_stopping
+
+    def is_bound_to(self, node: int) -> bool:
+        """Whether a peer may still hold a promise of this node."""
+        report = self._peers[node].report
+        if report is not None and report.is_stopping and node not in self._bound_until_ms:
+            return False
+        return self._clock.now_ms < max(self._bound_until_ms.get(node, 0), self._fence_ms)
+
+    def _may_reconfigure(self) -> bool:
+        """Whether the log may hold a change of the voters. Then a holder that lags must not go on by the old ones."""
+        log, first = self._group.raft.log, self._group.applied + 1
+        if first > log.last_index:
+            return False
+        try:
+            entries = log.entries(first, log.last_index + 1, UNAPPLIED_BYTES_MAX)
+        except (Compacted, DamagedRow, RepairPending):
+            return True
+        return entries[-1].index < log.last_index or any(
+            each.kind == EntryKind.MEMBERSHIP for each in entries
+        )
