@@ -239,6 +239,7 @@ class Node:
             config.connections_max,
             config.proxy_protocol_from,
             new_session=amqp_sessions(config, is_internal=True),
+            check_lease=lambda: core.lease.check(self._clock.now_ms()),
         )
         self._ports = ClientPorts(
             config, self._listener, self._resources.tls, partial(sessions_of, config, core)
@@ -477,6 +478,7 @@ class Node:
         self._listener.execute(outputs)
 
     def _on_tick(self) -> None:
+        self._listener.lease_checked(self._driver.ticked_s)
         self._links.tick()
 
     def _fail(self, error: Exception) -> None:
@@ -539,7 +541,9 @@ class Node:
         self._ports.stop_accepting()
         await self._links.hand_over()
         self._core.frontend.close_all("broker forced connection closure with reason 'shutdown'")
+        self._core.host.health.give_up_lease()
         self._driver.wake()
+        await asyncio.sleep(TICK_MS / 1000)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LEADERSHIP_TRANSFER_S):
                 while self._core.host.balancer.transfer_leadership() or self._core.frontend.connection_count:

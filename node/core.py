@@ -31,6 +31,7 @@ from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
 from node.control.drain import drain_clients
 from node.control.flows import QueueFlows
+from node.control.held_answers import HeldAnswers
 from node.control.hollower import Hollower
 from node.control.leader_tasks import LeaderTaskRunner
 from node.control.memory_reports import MemoryReports
@@ -95,6 +96,9 @@ class NodeCore:
         self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
         self.relayed = self.host.replicas.gateways
         self.names: Mapping[int, str] = self.host.membership.names
+        self.lease = self.host.lease
+        self._answers = HeldAnswers(self.metadata, self.host.invalidations)
+        self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
         self._services = tuple(services(self))
@@ -242,6 +246,10 @@ class NodeCore:
     def barrier(self, request_id: int) -> None:
         self.host.handles[METADATA_GROUP].barrier(request_id)
 
+    def await_peers(self, request_id: int, uid: int) -> None:
+        index = min(self.metadata.index_of(uid), self.host.groups[METADATA_GROUP].applied)
+        self._answers.hold_request(request_id, index)
+
     def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Whether this node needs every metadata change at once, and so must not be a lazy follower."""
         self.metadata.is_needed = is_needed
@@ -354,7 +362,8 @@ class NodeCore:
 
     def has_pending_work(self) -> bool:
         has_flows = self._flows.is_urgent and bool(self._flows.arrived)
-        has_work = has_flows or self.frontend.has_pending_work() or self.host.has_pending_work()
+        has_work = has_flows or self._answers.is_due
+        has_work = has_work or self.frontend.has_pending_work() or self.host.has_pending_work()
         for service in self._services:
             has_work = has_work or (service.is_active and service.has_pending_work())
         return has_work
@@ -403,7 +412,7 @@ class NodeCore:
         self.host.transients.own.evict_dead()
         turn = self.host.close_turn()
         turn.resets, turn.outputs = resets, outputs
-        turn.more = turn.more or self.frontend.has_work
+        turn.more = turn.more or self._answers.is_due or self.frontend.has_work
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())
         return turn
@@ -418,28 +427,42 @@ class NodeCore:
             frontend.on_group_unreachable(group)
         while turn.resets:
             self._reset(turn.resets.pop(0))
+        if METADATA_GROUP in self.host.open.active and self.metadata.change_count != self._followed_changes:
+            self._followed_changes = self.metadata.change_count
+            for service in self._services:
+                service.on_metadata()
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
-                for effect in effects:
-                    if isinstance(effect, QueueDeleted) and self._reconciler.on_queue_deleted(effect.record):
-                        frontend.count_deleted_queue()  # by its leader only, so that the cluster counts it once
+                self._follow_deletions(effects)
+                effects = self._answers.hold_replies(effects)
             elif group in self.host.transients.links:
                 effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
         if self._forwarded:
             self._reply_to_forwarded()
         for request_id in turn.passed:
-            if request_id in self._queue_queries:
-                group, uid = self._queue_queries.pop(request_id)
-                if group in self.shards:
-                    frontend.on_effects(group, (Reply(request_id, self.shards[group].state(uid)),))
-                else:
-                    self.host.submit(group, commands.probe(request_id, uid))
-            else:
-                for service in self._services:
-                    service.on_barrier()
-                frontend.on_barrier(request_id)
+            self._on_barrier(request_id)
         turn.lost, turn.unreachable, turn.effects, turn.passed = [], [], [], []
+        if turn.has_lease_news or self._answers.is_due:
+            has_news, turn.has_lease_news = turn.has_lease_news, False
+            frontend.on_effects(METADATA_GROUP, self._answers.take_settled())
+            if has_news and self.lease.is_valid:
+                frontend.on_lease()
+
+    def _follow_deletions(self, effects: list[object]) -> None:
+        for effect in effects:
+            if isinstance(effect, QueueDeleted) and self._reconciler.on_queue_deleted(effect.record):
+                self.frontend.count_deleted_queue()  # by its leader only, so that the cluster counts it once
+
+    def _on_barrier(self, request_id: int) -> None:
+        if request_id in self._queue_queries:
+            group, uid = self._queue_queries.pop(request_id)
+            if group in self.shards:
+                self.frontend.on_effects(group, (Reply(request_id, self.shards[group].state(uid)),))
+            else:
+                self.host.submit(group, commands.probe(request_id, uid))
+        else:
+            self.frontend.on_barrier(request_id)
 
     def _reset(self, group: int) -> None:
         self._queue_queries = {

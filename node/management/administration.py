@@ -1,4 +1,4 @@
-"""Administrative changes: submits a command to a Raft group, and returns once this node has applied it."""
+"""Administrative changes: submits a command to a Raft group, and returns once it holds on every node."""
 
 import asyncio
 import logging
@@ -54,6 +54,8 @@ ROSTER_S_MAX = REQUEST_TIMEOUT_MS / 1000
 POLL_S = TICK_MS / 1000
 NO_QUORUM = "no quorum responded; the change may still be applied"
 CUT_OFF = "this node was cut off from the others; check whether the change was applied"
+NOT_CURRENT = "no quorum responded, so nothing was changed"
+ACCOUNTS_CHANGED = "users or permissions have changed while this node was cut off: repeat the request"
 NO_SESSION = 0
 """No session has this number, so closing it is a no-op command, which serves as a barrier."""
 
@@ -74,8 +76,25 @@ class Administration:
         user, grant, tags = identity
         if grant is not None:
             return Caller(user, grant.tags, grant)
-        record = self._core.metadata.accounts.user(user)
-        return Caller(user, tuple(dict.fromkeys(record.tags + tags)) if record is not None else ())
+        metadata = self._core.metadata
+        record = metadata.accounts.user(user)
+        return Caller(
+            user,
+            tuple(dict.fromkeys(record.tags + tags)) if record is not None else (),
+            stale_accounts=None if self._core.lease.is_valid else metadata.accounts_version,
+        )
+
+    async def _confirm_rights(self, caller: Caller) -> None:
+        """A node without its lease lets users in by what it knows, so that a cluster without quorum stays visible.
+
+        They change nothing until the lease proves that their rights have not changed.
+        """
+        if caller.stale_accounts is None:
+            return
+        if not await self.await_metadata(REQUEST_TIMEOUT_MS / 1000):
+            raise UnansweredError(NOT_CURRENT)
+        if caller.stale_accounts != self._core.metadata.accounts_version:
+            raise UnansweredError(ACCOUNTS_CHANGED)
 
     async def require(self, version: Behaviour) -> None:
         """Wait until the cluster has reached a behaviour version, as a new one does once all nodes have connected.
@@ -128,6 +147,7 @@ class Administration:
         With `is_growth`, each command is charged as a new queue. Raises ResourceError at the first that has no room.
         """
         logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
+        await self._confirm_rights(caller)
         replies: list[Any] = []
         for start in range(0, len(batch), SUBMIT_BATCH_MAX):
             if is_growth:
@@ -212,6 +232,7 @@ class Administration:
     ) -> object:
         """Commit a command in any group and return its reply. `change` describes it for the log."""
         logger.info("user %r requested a change: %s", caller.name, change[:LOGGED_MAX])
+        await self._confirm_rights(caller)
         return await self._request(group, command, caller.name)
 
     async def submit_to_queue(
@@ -235,18 +256,16 @@ class Administration:
         self._core.submit(METADATA_GROUP, command)
         self._wake()
 
-    async def await_metadata(self) -> None:
-        """Wait until this node follows the metadata closely; it may still lack the very last changes.
-
-        Times out silently: a cluster without quorum stays visible.
-        """
+    async def await_metadata(self, timeout_s: float = METADATA_WAIT_S_MAX) -> bool:
+        """Wait until this node has its lease, and follows the metadata closely. False: the time is over."""
         current, sync = asyncio.Event(), self._core.frontend.metadata_sync
         sync.wait(current, current.set)
         if not current.is_set():
             self._wake()
             with suppress(TimeoutError):
-                await asyncio.wait_for(current.wait(), METADATA_WAIT_S_MAX)
+                await asyncio.wait_for(current.wait(), timeout_s)
             sync.cancel(current)
+        return current.is_set()
 
     async def read_barrier(self) -> bool:
         """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
@@ -282,6 +301,7 @@ class Administration:
             raise UnansweredError(
                 "this node reaches no majority, so nothing was changed: see `warren status`"
             )
+        await self._confirm_rights(caller)
         await self.catch_up()  # an old roster may seem to have the change already
         if change(host.roster) == host.roster:
             return host.roster

@@ -65,6 +65,8 @@ class ClusterHealth:
         if not self._health.availability.has_majority:
             return f"has no majority: it does not reach {self._join_names(self._unreachable())}"
         groups = ", ".join(map(str, sorted(self._health.leases.lapsed)))
+        if not groups and self._health.availability.readiness is Readiness.NO_LEADER:
+            return "has no lease on the metadata: it lags behind the others, or they lack a leader"
         if not groups:
             return "starting"
         return f"does not reach the leaders of groups {groups}, or is still catching up with them"

@@ -232,11 +232,17 @@ class StatusSource(Protocol):
 
 
 class Caller(NamedTuple):
-    """An authenticated user. `grant`: what its token or a server allows; None: the stored permissions apply."""
+    """An authenticated user.
+
+    Args:
+        grant: what its token or a server allows; None: the stored permissions apply.
+        stale_accounts: the `accounts_version` by which it was let in, if the node lacked its lease on the metadata.
+    """
 
     name: str
     tags: tuple[str, ...]
     grant: Grant | RemoteGrant | None = None
+    stale_accounts: object = None
 
 
 class UnansweredError(Exception):

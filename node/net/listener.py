@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import assert_never
 
+from cluster.membership.metadata_lease import CLOCK_AGE_MS_MAX
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.auth.remote.server import Principal
 from node.config.addresses import Network
@@ -55,6 +56,7 @@ class Listener:
         proxies: Sequence[Network] = (),
         *,
         new_session: SessionFactory,
+        check_lease: Callable[[], None] = lambda: None,
     ) -> None:
         """No client is accepted before `start`.
 
@@ -64,7 +66,10 @@ class Listener:
             connections_max: further connections are refused.
             proxies: connections from these networks begin with a header of the PROXY protocol.
             new_session: for the node's own clients, and for ports that name no other.
+            check_lease: lets the metadata lease lapse if the clock says so.
         """
+        self._check_lease = check_lease
+        self._check_due_s = 0.0
         self._frontend = frontend
         self._new_session = new_session
         self._notice = notice
@@ -131,7 +136,15 @@ class Listener:
         self._rejections.log(f"a client from {client.peer}", reason)
         client.abort()
 
-    def received(self, conn: int, data: bytes) -> None:
+    def lease_checked(self, at_s: float) -> None:
+        """The lease was compared with the clock, which was read after this `time.perf_counter`."""
+        self._check_due_s = at_s + CLOCK_AGE_MS_MAX / 1000
+
+    def received(self, conn: int, data: bytes, read_s: float = 0.0) -> None:
+        """`read_s`: a `time.perf_counter` after the read. After a pause, sockets are served before the next tick."""
+        if read_s > self._check_due_s:
+            self.lease_checked(read_s)
+            self._check_lease()
         try:
             self._frontend.receive(conn, data)
         except Exception as error:  # noqa: BLE001 - the event loop would close the connection without an error frame

@@ -147,9 +147,9 @@ class ClientSession(ClientConnection):
 
     @property
     def has_input(self) -> bool:
-        """Whether bytes of the client wait for its login, or for its publish rate."""
-        is_throttled = self.throttle is not None and bool(self.throttle.buffered)
-        return not self.ended and (is_throttled or (self.is_logging_in and self.core.partial_bytes > 0))
+        """Whether bytes of the client wait for its login, for its publish rate, or for the metadata lease."""
+        is_held = bool(self.held_input or (self.throttle is not None and self.throttle.buffered))
+        return not self.ended and (is_held or (self.is_logging_in and self.core.partial_bytes > 0))
 
     def login_result(self, answer: Identity | str) -> None:
         """Resume the login, if the client is still there; see `Frontend.login_result`."""

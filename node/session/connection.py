@@ -95,6 +95,7 @@ class ClientConnection(ABC):
         read_ms: when it last read some of them.
         writable: it reads fast enough to be sent more.
         stalled: its consumers that wait for the socket, by id.
+        held_input: bytes that it has sent, and that wait for the metadata lease.
         throttle: its publish rate limit; None: it has none.
         pause_count: number of open `BackPressure.pause_for_a_while` calls.
         slowed_until_ms: until when the API shows the state `flow`.
@@ -102,9 +103,9 @@ class ClientConnection(ABC):
     """
 
     __slots__ = (
-        "budget_bytes", "bulk_detector", "conn", "core", "ended", "id", "node", "partial_bytes", "pause_count", "peer",
-        "pending_bytes", "read_ms", "received_bytes", "slowed_until_ms", "stalled", "submitted_bytes", "throttle",
-        "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
+        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "node", "partial_bytes",
+        "pause_count", "peer", "pending_bytes", "read_ms", "received_bytes", "slowed_until_ms", "stalled",
+        "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
     publishes_by_credit = False
@@ -131,6 +132,7 @@ class ClientConnection(ABC):
         self.budget_bytes = budget_bytes
         self.writable = True
         self.stalled: dict[int, Flushable] = {}
+        self.held_input = b""
         self.throttle: Throttle | None = None
         self.pause_count = self.slowed_until_ms = 0
         self.bulk_detector: BulkDetector | None = None

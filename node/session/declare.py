@@ -273,7 +273,10 @@ def _check_memory(script: Sequencer[Any], charge: charges.Charge, find: Callable
 
 def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None, Any, QueueState | None]:
     """None: the queue has ended in its group. It is deleted from the metadata now, so declare it again."""
-    context, record = script.session.context, declared.record
+    context = script.session.context
+    record = context.node.metadata.topology.queue_by_uid(declared.record.uid)
+    if record is None:  # it was deleted while the answer waited for the other nodes
+        return None
     if declared.created:
         context.counters.churn.queue_created += 1
         if record.exclusive or record.settings.expires_ms:

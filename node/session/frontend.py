@@ -36,6 +36,7 @@ from node.session.context import SessionContext, SessionOptions
 from node.session.counters import NodeCounters
 from node.session.dead_lettering import DeadLetterForwarders
 from node.session.flow_control import charges
+from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
 from node.session.flow_control.windows import UnlimitedWindows
 from node.session.interfaces import (
@@ -66,8 +67,8 @@ class Frontend:
     """
 
     __slots__ = (
-        "_context", "_is_cut_off", "_node", "_pending_bytes_max", "_revocation", "_sessions", "_undecided",
-        "_unlimited_windows", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
+        "_context", "_held", "_is_cut_off", "_lease", "_node", "_pending_bytes_max", "_revocation", "_sessions",
+        "_undecided", "_unlimited_windows", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
@@ -76,6 +77,8 @@ class Frontend:
         self._undecided: dict[int, UndecidedClient] = {}
         self._context = SessionContext(options, node, self._sessions)
         self._revocation = Revocation(self._context, self._sessions)
+        self._lease = node.lease
+        self._held = HeldInput(self._sessions, self._context.pressure.paused, self._context.outputs)
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
         self.dead_lettering = DeadLetterForwarders(self._context)
@@ -145,6 +148,10 @@ class Frontend:
         session = self._sessions.get(conn)
         if session is None:
             return
+        if session.held_input or not self._lease.is_valid:
+            data = self._held.exchange(session, data, is_leased=self._lease.is_valid)
+            if session.has_hung_up:
+                session.touch()
         if session.throttle is not None:
             self._context.throttles.receive(session, session.throttle, data)
             if session.has_hung_up:
@@ -180,6 +187,7 @@ class Frontend:
         if (
             session is None
             or not session.writable
+            or session.held_input
             or (session.throttle is not None and session.throttle.buffered)
         ):
             return b""
@@ -218,6 +226,8 @@ class Frontend:
     def tick(self) -> None:
         """Run timeouts, timers and batched work. Call this a few times a second."""
         self._context.requests.expire()
+        if self._held.waiting:
+            self._held.release(is_leased=self._lease.is_valid)
         self._context.memory.tick()
         self._unlimited_windows.tick()
         self._context.consumers.tick()
@@ -422,6 +432,11 @@ class Frontend:
         retries, self._context.repair_waits = self._context.repair_waits, []
         for request_id in retries:
             self._context.requests.answer(request_id, None)
+
+    def on_lease(self) -> None:
+        """Resume what has waited for the lease on the metadata, which is valid now."""
+        self._held.release(is_leased=True)
+        self._context.metadata_sync.release()
 
     def on_barrier(self, request_id: int) -> None:
         """Resume what waited for `NodeInterface.barrier`: the metadata is current."""

@@ -18,8 +18,20 @@ from node.errors import InternalError
 from node.session.remote_grant import Question
 
 
+class Lease(Protocol):
+    """The node's lease on the metadata (cluster/membership/metadata_lease.py)."""
+
+    @property
+    def is_valid(self) -> bool:
+        """Whether the local replica has every change that any node has answered."""
+
+
 class NodeInterface(Protocol):
     """The node, as its client sessions see it."""
+
+    @property
+    def lease(self) -> Lease:
+        """Always the same object. `Frontend.on_lease` is called when it has become valid."""
 
     @property
     def node_id(self) -> int:
@@ -98,6 +110,12 @@ class NodeInterface(Protocol):
 
         Current means: this node has applied all that was committed in group 0 before this call, and all that it
         submitted to group 0 before. No majority, no reply.
+        """
+
+    def await_peers(self, request_id: int, uid: int) -> None:
+        """Answer a request once no node can act on metadata that lacks the entity with this uid.
+
+        The reply to a change of the metadata waits for that by itself. This is for what was found in the local replica.
         """
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:

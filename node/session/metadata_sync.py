@@ -1,14 +1,12 @@
 """If a node has routed nothing for a while, its first client waits until the metadata of the node is current.
 
-A node routes by its own replica of the metadata, without a round trip. After a restart, this replica is stale. It
-also lags a little if the node routes nothing, because then the node gets changes only with the next heartbeat. A
-client that is let in at once would miss new bindings, and would find exclusive queues of sessions that ended long
-ago. A user who was added on another node a moment ago could not log in.
+A node routes by its own replica of the metadata, without a round trip, as long as it has its lease. If it routes
+nothing, it gets changes only with the next heartbeat. So the first clients wait for a read barrier of the metadata
+group, all for the same one. Logins and dead letters also wait here whenever the lease has lapsed. If there is no
+majority, that ends late, and until then clients try again and again.
 
-So the first clients wait for a read barrier of the metadata group. All of them wait for the same barrier. If there is
-no majority, the barrier passes late, and until then clients try again and again.
-
-Even a current replica lags by a moment. So a login that is about to be refused waits for another barrier first.
+While nodes of an older release take part, a lease proves nothing. So a login that is about to be refused waits for
+another barrier first.
 """
 
 from collections.abc import Callable, Hashable, Mapping
@@ -63,11 +61,18 @@ class MetadataSync:
         self._needed_ms = self._node.now_ms()
         if not self._is_current:
             self._request_barrier()
-        return self._is_current
+        return self._is_current and self._node.lease.is_valid
+
+    def release(self) -> None:
+        """Resume those who wait, if the lease is valid and the barrier has passed."""
+        if self._is_current and self._node.lease.is_valid:
+            waiting, self._waiting = self._waiting, {}
+            for action in waiting.values():
+                action()
 
     def on_timer(self, now_ms: int) -> None:
         """Unsubscribe if nobody has needed the metadata for `LINGER_MS`. Connected clients need it all the time."""
-        if self._sessions:
+        if self._sessions or self._waiting:
             self._needed_ms = now_ms
         if now_ms - self._needed_ms < LINGER_MS:
             self._timers.at(self._needed_ms + LINGER_MS, self)
@@ -97,6 +102,4 @@ class MetadataSync:
         yield
         self._awaits_barrier, self._is_current = False, True
         self._timers.after(LINGER_MS, self)
-        waiting, self._waiting = self._waiting, {}
-        for action in waiting.values():
-            action()
+        self.release()

@@ -27,8 +27,8 @@ class Service:
     def lead(self, group: int) -> None:
         """In each turn and tick while this node leads a group whose machine has tasks for its leader."""
 
-    def on_barrier(self) -> None:
-        """A read barrier of the metadata has passed. What has waited for it goes on after this call."""
+    def on_metadata(self) -> None:
+        """The metadata has changed. Nothing is routed by the new state before this call."""
 
     def on_group_reset(self, group: int) -> None:
         """This node's epoch in a group has ended. The clients that had something there are closed already."""

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Sequence
+from types import SimpleNamespace
 from typing import Any
 
 from cluster.interfaces import LostEntry
@@ -69,6 +70,7 @@ class Loopback:
         self._now_ms = 1000
         self._ids = 0
         self._conns = 0
+        self.lease = SimpleNamespace(is_valid=True)
         self.frontend = Frontend(SessionOptions(**bounds), self)
         self.clients: dict[int, Client] = {}
         self.faults: list[Fault] = []  # for the log
@@ -128,6 +130,10 @@ class Loopback:
 
     def barrier(self, request_id: int) -> None:
         """Passed when all that was submitted before is applied."""
+        self._barriers.append(request_id)
+
+    def await_peers(self, request_id: int, uid: int) -> None:
+        """Answered together with the barriers."""
         self._barriers.append(request_id)
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:

@@ -12,6 +12,8 @@ from cluster.replication.group import Group
 from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Profile, Roster
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Reply
 from node.broker.version import NEWEST
 from node.control.usage_reports import DiskGauges
 from node.core import NodeCore
@@ -29,6 +31,7 @@ from tests.amqp_client import AmqpClient, ClientEvent
 from tests.protocols.mqtt.client import Decoder, Packet
 from tests.rosters import roster_of
 from tests.sim.checks.history import Violation
+from tests.sim.checks.metadata import MetadataChecks
 from tests.sim.disk import Disk
 from tests.sim.limits import Limits
 from tests.sim.sockets import SimSocket
@@ -121,6 +124,8 @@ class WatchedFrontend(Frontend):
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
             if number > core._ids:
                 raise Violation("effect of an earlier process", f"n{core.node_id} g{group} {effect}")
+            if group == METADATA_GROUP and type(effect) is Reply:
+                core.metadata_checks.on_reply(core, effect)
         super().on_effects(group, effects)
 
 
@@ -181,7 +186,9 @@ class SimCluster:
         self.joining: list[Profile] = []
         self.on_removed: list[Callable[[SimNode], None]] = []
         self.on_resync: list[Callable[[SimNode], None]] = []
+        self.metadata_checks = MetadataChecks(self)
         self.world = World(seed, nodes, self._start)
+        self.world.on_flush.append(lambda sim, _: self.metadata_checks.check(sim))
         self.world.dials = lambda sim, other: other.id in self.cores[sim.id].host.peers
         self.world.handshake = self._handshake
         for sim in self.world.nodes.values():
@@ -254,6 +261,8 @@ class SimCluster:
             disk=DiskGauges(),
         )
         core.frontend.__class__ = WatchedFrontend
+        core.metadata_checks = self.metadata_checks  # type: ignore[attr-defined]
+        self.metadata_checks.watch(core)
         self.cores[sim.id] = core
         sim.reached = lambda: core.host.upgrade.reached
         core.host.membership.register(self.profiles[sim.id])

@@ -53,7 +53,9 @@ class SimSocket(ABC):
             return
         world.note(f"n{self.node}", "client says", self.conn, len(data), "bytes")
         world.touched[self.node] = sim
-        self.cluster.cores[self.node].frontend.receive(self.conn, data)
+        core = self.cluster.cores[self.node]
+        core.lease.check(world.now_ms + sim.clock_ms)
+        core.frontend.receive(self.conn, data)
         world.wake(sim)
 
     @property

@@ -1,6 +1,6 @@
 """The state machine of the metadata group: everything but the messages.
 
-Every node applies group 0, so every node can route. A command is answered once the node that submitted it has applied
+Every node applies group 0, so every node can route. A command has its reply once the node that submitted it has applied
 it. A handler raises a client's mistake as an AMQP error, which becomes the value of the reply.
 
 A new cluster starts with the vhost `/` and the user guest (password guest, all permissions).
@@ -16,7 +16,7 @@ from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
 from node.broker.metadata.effects import QueueEnd, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.parts import MetadataParts
-from node.broker.metadata.records import Owner, Scope
+from node.broker.metadata.records import UID_INDEX_SHIFT, Owner, Scope
 from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowKind, decode_rows
 from node.broker.version import NEWEST
 from node.errors import AmqpError
@@ -35,6 +35,15 @@ METHODS: dict[int, tuple[int, int]] = {
 """The class id and method id that an error names, for commands that stem from an AMQP method."""
 _BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 """These may create the first binding of the event exchange, which is itself an event."""
+_UNAWAITED = (
+    ChangeKind.COUNT_CONNECTION,
+    ChangeKind.BEGIN_MOVE,
+    ChangeKind.SWITCH_MOVE,
+    ChangeKind.END_MOVE,
+    ChangeKind.JOIN_SUBSCRIBERS,
+    ChangeKind.SAVE_LINK,
+)
+"""Their replies promise no client that other nodes know of them."""
 
 
 class MetadataMachine(MetadataParts):
@@ -42,6 +51,10 @@ class MetadataMachine(MetadataParts):
 
     Args:
         local_node: whose sessions get replies. It has no influence on the state.
+
+    Attributes:
+        dependencies: by request id, the entry that all nodes must know before a reply goes to its client
+            (node/control/held_answers.py, which removes them). Not replicated.
     """
 
     version: int = NEWEST
@@ -53,6 +66,8 @@ class MetadataMachine(MetadataParts):
         self._local_node = local_node
         self.is_needed = False
         """Whether a local session routes by this replica. Not replicated."""
+        self.dependencies: dict[int, int] = {}
+        self._changed_index: int | None = None  # of the last entry with a change; None: any before the next
         self._handlers = {
             kind: handler for part in self._parts for kind, handler in part.handlers().items()
         } | {
@@ -75,6 +90,16 @@ class MetadataMachine(MetadataParts):
     def revision(self) -> int:
         """The highest uid so far. It rises with every change of a queue's effective arguments, whatever caused it."""
         return self._context.last_uid
+
+    @property
+    def change_count(self) -> Hashable:
+        """Differs from each earlier result once anything has changed by which nodes act."""
+        return self._context.restores, self._context.rows.change_count
+
+    def index_of(self, uid: int) -> int:
+        """An entry from which on the entity with this uid exists. No uid is lower than its entry's index says."""
+        index = uid >> UID_INDEX_SHIFT
+        return index if self._changed_index is None else min(index, self._changed_index)
 
     @property
     def parameters_version(self) -> Hashable:
@@ -105,7 +130,10 @@ class MetadataMachine(MetadataParts):
         """Run the commands in `data[offset:]`. Raises UnknownCommand before any of them has run."""
         context, is_local = self._context, meta.origin == self._local_node
         context.version, context.effects = self.version, []
+        if self._changed_index is None:
+            self._changed_index = meta.index - 1
         for kind, (request_id, *fields) in decode_commands(data, offset):
+            change_count, context.found_uid = context.rows.change_count, 0
             if is_local and (kind in _BINDS or self.topology.has_event_bindings):
                 context.rows.change_log = []
             try:
@@ -114,16 +142,26 @@ class MetadataMachine(MetadataParts):
                 error.class_id, error.method_id = METHODS.get(kind, (0, 0))
                 value = error.with_traceback(None)
             self._emit_row_changes(meta, request_id)
+            if has_changed := context.rows.change_count != change_count:
+                self._changed_index = meta.index
             if request_id and is_local:
                 context.effects.append(Reply(request_id, value))
+                is_idle_close = kind == ChangeKind.CLOSE_SESSION and not has_changed
+                if not (kind in _UNAWAITED or is_idle_close or isinstance(value, AmqpError)):
+                    # What changes nothing may repeat a change that is not answered yet.
+                    found = context.found_uid
+                    self.dependencies[request_id] = self.index_of(found) if found else self._changed_index
         return self._take_effects()
 
     def origin_gone(self, meta: Meta) -> list[Any]:
         """End all sessions of `meta.origin`."""
         if self.topology.has_event_bindings:
             self._context.rows.change_log = []
+        change_count = self._context.rows.change_count
         for part in self._parts:
             part.drop_node(meta.origin)
+        if self._context.rows.change_count != change_count:
+            self._changed_index = meta.index
         self._emit_row_changes(meta, 0, is_everywhere=True)
         return self._take_effects()
 
@@ -154,6 +192,7 @@ class MetadataMachine(MetadataParts):
         """Replace the state by what the rows describe. No rows stand for the state of a new cluster."""
         decoded, context = decode_rows(rows), self._context
         context.clear()
+        self._changed_index = None
         for part in self._parts:
             part.clear()
         restorers = {kind: part.restore_row for part in self._parts for kind in part.ROW_KINDS}

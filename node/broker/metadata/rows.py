@@ -56,6 +56,12 @@ class RowKind(IntEnum):
     LINK_PROGRESS = 49
 
 
+BOOKKEEPING = frozenset(
+    (RowKind.HEADER, RowKind.CONNECTION, RowKind.UID_GAP, RowKind.MOVE, RowKind.LINK_PROGRESS)
+)
+"""No node routes or checks a right by these rows."""
+
+
 class HeaderRow(NamedTuple):
     format_version: int
     last_uid: int
@@ -210,14 +216,16 @@ class MetadataRows:
         change_log: collects each change for the events (events.py). None while nothing is bound to the event
             exchange.
         change_counts: by kind. Not replicated.
+        change_count: of all kinds but `BOOKKEEPING`.
     """
 
-    __slots__ = ("_dirty", "_entities", "change_counts", "change_log")
+    __slots__ = ("_dirty", "_entities", "change_count", "change_counts", "change_log")
 
     def __init__(self) -> None:
         self._entities: dict[int, Any] = {}
         self._dirty: dict[int, bool] = {}
         self.change_log: list[RowChange] | None = None
+        self.change_count = 0
         self.change_counts = dict.fromkeys(RowKind, 0)
 
     def put(self, kind: RowKind, uid: int, entity: Any) -> None:
@@ -227,11 +235,13 @@ class MetadataRows:
         self._dirty.setdefault(key, key in self._entities)
         self._entities[key] = entity
         self.change_counts[kind] += 1
+        self.change_count += kind not in BOOKKEEPING
 
     def drop(self, kind: RowKind, uid: int) -> None:
         key = kind << 64 | uid
         entity = self._entities.pop(key)
         self.change_counts[kind] += 1
+        self.change_count += kind not in BOOKKEEPING
         if self.change_log is not None:
             self.change_log.append(RowChange(kind, entity, None))
         if self._dirty.get(key, True):

@@ -25,12 +25,14 @@ class Locator:
 
     Attributes:
         lapsed: groups in which the node has no lease now (cluster/membership/leases.py). Their messages wait.
+            So do all messages without the lease on the metadata: a consumer may have lost its right to read.
     """
 
-    __slots__ = ("_entry", "_node", "_runs", "lapsed")
+    __slots__ = ("_entry", "_lease", "_node", "_runs", "lapsed")
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
+        self._lease = node.lease
         self.lapsed: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
@@ -49,7 +51,7 @@ class Locator:
             PartlyLost: never for a single message.
             InternalError: this node is damaged. End the connection: another node can deliver the messages.
         """
-        if group in self.lapsed:
+        if group in self.lapsed or not self._lease.is_valid:
             raise RepairPending
         index, command_offset, record, count, _, _, attempts = piece
         if group in self._node.relayed:

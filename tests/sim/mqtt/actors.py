@@ -238,7 +238,7 @@ class Sensor:
         if nodes := run.cluster.running():
             socket = SimMqttClient(run.cluster, rng.choice(nodes))
             message = run.mqtt.new_message("w/sensor", rng.choice((0, 1, 2)), socket)
-            run.mqtt.send(message, socket)
+            run.mqtt.send(message)
             self.sent.append((socket.node, message))
             reading = packets.publish(message.topic, message.payload, qos=message.qos)
             socket.hang_up(packets.connect("sensor"), reading, packets.disconnect())
@@ -278,7 +278,7 @@ class AmqpPublisher(Actor):
         if len(self._sent) < 5 and self.rng.random() < 0.5:
             message = self.run.mqtt.new_message(self.rng.choice(TOPICS), 1, self.client)
             self.run.world.note(f"n{self.client.node}", self.name, "publishes", message)
-            self.run.mqtt.send(message, self.client)
+            self.run.mqtt.send(message)
             key = message.topic.replace("/", ".")
             self._sent[self.amqp.publish(CHANNEL, "amq.topic", key, message.payload)] = message
 
@@ -313,7 +313,7 @@ class AmqpConsumer(Actor):
             case Replied(method=methods.QueueBindOk()):
                 assert self.client is not None
                 self.is_bound = True
-                history.spans.append(Span(self.receiver, "#", self.client, {}, is_acked=True))
+                history.spans.append(Span(self.receiver, "#", self.client, is_acked=True))
             case Received(method=methods.BasicDeliver() as deliver):
                 message = history.message_of(deliver.routing_key.replace(".", "/"), event.body)
                 if deliver.redelivered:

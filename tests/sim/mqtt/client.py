@@ -119,7 +119,7 @@ class MqttClient:
     def _send_publish(self, packet_id: int, message: Message, *, is_dup: bool) -> None:
         assert self.socket is not None
         self.note("publishes", message, packet_id)
-        self.history.send(message, self.socket)
+        self.history.send(message)
         self.links[-1].sent.append(message)
         packet = packets.publish(
             message.topic, message.payload, version=self.version, qos=message.qos, packet_id=packet_id,

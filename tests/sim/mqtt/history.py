@@ -1,18 +1,14 @@
 """What MQTT's publishers sent and its subscribers received, and whether a correct broker can have done so.
 
-Every payload is unique. Two failures of nodes are beyond the broker's promises, and so excuse a message:
-
-- A node that was out of reach when a SUBACK was sent learns of the subscription only later (`Span.unaware`).
-- What a node had sent before it failed may arrive after its client's next connection has begun (`Message.is_stray`).
+Every payload is unique. One failure is beyond the broker's promises, and so excuses a message: what a node had sent
+before it failed may arrive after its client's next connection has begun (`Message.is_stray`).
 """
 
 from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from cluster.types import transient_group_of
 from node.broker.topics.names import matches, split_share
-from node.protocols.mqtt.session.service import MqttService
 from tests.sim.checks.history import Violation, require
 
 if TYPE_CHECKING:
@@ -75,20 +71,11 @@ class Receiver:
 
 @dataclass(eq=False)
 class Span:
-    """A subscription, from its SUBSCRIBE to its UNSUBSCRIBE.
-
-    Args:
-        links: the state of its node's links when it was asked for.
-        unaware: the boot of each node that its SUBACK may not have waited for.
-        revision: of the metadata, at its SUBACK.
-    """
+    """A subscription, from its SUBSCRIBE to its UNSUBSCRIBE."""
 
     receiver: Receiver
     filter: str
     socket: "SimSocket"
-    links: dict[int, tuple[int, int]]
-    unaware: dict[int, int] = field(default_factory=dict)
-    revision: int = 0
     is_acked: bool = False
 
     def matches(self, topic: str) -> bool:
@@ -108,30 +95,12 @@ class MqttHistory:
     # -- subscriptions ---------------------------------------------------------------------------------
 
     def subscribe(self, receiver: Receiver, topic_filter: str, socket: "SimSocket") -> Span:
-        span = Span(receiver, topic_filter, socket, self._links(socket.node))
+        span = Span(receiver, topic_filter, socket)
         self.spans.append(span)
         return span
 
-    def watch_links(self, node: int) -> None:
-        """Call this whenever a node has done something."""
-        waiting = [span for span in self.spans if not span.is_acked and span.socket.node == node]
-        links = self._links(node) if waiting else {}
-        for span in waiting:
-            for peer, sim in self._cluster.world.machines.items():
-                if peer != node and (peer not in links or links[peer] != span.links.get(peer)):
-                    span.unaware[peer] = sim.boot
-
-    def _links(self, node: int) -> dict[int, tuple[int, int]]:
-        host = self._cluster.cores[node].host
-        return {
-            link.owner: (host.peers[link.owner].boot, link.stream.epoch)
-            for link in host.transients.links.values()
-            if link.via and link.owner in host.peers
-        }
-
     def subscribed(self, span: Span) -> None:
-        self.watch_links(span.socket.node)
-        span.is_acked, span.revision = True, self._cluster.cores[span.socket.node].metadata.revision
+        span.is_acked = True
 
     def end(self, span: Span) -> None:
         """It is still owed what has been acknowledged so far, unless that waits in a node's memory."""
@@ -139,23 +108,6 @@ class MqttHistory:
         for message in self.messages.values():
             if span in message.owed and not (message.is_acked and span.receiver.socket is None):
                 message.owed.remove(span)
-
-    def _is_known_at(self, span: Span, publisher: "SimSocket") -> bool:
-        cores = self._cluster.cores
-        if span.unaware.get(publisher.node) != publisher.boot:
-            return True
-        if span.receiver.socket is None:
-            return cores[publisher.node].metadata.revision >= span.revision
-        if (
-            not span.socket.is_open
-            or self._links(span.socket.node).get(publisher.node, (0,))[0] != publisher.boot
-        ):
-            return False
-        core = cores[span.socket.node]
-        stream = core.host.directory[transient_group_of(publisher.node)].stream
-        interest = core.service(MqttService).interest
-        is_sent = interest._followers.get(publisher.node) == publisher.boot and not interest._pages
-        return is_sent and stream.applied == stream.submitted
 
     # -- failures --------------------------------------------------------------------------------------
 
@@ -180,9 +132,8 @@ class MqttHistory:
         self._streams.setdefault(message.stream, []).append(message)
         return message
 
-    def send(self, message: Message, socket: "SimSocket") -> None:
+    def send(self, message: Message) -> None:
         message.copies = message.copies + 1 if message.qos == 1 else 1
-        message.owed = [span for span in message.owed if self._is_known_at(span, socket)]
 
     # -- subscribers -----------------------------------------------------------------------------------
 
@@ -239,7 +190,7 @@ class MqttHistory:
             return
         is_stale = message.number < receiver.newest.get(message.topic, 0)
         require(not is_stale, "stale retained value", f"{message} at {receiver.name} follows a newer one")
-        if span is not None and span in self.spans and receiver.qos and not span.unaware:
+        if span is not None and span in self.spans and receiver.qos:
             for later in self._streams[message.stream]:
                 if later.number > message.number and span not in later.owed:
                     later.owed.append(span)
@@ -267,7 +218,7 @@ class MqttHistory:
             elif message.is_acked:
                 require(value is message, "retained value", f"{value} is stored, not {message}")
                 for span in self.spans:
-                    if span.is_acked and span.matches(topic) and span.receiver.qos and not span.unaware:
+                    if span.is_acked and span.matches(topic) and span.receiver.qos:
                         last = span.receiver.last.get(topic)
                         if span.receiver.is_ordered and last is not message and not (last and last.is_stray):
                             raise Violation(

@@ -30,7 +30,6 @@ from tests.sim.mqtt.client import KEPT_S, MqttClient
 from tests.sim.mqtt.history import MqttHistory, Receiver
 from tests.sim.run import CONVERGE_MS, ELECTIONS_MAX, Report, Run
 from tests.sim.sockets import SimSocket
-from tests.sim.world import SimNode
 
 EVENTS = (1_500, 6_000)
 """With changing members, and with fixed ones."""
@@ -170,11 +169,6 @@ class MqttRun(Run):
             return False
         session = self.cluster.cores[socket.node].frontend._sessions.get(socket.conn)
         return session is not None and not (session.core.closing or session.core.reading_paused)
-
-    def _check_node(self, sim: SimNode) -> None:
-        super()._check_node(sim)
-        if sim.process is not None and self.clients:
-            self.mqtt.watch_links(sim.id)
 
     # -- liveness --------------------------------------------------------------------------------------
 

@@ -1,8 +1,10 @@
 """Planted bugs of nodes that are alive and do not all reach each other."""
 
 from cluster.membership.failure_detector import FailureDetector
+from cluster.membership.invalidations import Invalidations
 from cluster.membership.leader_balancer import LeaderBalancer
 from cluster.membership.leases import Leases
+from cluster.membership.metadata_lease import MetadataLease
 from cluster.replication.transient_group import TransientLink
 from node.session.frontend import Frontend
 from tests.sim.mutants.members import Patch, found_as
@@ -23,6 +25,18 @@ def a_refusal_stays_with_the_owner(patch: Patch) -> None:
     )
 
 
+@found_as("stale metadata")
+def a_change_waits_for_no_peer(patch: Patch) -> None:
+    """It is answered when its own node has applied it."""
+    patch.setattr(Invalidations, "is_settled", lambda invalidations, index: True)
+
+
+@found_as("stale metadata")
+def a_promise_binds_nobody(patch: Patch) -> None:
+    """A peer that is out of reach is passed over at once, although its lease still runs."""
+    patch.setattr(MetadataLease, "is_bound_to", lambda lease, node: False)
+
+
 def a_leader_stays_at_a_broken_link(patch: Patch) -> None:
     """The node at the other end has no leader."""
     patch.setattr(LeaderBalancer, "avoid_broken_links", lambda balance, now_ms: None)
@@ -38,7 +52,7 @@ def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
     patch.setattr(FailureDetector, "shortages", lambda links: {})
 
 
-MUTANTS = [(a_refusal_stays_with_the_owner, 49)]
+MUTANTS = [(a_refusal_stays_with_the_owner, 49), (a_change_waits_for_no_peer, 1), (a_promise_binds_nobody, 1)]
 LIVENESS_MUTANTS = [
     (a_node_that_is_cut_off_keeps_its_clients, 5),
     (a_leader_stays_at_a_broken_link, 1),

@@ -94,7 +94,7 @@ def test_backups_under_load_have_all_that_was_confirmed_and_pause_briefly(is_deg
     cluster = started()
     if is_degraded:
         cluster.crash(3)
-        wait(cluster, 2_000)
+        wait(cluster, 4_000)  # until its lease has ended, no queue can be declared
     loads = [Load(cluster, node) for node in (1, 2)]
     wait(cluster, 100)
     confirmed = sum(len(load.confirmed_ms) for load in loads)

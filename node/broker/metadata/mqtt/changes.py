@@ -15,7 +15,8 @@ _OPTIONS = struct.Struct(">I")
 def join_mqtt(request_id: int, shard_count: int) -> Parts:
     """The submitting node serves MQTT until its epoch ends (`Behaviour.RELEASE_0_4`). Reply: the uid of its join.
 
-    The cluster's first join fixes the shard count. A node that has joined already gets the same uid again.
+    The cluster's first join fixes the shard count. A node that has joined already gets a new uid; before
+    `Behaviour.RELEASE_1_0`, the same one again.
     """
     return command(ChangeKind.JOIN_SUBSCRIBERS, request_id, shard_count)
 

@@ -47,6 +47,8 @@ class MqttCommands(MetadataPart):
         if not self._mqtt.shard_count:
             self._mqtt.put_shard_count(self._context.new_uid(meta), shard_count)
         uid = self._context.new_uid(meta)
+        if self._context.version >= Behaviour.RELEASE_1_0:
+            self._mqtt.drop_node(meta.origin)
         if meta.origin not in self._mqtt.nodes:
             self._mqtt.put_node(uid, meta.origin)
         return self._mqtt.nodes[meta.origin]

@@ -15,13 +15,17 @@ Handlers = dict[int, Callable[..., Any]]
 
 
 class MetadataContext:
-    """The rows, the uid allocator and the vhosts. `version` and `effects` are those of the entry being applied."""
+    """The rows, the uid allocator and the vhosts. `version` and `effects` are those of the entry being applied.
+
+    Attributes:
+        found_uid: the command being applied has changed nothing, because this entity is what it asks for; else 0.
+    """
 
     def __init__(self) -> None:
         self.rows = MetadataRows()
         self.routes_version = Version()
         self.restores = 0
-        self.last_uid = 0
+        self.last_uid = self.found_uid = 0
         self.vhosts: dict[str, Vhost] = {}
         self.version: int = NEWEST
         self.effects: list[Any] = []

@@ -90,6 +90,7 @@ class TopologyCommands(MetadataPart):
         node = self._exchange(host, name)
         if node is not None:
             check_same_exchange(node.record, requested)
+            self._context.found_uid = node.record.uid
             return ExchangeDeclared(node.record, created=False)
         _check_not_reserved("exchange", name)
         check_alternate(vhost, name, table)
@@ -149,7 +150,9 @@ class TopologyCommands(MetadataPart):
         arguments: bytes,
     ) -> None:
         source.matcher.check_binding(key, decode_table(arguments))
-        host.bind(self._context.new_uid(meta), source, target, key, arguments)
+        if not host.bind(self._context.new_uid(meta), source, target, key, arguments):
+            found = source.outgoing[isinstance(target, ExchangeNode), target.record.name, key, arguments]
+            self._context.found_uid = found.uid
 
     def apply_unbind_queue(
         self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
@@ -201,6 +204,7 @@ class TopologyCommands(MetadataPart):
                 owner=owner,
                 version=self._context.version,
             )
+            self._context.found_uid = node.record.uid
             return QueueDeclared(node.record, created=False)
         limit = self._limits.of(Scope.VHOST, vhost)
         if is_reached(limit, QUEUES, len(host.queues)):

@@ -132,7 +132,8 @@ class MqttService(Service):
             self._wake()
 
     def has_pending_work(self) -> bool:
-        return bool(self.fan_out.pending or self.interest.has_changes or self._next_turn)
+        may_fan_out = self.fan_out.pending and self.node.lease.is_valid
+        return bool(may_fan_out or self.interest.has_changes or self._next_turn)
 
     def step(self) -> None:
         if self._next_turn:
@@ -144,7 +145,7 @@ class MqttService(Service):
         if self.interest.has_changes:
             self.interest.send()
 
-    def on_barrier(self) -> None:
+    def on_metadata(self) -> None:
         self.interest.catch_up()
 
     def on_group_reset(self, group: int) -> None:

@@ -1,7 +1,8 @@
 """Hands messages to the clean sessions of this node that have subscribed to their topic.
 
 Each subscriber costs a write to its socket, and a turn must stay far below Raft's timeouts. So a large fan-out is
-spread over several turns, and later messages wait behind it.
+spread over several turns, and later messages wait behind it. Without the metadata lease all of them wait: a subscriber
+may have lost its right to read.
 """
 
 from collections import deque
@@ -52,11 +53,12 @@ class _Pending(NamedTuple):
 class FanOut:
     """Attributes: sent: runs in this turn. pending: what the next turns go on with."""
 
-    __slots__ = ("_context", "_counters", "_pending_bytes", "pending", "sent")
+    __slots__ = ("_context", "_counters", "_lease", "_pending_bytes", "pending", "sent")
 
     def __init__(self, context: SessionContext, counters: MqttCounters) -> None:
         self._context = context
         self._counters = counters
+        self._lease = context.node.lease
         self.pending: deque[_Pending] = deque()
         self._pending_bytes = 0
         self.sent = 0
@@ -117,6 +119,8 @@ class FanOut:
         self.sent = 0
 
     def _has_time(self) -> bool:
+        if not self._lease.is_valid:
+            return False
         return not self.sent or (self.sent < TURN_RUNS_MAX and len(self._context.dirty) < TURN_SOCKETS_MAX)
 
 

@@ -3,16 +3,21 @@
 A node sends its whole table to each peer that comes into reach, and from then on the changes. A SUBACK waits until all
 peers in reach have the change. The table is only an optimization: a node that the metadata lists as having clients gets
 every message from a peer that lacks its table. So a peer that has just started loses nothing.
+
+A table belongs to one join of its node in the metadata. If a peer that has the table is out of reach at a SUBACK, the
+node joins anew. That is a change of the metadata, which the peer cannot miss, and it makes the old table void.
 """
 
 import json
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from cluster.types import transient_group_of
+from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.effects import Announced
+from node.broker.metadata.mqtt.changes import join_mqtt
 from node.broker.queues.commands.internal import announce
 from node.broker.topics.filter_trie import FilterTrie
+from node.broker.version import Behaviour
 from node.protocols.mqtt.session.pages import pages
 from node.session.context import SessionContext
 from node.session.pending_requests import Runner, Script
@@ -31,7 +36,7 @@ class Announcement(NamedTuple):
     Args:
         join_uid: the sender's; see `MqttService.has_joined`.
         is_first, is_last: of the pages of a whole table.
-        revision: the metadata has the sender's new kept subscriptions from here on; 0: there are none.
+        revision: the metadata has the sender's new kept subscriptions from here on. Only nodes without leases need it.
     """
 
     join_uid: int
@@ -81,14 +86,21 @@ class Interest:
         self._pages: dict[int, Iterator[list[Change]]] = {}  # what each of them still lacks of the table
         self._tables: dict[int, int] = {}  # by peer, the join to which its table here belongs
         self._incomplete: dict[int, None] = {}
+        self._outdated: dict[
+            int, int
+        ] = {}  # the boot epochs of the peers that have the table, and miss changes
+        self._arrived_ids: list[int] = []  # requests whose changes all followers have
+        self._is_rejoining = False
 
     # Sending
 
     def begin(self, join_uid: int) -> None:
-        self.join_uid = join_uid
+        self.join_uid, self._is_rejoining = join_uid, True
         for peer in list(self._followers):
             self.forget(peer)
+        self._outdated, self._is_rejoining = {}, False
         self._follow_peers()
+        self._answer_arrived()
 
     def change(self, vhost: str, topic_filter: str, *, is_wanted: bool) -> None:
         """The first clean session of this node has subscribed to a filter, or the last has left it."""
@@ -99,8 +111,13 @@ class Interest:
     def await_peers(self, request_id: int, revision: int = 0) -> None:
         """Answer a request once the peers route by all changes so far, and by this revision of the metadata."""
         self._round.request_ids.append(request_id)
-        self._round.revision = max(self._round.revision, revision)
+        if not self._has_leases:
+            self._round.revision = max(self._round.revision, revision)
         self.has_changes = True
+
+    @property
+    def _has_leases(self) -> bool:
+        return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
 
     def send(self) -> None:
         sent, self._round, self.has_changes = self._round, _Round(), False
@@ -119,7 +136,8 @@ class Interest:
 
     def forget(self, peer: int) -> None:
         """Wait no longer for a peer. It gets the whole table when it is in reach again."""
-        self._followers.pop(peer, None)
+        if peer in self._followers:
+            self._outdated[peer] = self._followers.pop(peer)
         self._pages.pop(peer, None)
         for sent in list(self._in_flight):
             self._arrived(sent, peer)
@@ -128,8 +146,24 @@ class Interest:
         sent.awaited.pop(peer, None)
         if not sent.awaited and sent in self._in_flight:
             del self._in_flight[sent]
-            for request_id in sent.request_ids:
-                self._requests.answer(request_id, None)
+            self._arrived_ids += sent.request_ids
+            self._answer_arrived()
+
+    def _answer_arrived(self) -> None:
+        if self._is_rejoining or not self._arrived_ids:
+            return
+        if self._outdated and self._has_leases:
+            self._requests.run(self._rejoin)
+            return
+        request_ids, self._arrived_ids = self._arrived_ids, []
+        for request_id in request_ids:
+            self._node.await_peers(request_id, self.join_uid)
+
+    def _rejoin(self, runner: Runner) -> Script:
+        """If no reply comes, the node's epoch has ended, and `begin` is called for that."""
+        self._is_rejoining = True
+        self._node.submit(METADATA_GROUP, join_mqtt(runner.request(METADATA_GROUP), self._node.shard_count))
+        self.begin((yield))
 
     def _follow_peers(self) -> None:
         reachable = self._node.reachable_peers() if self.join_uid else {}
@@ -140,6 +174,8 @@ class Interest:
         for peer, boot in reachable.items():
             if peer not in self._followers:
                 self._followers[peer] = boot
+                if self._outdated.get(peer, boot) != boot:
+                    del self._outdated[peer]  # that process has ended
                 table = [
                     (vhost, each, True)
                     for vhost, trie in self._topics.local.items()
@@ -209,6 +245,6 @@ class Interest:
         self.catch_up()
 
     def catch_up(self) -> None:
-        """Call this also when a read barrier has passed: what waits for it is routed before the next tick."""
+        """Call this also when the metadata has changed: messages are routed by it before the next tick."""
         if self._tables or self._node.metadata.mqtt.shard_count:
             self._follow_metadata()

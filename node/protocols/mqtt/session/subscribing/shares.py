@@ -58,6 +58,8 @@ class Shares:
                 yield
         session.service.interest.await_peers(session.request(METADATA_GROUP), session.node.metadata.revision)
         yield
+        session.node.await_peers(session.request(METADATA_GROUP), session.node.metadata.revision)  # the share
+        yield
 
     def _declare(self, share: str) -> Generator[None, Any, QueueRecord]:
         session, service = self._session, self._session.service

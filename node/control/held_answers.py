@@ -1,0 +1,55 @@
+"""The answer to a change of the metadata waits until no node can act on the older state.
+
+All replies of the metadata pass here, so the rule holds for every protocol, the HTTP API and links. The machine says
+which entry a reply depends on, and cluster/membership/invalidations.py settles it.
+"""
+
+from cluster.membership.invalidations import Invalidations
+from node.broker.effects import Reply
+from node.broker.metadata.machine import MetadataMachine
+
+
+class HeldAnswers:
+    """Attributes: is_due: `take_settled` has something to do."""
+
+    def __init__(self, metadata: MetadataMachine, invalidations: Invalidations) -> None:
+        self._metadata = metadata
+        self._invalidations = invalidations
+        self._held: list[tuple[int, Reply]] = []
+        self._passed: list[Reply] = []
+        self._wanted = 0  # the highest index of those that are new
+        self.is_due = False
+
+    def hold_replies(self, effects: list[object]) -> list[object]:
+        """Return the effects of the metadata, without the replies that must wait."""
+        dependencies = self._metadata.dependencies
+        if not dependencies:
+            return effects
+        return [
+            effect
+            for effect in effects
+            if type(effect) is not Reply or not self._hold(effect, dependencies.pop(effect.request_id, 0))
+        ]
+
+    def hold_request(self, request_id: int, index: int) -> None:
+        """Answer a request that has no command, once an entry is settled."""
+        if not self._hold(Reply(request_id, None), index):
+            self._passed.append(Reply(request_id, None))
+            self.is_due = True
+
+    def _hold(self, reply: Reply, index: int) -> bool:
+        if self._invalidations.is_settled(index):
+            return False
+        self._held.append((index, reply))
+        self._wanted, self.is_due = max(self._wanted, index), True
+        return True
+
+    def take_settled(self) -> list[Reply]:
+        """Return the replies that may go on. All new ones that may not share one invalidation."""
+        settled = self._invalidations.settled
+        if self._wanted > settled:
+            self._invalidations.request(self._wanted)
+        replies = self._passed + [reply for index, reply in self._held if index <= settled]
+        self._held = [each for each in self._held if each[0] > settled]
+        self._passed, self._wanted, self.is_due = [], 0, False
+        return replies

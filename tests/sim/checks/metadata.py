@@ -1,0 +1,62 @@
+"""The rule of the metadata: once a node has answered a change, no node has a lease on an older state."""
+
+from typing import TYPE_CHECKING, Any
+
+from cluster.replication import version
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Reply
+from node.core import NodeCore
+from tests.sim.checks.history import Violation
+from tests.sim.world import SimNode
+
+if TYPE_CHECKING:
+    from tests.sim.cluster import SimCluster
+
+
+class MetadataChecks:
+    """Attributes: answered: the newest entry whose change a session has been told of; answers: how many there were."""
+
+    def __init__(self, cluster: "SimCluster") -> None:
+        self._cluster = cluster
+        self.answered = self.answers = 0
+        self._awaited: dict[tuple[int, int], int] = {}  # the entry of each change, by node and request
+
+    def watch(self, core: NodeCore) -> None:
+        """Call this for each new process."""
+        machine, apply, node = core.metadata, core.metadata.apply, core.node_id
+        self._awaited = {key: index for key, index in self._awaited.items() if key[0] != node}
+
+        def watched(*arguments: Any) -> list[Any]:
+            effects = apply(*arguments)
+            if machine.version >= version.RELEASE_1_0:
+                self._awaited |= {(node, request): index for request, index in machine.dependencies.items()}
+            return effects
+
+        machine.apply = watched  # type: ignore[method-assign]
+
+    def on_reply(self, core: NodeCore, reply: Reply) -> None:
+        index = self._awaited.pop((core.node_id, reply.request_id), 0)
+        self.answers += index > 0
+        if index > self.answered:
+            self.answered = index
+            for sim in self._cluster.world.nodes.values():
+                self.check(sim)
+
+    def check(self, sim: SimNode) -> None:
+        """A node that stands still is judged by the clock that it would read now."""
+        if sim.process is None:
+            return
+        core, cluster = self._cluster.cores[sim.id], self._cluster
+        applied = core.host.groups[METADATA_GROUP].applied
+        if applied >= self.answered or not core.lease.is_valid or cluster.roster.has_removed(sim.id):
+            return
+        if cluster.world.now_ms + sim.clock_ms < core.lease.ends_ms:
+            raise Violation(
+                "stale metadata",
+                f"n{sim.id} has its lease at entry {applied}, and {self.answered} is answered",
+            )
+
+    def forget(self) -> None:
+        """A recovery may give the indexes of answered changes to other entries."""
+        self.answered = 0
+        self._awaited.clear()
