@@ -172,7 +172,7 @@ class MqttHistory:
     def _check_order(self, receiver: Receiver, message: Message) -> None:
         """At QoS 0 nothing is owed, but a connection sends each message once."""
         is_owed = _is_owed(message, receiver)
-        if receiver.arrivals[message] > 1 or (message.qos and not is_owed):
+        if receiver.arrivals[message] > 1 or (message.qos == 1 and not is_owed):
             return
         if message.is_stray and not message.is_resent:
             return

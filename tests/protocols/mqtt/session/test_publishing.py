@@ -7,6 +7,7 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
 from node.protocols.mqtt.session.publishing import publisher
 from node.protocols.mqtt.session.service import MqttService
+from node.session.publishing.receipt import Receipt
 from tests.amqp_client import Received
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
@@ -245,3 +246,40 @@ def test_reply_to_a_temporary_topic_of_jms_reaches_no_wildcard(fleet: Fleet) -> 
         responder.publish(topic, qos=1)
     assert [each.messages() for each in watchers] == [[("amq/other", b"x")]] * 3
     assert len(consumed(fleet, worker)) == 1
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+@pytest.mark.parametrize("is_in_flight", [False, True])
+def test_repeated_qos_2_does_not_follow_a_newer_message_to_a_new_subscriber(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, is_kept: bool, is_in_flight: bool
+) -> None:
+    old, device, held = fleet.subscriber("t", node=3), fleet.kept("p"), []
+    new = fleet.kept("new", node=2) if is_kept else fleet.connect(node=2)
+    first, second = (wire.publish("t", b"%d" % each, qos=2, packet_id=each) for each in (1, 2))
+    with monkeypatch.context() as patch:
+        if is_in_flight:
+            patch.setattr(Receipt, "answered", lambda *reply: held.append(reply))
+        device.send(first)
+    new.subscribe(("t", 0))
+    device.send(second)
+    for reply in held:
+        Receipt.answered(*reply)
+    device.drop()
+    assert kinds(fleet.kept("p", node=3).send(first, second)) == [("PUBREC", 0)] * 2
+    assert (old.messages(), new.messages()) == ([("t", b"1"), ("t", b"2")], [("t", b"2")])
+
+
+def test_qos_2_that_a_full_queue_has_refused_is_taken_behind_a_newer_message(fleet: Fleet) -> None:
+    worker, device = fleet.amqp(), fleet.kept("p")
+    worker.amqp.declare(1, "q", {"x-max-length-bytes": 4, "x-overflow": "reject-publish"}, durable=True)
+    worker.amqp.bind(1, "q", "amq.topic", "t")
+    fleet.finish(worker)
+    device.publish("t", b"full", qos=1)
+    packets = [wire.publish("t", b"%d" % each, qos=2, packet_id=each) for each in (1, 2)]
+    device.send(*packets)
+    assert not device.socket.is_open
+    worker.amqp.purge(1, "q")
+    fleet.finish(worker)
+    device = fleet.kept("p")
+    assert kinds(device.send(packets[1]) + device.send(packets[0])) == [("PUBREC", 0)] * 2
+    assert consumed(fleet, worker) == [("t", b"2"), ("t", b"1")]
