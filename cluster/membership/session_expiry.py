@@ -65,14 +65,19 @@ class SessionExpiry:
     def give_up_links(self, now_ms: int, turn: Turn) -> None:
         """Give up the commands for transient groups that are out of reach: nobody will answer them.
 
-        Only the metadata says whether their queues have ended: this node may be the one that is cut off.
+        Only the metadata says whether their queues have ended: this node may be the one that is cut off. If it is not,
+        and no contact reaches the owner, that word is on its way. Then the commands wait for it, and no publisher is
+        refused because of a subscriber that is about to end.
         """
-        detector = self._detector
+        detector, metadata = self._detector, self._groups[METADATA_GROUP]
         for link in self._links.values():
             if not link.stream.pending or link.owner in detector.contacts:
                 continue
-            if self._groups[METADATA_GROUP].origins.get(link.owner)[1] == ENDED:
+            if metadata.origins.get(link.owner)[1] == ENDED:
                 turn.lost.append(link.id)
+            elif not link.via and detector.has_majority(metadata.configuration.voters):
+                link.progress_ms = now_ms
+                continue
             elif now_ms - link.progress_ms > VOUCHED_GRACES * detector.grace_ms:
                 turn.unreachable.append(link.id)
             else:
@@ -90,9 +95,18 @@ class SessionExpiry:
         is_refusing = peer.ended and boot == peer.boot
         silent_ms = now_ms - peer.heard_ms
         if not is_refusing and silent_ms <= grace_ms:
-            return ""
+            return "it hears no majority" if self._is_deaf(peer, now_ms, led_ms) else ""
         # A firewall between two nodes may refuse connections, too.
         if self._detector.relay_to(node):
             is_over = min(silent_ms, led_ms) > VOUCHED_GRACES * grace_ms
             return "it is silent, though others reach it" if is_over else ""
         return "its address refuses connections" if is_refusing else "it is silent"
+
+    def _is_deaf(self, peer: Peer, now_ms: int, led_ms: int) -> bool:
+        """Whether a peer that is heard has long had no contact with a majority, and so has closed its clients.
+
+        That majority is this node and its contacts. Any other would overlap with it.
+        """
+        detector = self._detector
+        is_over = min(now_ms - peer.alive_ms, led_ms) > VOUCHED_GRACES * detector.grace_ms
+        return is_over and detector.has_majority(self._groups[METADATA_GROUP].configuration.voters)

@@ -1,5 +1,7 @@
 """Whole nodes that are alive but do not all reach each other, with the product's own times."""
 
+from functools import partial
+
 import pytest
 
 from cluster.membership.availability import Readiness
@@ -305,6 +307,29 @@ def test_message_for_an_exclusive_queue_of_a_dead_node_is_confirmed_once_the_que
     cluster.world.pause(1)
     assert publish(cluster, other, "own", ms=7_000) == [True]
     assert cluster.cores[2].metadata.topology.queue("/", "own") is None
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+def test_message_for_an_exclusive_queue_of_a_deaf_node_is_confirmed_once_the_queue_is_gone(is_leader):
+    cluster = started()
+    deaf, node = sorted(cluster.cores, key=lambda each: cluster.replicas(0)[each].leads != is_leader)[:2]
+    owner, other = client_of(cluster, deaf), client_of(cluster, node)
+    declare(cluster, owner, "own", exclusive=True)
+    cluster.world.isolate(deaf, is_mute=False)
+    assert publish(cluster, other, "own", ms=18_000) == [True]
+    assert (owner.is_open, cluster.cores[node].metadata.topology.queue("/", "own")) == (False, None)
+
+
+def test_message_for_an_exclusive_queue_of_a_dead_node_waits_for_a_metadata_that_is_late():
+    cluster = started()
+    owner, other = client_of(cluster, 1), client_of(cluster, 2)
+    declare(cluster, owner, "own", exclusive=True)
+    assert publish(cluster, other, "own") == [True]
+    for node in (2, 3):
+        cluster.world.stall_disk(node)
+        cluster.world.after(11_000, partial(cluster.world.stall_disk, node, is_stalled=False))
+    cluster.world.pause(1)
+    assert publish(cluster, other, "own", ms=15_000) == [True]
 
 
 def test_exclusive_queue_of_a_node_that_restarts_behind_a_broken_link_gets_its_messages():
