@@ -4,7 +4,7 @@ A machine returns the effects for clients of its own node, and for those of the 
 matters: the reply to `attach` comes before the first delivery, and `Cancelled` after the last one.
 """
 
-from enum import Enum
+from enum import Enum, IntEnum
 from typing import Any, NamedTuple
 
 
@@ -21,6 +21,14 @@ class Rejection(Enum):
     OTHER_USER = "other user"  # open_session: the stored session to resume is another user's
     PRECEDED = "preceded"  # attach or open_session `in_turn`: a predecessor must answer or end first
     TOO_MANY_NAMES = "too many names"  # attach_reader or store_offset: the stream stores no more offsets
+
+
+class Outlook(IntEnum):
+    """What a consumer may expect of its queue, beyond what is assigned to it."""
+
+    NOTHING = 0
+    COMING = 1  # the next entries assign more, whatever any client does
+    HELD = 2  # messages wait, but its window is full, the queue is paused, or others have read them ahead
 
 
 class Overflowed(NamedTuple):

@@ -8,9 +8,11 @@ a client that soon renews its credit costs the group nothing, and one that does 
 from collections.abc import Generator
 from typing import Any, Final, Protocol
 
-from node.broker.effects import QueueState
+from node.broker.effects import Outlook, QueueState
 from node.broker.queues import commands
+from node.broker.queues.commands.internal import ask_outlook
 from node.broker.queues.streams.readers import TURN_SLICES
+from node.broker.version import Behaviour
 from node.limits import NEVER_MS
 from node.session.client import ClientSession
 from node.session.delivery.consumer import PARKED, ClientConsumer
@@ -21,7 +23,7 @@ from node.session.pending_requests import Runner, Script
 POLL_MS: Final = SLOW_MS // 2
 """A consumer is parked when it has had no credit from one poll to the next."""
 DRAIN_POLLS_MAX: Final = AGE_MS_MAX // POLL_MS
-"""A drain waits so often for ready messages. A dead node may have read them ahead, or the queue may be paused."""
+"""A drain waits so often at `Outlook.HELD`. A dead node may have read messages ahead, or the queue may be paused."""
 ASSIGNED_MAX: Final = NARROW_WINDOW
 """Of a larger credit, the group learns only so much at a time."""
 
@@ -177,46 +179,56 @@ class LinkCredit:
             self._session.context.timers.after(POLL_MS, self)
 
     def _drain_round(self, runner: Runner, consumer: ClientConsumer) -> Script:
-        """Ask the group for a reply, which follows all that it assigns up to then.
-
-        A round that brings nothing ends the drain. In a busy queue none does. There a later round is enough that has
-        filled neither the window nor an entry, unless acks release further keys of an ordered queue.
-        """
+        """Ask the group whether it has more. Its reply follows all that it assigns up to then."""
         group, flows, before = consumer.group, self._flows, consumer.assigned_count
-        room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
+        can_tell = self._session.node.has_version(group, Behaviour.RELEASE_1_0)
+        self._session.context.consumers.submit_settlements(group)
         self._is_syncing = True
-        has_ready = yield from self._sync(runner, consumer)
+        outlook = yield from (self._ask_outlook if can_tell else self._guess_outlook)(runner, consumer)
         self._is_syncing = False
         if consumer.writer is None:
             return
-        few = min(room, TURN_SLICES) if self._drain_rounds and not consumer.is_ordered else 1
-        self._drain_rounds += 1
         is_current = (group, flows) == (consumer.group, self._flows) and not consumer.is_rewinding
-        is_exhausted = not consumer.read_ahead.count and consumer.assigned_count - before < max(few, 1)
-        if not (self._link.is_draining and is_current and is_exhausted):
+        # In an ordered queue, the acks of presettled messages release further keys.
+        may_go_on = consumer.assigned_count > before and (
+            outlook is not Outlook.NOTHING or consumer.is_ordered
+        )
+        if may_go_on or consumer.read_ahead.count or not (self._link.is_draining and is_current):
             self._advance(consumer)
-        elif has_ready and self._drain_polls < DRAIN_POLLS_MAX:
+        elif outlook is Outlook.COMING:
+            self._poll()
+        elif outlook is Outlook.HELD and self._drain_polls < DRAIN_POLLS_MAX:
             self._drain_polls += 1
             self._poll()
         else:
             self._end_drain(consumer)
 
-    def _sync(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, bool]:
-        """Returns whether messages are ready that the consumer should get soon.
+    def _ask_outlook(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Outlook]:
+        self._session.node.submit(consumer.group, ask_outlook(runner.request(consumer.group), consumer.id))
+        return Outlook((yield))
 
-        The group recalls them from the read-ahead of others, or other queues have used up what an entry assigns.
+    def _guess_outlook(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Outlook]:
+        """For a group of release 0.5. More may come unless a round brings nothing.
+
+        In a busy queue none does. There a later round is enough that has filled neither the window nor an entry.
         """
-        node, group = self._session.node, consumer.group
-        self._session.context.consumers.submit_settlements(group)
+        node, group, before = self._session.node, consumer.group, consumer.assigned_count
+        room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
+        few = max(min(room, TURN_SLICES), 1) if self._drain_rounds else 1
+        self._drain_rounds += 1
         node.submit(group, commands.sync_point(runner.request(group)))
         record = node.metadata.topology.queue_by_uid(consumer.uid)
         if record is None or consumer.reads_stream or record.settings.order_by:
             yield
-            return False
-        node.query_queue(group, consumer.uid, runner.request(group))
-        replies = (yield), (yield)
-        state = next((each for each in replies if isinstance(each, QueueState)), QueueState(0, 0))
-        return state.ready > 0 and not (record.settings.single_active and state.consumers > 1)
+            has_ready = False
+        else:
+            node.query_queue(group, consumer.uid, runner.request(group))
+            replies = (yield), (yield)
+            state = next((each for each in replies if isinstance(each, QueueState)), QueueState(0, 0))
+            has_ready = state.ready > 0 and not (record.settings.single_active and state.consumers > 1)
+        if consumer.assigned_count - before >= few:
+            return Outlook.COMING
+        return Outlook.HELD if has_ready else Outlook.NOTHING
 
     def _end_drain(self, consumer: ClientConsumer) -> None:
         consumer.close_window()

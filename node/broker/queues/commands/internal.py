@@ -14,6 +14,11 @@ def sync_point(request_id: int) -> Parts:
     return frame(CommandKind.SYNC_POINT, U64.pack(request_id))
 
 
+def ask_outlook(request_id: int, consumer: int) -> Parts:
+    """A `sync_point` whose reply is the number of an `Outlook` (`Behaviour.RELEASE_1_0`)."""
+    return frame(CommandKind.SYNC_POINT, U64_PAIR.pack(request_id, consumer))
+
+
 def probe(request_id: int, uid: int) -> Parts:
     """Query whether a transient group has a queue. Its owner replies by the command `answer`."""
     return frame(CommandKind.PROBE, U64_PAIR.pack(request_id, uid))

@@ -5,6 +5,7 @@ from itertools import count
 import pytest
 
 from node.broker.queues import engine
+from node.broker.version import Behaviour
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Header
 from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte
@@ -162,13 +163,52 @@ def test_drain_brings_what_another_node_has_just_confirmed(site: Site) -> None:
 
 def test_drain_goes_on_over_several_entries(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
-    monkeypatch.setattr(link_credit, "TURN_SLICES", 1)
     site.declare()
     for number in range(12):
         site.fill(numbered(number))
     link = site.receiver()
     site.drain(link, 100)
     assert numbers(link) == list(range(12))
+
+
+@pytest.mark.parametrize(
+    "arguments", [{}, STREAM, {"x-order-by": "routing-key"}, {"x-single-active-consumer": True}]
+)
+def test_drain_waits_for_a_backlog_of_any_length_in_its_shard(site: Site, monkeypatch, arguments) -> None:
+    monkeypatch.setattr(link_credit, "DRAIN_POLLS_MAX", 0)
+    site.declare(name="busy")  # the older queue is served first
+    site.declare(arguments, count=1)
+    sender, link = site.sender("/queues/busy"), site.receiver(0, from_first() if arguments is STREAM else Q)
+    for number in range(20):
+        site.outcomes(sender, numbered(number))
+    busy = site.receiver(0, "/queues/busy", link.session)
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
+    busy.flow(20)
+    site.drain(link, 5)
+    assert numbers(link) == [0]
+
+
+@pytest.mark.parametrize("arguments", [{"x-order-by": "routing-key"}, {"x-single-active-consumer": True}])
+def test_drain_does_not_wait_for_messages_that_are_another_consumers(site: Site, arguments) -> None:
+    site.declare(arguments, count=3)
+    first, link = site.receiver(1), site.receiver()
+    began_ms = site.world.now_ms
+    site.drain(link, 5)
+    assert (numbers(first), numbers(link)) == ([0], [])
+    assert site.world.now_ms - began_ms < link_credit.POLL_MS
+
+
+@pytest.mark.parametrize("arguments", [{}, STREAM])
+def test_drain_works_in_a_group_of_the_last_release(site: Site, monkeypatch, arguments) -> None:
+    monkeypatch.setattr(site.core, "has_version", lambda _, version: version <= Behaviour.RELEASE_0_5)
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
+    monkeypatch.setattr(link_credit, "TURN_SLICES", 1)
+    site.declare(arguments)
+    for number in range(6):
+        site.fill(numbered(number))
+    link = site.receiver(0, from_first() if arguments else Q)
+    site.drain(link, 100)
+    assert numbers(link) == list(range(6))
 
 
 @pytest.mark.parametrize("arguments", [{}, {"x-max-priority": 3}, {"x-single-active-consumer": True}])
