@@ -21,7 +21,7 @@ _PROPERTY_SIZES: Final = (
     *(_SHORTSTR, _SHORTSTR, 8, _SHORTSTR, _SHORTSTR, _SHORTSTR, _SHORTSTR),
 )
 """Bytes of each basic property in the order of its flag, highest bit first (AMQP 1.8.1)."""
-_HEADERS, _PRIORITY, _REPLY_TO, _EXPIRATION, _USER_ID = 2, 4, 6, 7, 11
+_HEADERS, _PRIORITY, _REPLY_TO, _EXPIRATION, _USER_ID, _APP_ID = 2, 4, 6, 7, 11, 12
 """The positions of the properties that the broker acts on."""
 _PLAIN_EXPIRATION: Final = re.compile(rb"[0-9]{1,11}")
 """So few digits are within the limit, and need no check."""
@@ -158,6 +158,14 @@ def header_fields(payload: bytes) -> list[tuple[bytes, bytes]]:
     return fields
 
 
+def find_app_id(payload: bytes) -> bytes:
+    """That property of a valid content header. Empty: none."""
+    if not payload[13] & 0x8000 >> _APP_ID:
+        return b""
+    pos = _skip_properties(payload, _APP_ID)
+    return payload[pos + 1 : pos + 1 + payload[pos]]
+
+
 def find_header(payload: bytes, name: bytes) -> bytes:
     """The tagged value of a header in a valid content header; of two, the last one, as clients read it. Empty: none."""
     if not payload[12] & 0x80 >> _HEADERS:
@@ -177,6 +185,13 @@ def with_header_fields(payload: bytes, fields: list[tuple[bytes, bytes]]) -> byt
     table = b"".join([bytes((len(name),)) + name + value for name, value in fields])
     front = payload[:12] + bytes((payload[12] | 0x80 >> _HEADERS,)) + payload[13 : _skip_to_headers(payload)]
     return front + len(table).to_bytes(4, "big") + table + payload[_skip_properties(payload, _HEADERS + 1) :]
+
+
+def without_original(payload: bytes) -> bytes:
+    """Any content header without `ORIGINAL`."""
+    fields = header_fields(payload) if ORIGINAL in payload and is_valid_header(payload) else []
+    others = [field for field in fields if field[0] != ORIGINAL]
+    return payload if others == fields else with_header_fields(payload, others)
 
 
 def _skip_nested(data: bytes, pos: int, end: int, *, is_table: bool, depth: int) -> int:

@@ -65,7 +65,7 @@ class ClientSession(ClientConnection):
     )  # fmt: skip
 
     keeps_original = False
-    """The protocol itself writes `ORIGINAL_HEADER`, and its clients cannot."""
+    """The protocol itself writes `ORIGINAL_HEADER`, or the client is a link, which carries it between Warrens."""
     renews_tokens = False
     """Its clients can send a new token, also after the old one has expired."""
 

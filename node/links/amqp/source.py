@@ -20,6 +20,7 @@ from node.links.bookmark import Bookmark
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
+from node.message.content_header import ORIGINAL, without_original
 from node.message.field_types import Long, Table
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT, LinkDeliveries, LinkRelease
@@ -182,6 +183,12 @@ class AmqpSource(AmqpClient):
             self._search.peeked(message)
 
     def on_messages(self, messages: list[Message]) -> None:
+        if (
+            not self.is_numbered
+        ):  # another broker keeps an original also when a client has changed the message
+            for message in messages:
+                if ORIGINAL in message.header:
+                    message.header = without_original(message.header)
         if self._cursor is not None:
             self._on_stream_messages(self._cursor, messages)
             return

@@ -19,13 +19,15 @@ from node.links.link import Link, LinkOptions
 from node.links.shovel.settings import QUEUE_LENGTH, ShovelEnd, ShovelSettings, parse_shovel
 from node.links.spec import LinkKind, LinkParameter, LinkSpec, LinkStart
 from node.message.field_types import Long, Table
-from node.message.properties import decode_header, encode_header
+from node.message.properties import ORIGINAL_HEADER, decode_header, encode_header
 from node.protocols.amqp091.wire import methods
 
 Shovel = LinkParameter[ShovelSettings]
 
 TAP_NAME_CHARS_MAX: Final = 50
 """Of the shovel's name, in that of its queue."""
+_OUTSIDE_ORIGINAL: Final = frozenset(("delivery_mode", "priority", "expiration"))
+"""The properties that a consumer of AMQP 1.0 gets from the record, even if that has an original."""
 
 
 def _specs(_metadata: MetadataMachine, shovel: Shovel) -> Iterator[LinkSpec]:
@@ -127,6 +129,8 @@ def _rewrite(settings: ShovelSettings, hop: Table, now_ms: Callable[[], int], me
     for name, value in settings.properties.items():
         setattr(properties, name, value)
     headers = properties.headers or {}
+    if not _OUTSIDE_ORIGINAL.issuperset(settings.properties):  # it would show the old values
+        headers.pop(ORIGINAL_HEADER, None)
     if settings.has_forward_headers:
         earlier = headers.get("x-shovelled", [])
         headers["x-shovelled"] = [hop, *earlier] if isinstance(earlier, list) else [hop, earlier]

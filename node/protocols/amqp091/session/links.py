@@ -42,6 +42,7 @@ def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
     if channel.numbering is not None:
         numbering.follow(channel.numbering)
     channel.numbering = numbering
+    session.keeps_original = True
 
 
 def release(channel: AmqpChannel, method: LinkRelease) -> Script:

@@ -46,7 +46,7 @@ from node.session.token_scopes import Grant
 class AmqpSession(SessionWithChannels[AmqpChannel]):
     """The `ClientSession` of AMQP 0-9-1. `certified_user` and `options` are passed to its `Connection`."""
 
-    __slots__ = ("_options", "_starting")
+    __slots__ = ("_options", "_starting", "keeps_original")
 
     core: Connection
     renews_tokens = True
@@ -66,6 +66,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel]):
         core = Connection(self._options, certified_user)
         super().__init__(context, conn, peer=peer, is_loopback=is_loopback, core=core)
         self._starting: deque[AmqpChannel] = deque()
+        self.keeps_original = False  # until it shows itself to be a link
 
     @property
     def handshake(self) -> Handshake:

@@ -11,12 +11,10 @@ from typing import Final, Literal
 
 from node.errors import FrameError
 from node.message.content_header import (
-    ORIGINAL,
     frame_fault,
-    header_fields,
     is_special,
     is_valid_header,
-    with_header_fields,
+    without_original,
 )
 from node.message.reference import RECORD_HEAD, check_range, exrk_end, record_at
 from node.protocols.amqp091.wire.scan_items import (
@@ -148,22 +146,17 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
         method = head + tag + flags + data[start:header_start] + tail
         parts.append(_frame(_FRAME_METHOD, channel, method))
         header = data[header_start:body_start]
-        parts.append(
-            _frame(_FRAME_HEADER, channel, header if len(header) <= body_max else _shortened(header))
-        )
+        if (
+            len(header) > body_max
+        ):  # the original repeats the others, and must not be why a frame is too large
+            header = without_original(header)
+        parts.append(_frame(_FRAME_HEADER, channel, header))
         parts.extend(
             _frame(_FRAME_BODY, channel, data[start : min(start + body_max, end)])
             for start in range(body_start, end, body_max)
         )
         offset = end
     return b"".join(parts), offset
-
-
-def _shortened(header: bytes) -> bytes:
-    """A content header without `ORIGINAL`, which repeats the others and must not be why a frame is too large."""
-    fields = header_fields(header) if is_valid_header(header) else []
-    others = [field for field in fields if field[0] != ORIGINAL]
-    return header if others == fields else with_header_fields(header, others)
 
 
 def _frame_at(data: bytes, pos: int, frame_max: int) -> _Frame | str | None:

@@ -26,8 +26,11 @@ from node.protocols.amqp10.wire.to_record import ENCODED_TYPE, QUEUES, user_of
 
 _UINT_MAX: Final = 0xFFFFFFFF
 _URN: Final = re.compile(rb"urn:uuid:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_BROKER_HEADER: Final = re.compile(rb"x-(stream-offset|delivery-count|delay|death)\Z|x-(first|last)-death-")
-"""What the broker writes after a publish. It counts more than the original."""
+_BROKER_HEADER: Final = re.compile(
+    rb"x-(stream-offset|delivery-count|delay|death|received-from|shovelled|shovelled-timestamp)\Z|x-(first|last)-death-"
+    rb"|x-original-(exchange|routing-key|stream-offset)\Z"
+)
+"""What the broker or a link writes after a publish. It counts more than the original."""
 _ROUTE: Final = (b"x-exchange", b"x-routing-key")
 _REPLY_TO_TOPIC: Final = b"x-reply-to-topic"
 _HIDDEN: Final = frozenset((ORIGINAL, _REPLY_TO_TOPIC, *_ROUTE))
@@ -80,7 +83,7 @@ def from_record(
 def _restored(stored: Stored, find_sections: SectionFinder) -> tuple[bytes, bytes] | None:
     """The annotations of the original, and all sections after them. None: there is none that can be trusted.
 
-    Release 0.4 lets any client write the header. So it is checked, and its user-id must be the one that was verified.
+    Links and release 0.4 let a client write the header. So it is checked, and its user-id must be the verified one.
     """
     tagged = stored.headers.get(ORIGINAL, b"")
     if not tagged.startswith(b"x"):
