@@ -5,7 +5,7 @@ mean. A check returns the Erlang term that RabbitMQ writes into the text of its 
 of RabbitMQ 4.x (rabbit_amqqueue:declare_args).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
@@ -33,6 +33,7 @@ AGE_MS_MAX = 100 * EXPIRY_MS_MAX
 """A longer age counts as this one."""
 BY_ROUTING_KEY = "routing-key"
 BY_HEADER = "header:"
+BY_GROUP_ID = "group-id"
 HEADER_NAME_BYTES_MAX = 255
 NEVER_REACHED_BYTES = 1 << 62
 """The limit of a queue that only has to count its bytes."""
@@ -115,6 +116,14 @@ def _retention(value: Any, arguments: Arguments) -> str | None:
 
 
 def _order_by(value: Any, arguments: Arguments) -> str | None:
+    if value == BY_GROUP_ID or not (error := _order_by_before_1_0(value, arguments)):
+        return None
+    return (
+        f'"expected {BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME"' if isinstance(value, str) else error
+    )
+
+
+def _order_by_before_1_0(value: Any, arguments: Arguments) -> str | None:
     if not isinstance(value, str) or value == BY_ROUTING_KEY:
         return _text(value, arguments)
     name = value.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
@@ -221,12 +230,17 @@ def known_arguments(version: int) -> dict[str, QueueArgument]:
     """The rows of `QUEUE_ARGUMENTS` that a group knows at `version`."""
     if version >= NEWEST:
         return QUEUE_ARGUMENTS
-    return {name: row for name, row in QUEUE_ARGUMENTS.items() if row.since <= version}
+    known = {name: row for name, row in QUEUE_ARGUMENTS.items() if row.since <= version}
+    if version == Behaviour.RELEASE_0_5:
+        known["x-order-by"] = known["x-order-by"]._replace(check=_order_by_before_1_0)
+    return known
 
 
-def version_to_set(names: Iterable[str]) -> Behaviour:
+def version_to_set(arguments: Mapping[str, Any]) -> Behaviour:
     """The version from which a policy or an online change may have these arguments."""
-    since = [QUEUE_ARGUMENTS[name].since for name in names if name in QUEUE_ARGUMENTS]
+    if arguments.get("x-order-by") == BY_GROUP_ID:
+        return Behaviour.RELEASE_1_0
+    since = [QUEUE_ARGUMENTS[name].since for name in arguments if name in QUEUE_ARGUMENTS]
     return Behaviour(max([Behaviour.RELEASE_0_3, *since]))
 
 
@@ -255,7 +269,7 @@ class Settings:
         retry_max_ms: the longest wait. If `retry_ms` is longer, that counts.
         consumer_timeout_ms: a consumer that holds a message for longer is cancelled, and loses its messages. 0: never.
         max_age: how long a stream keeps a message; see `age_ms`.
-        order_by: where the key of a message is: `BY_ROUTING_KEY`, or `BY_HEADER` and a name. Empty: it has none.
+        order_by: where a message's key is: `BY_ROUTING_KEY`, `BY_GROUP_ID`, or `BY_HEADER` and a name. Empty: none.
         retain_acked: how long a queue keeps an acknowledged message; see `age_ms`.
     """
 

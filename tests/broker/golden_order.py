@@ -22,7 +22,8 @@ def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *,
     """The life of a new ordered queue, for this offset in the entry of this time and index."""
     uid, rules = rng.randrange(3_000_000, 4_000_000, 4), rng.choice(RULES)
     first, second = (
-        encode_table({"x-order-by": each, **rules}) for each in rng.sample(("routing-key", "header:id"), 2)
+        encode_table({"x-order-by": each, **rules})
+        for each in rng.sample(("routing-key", "header:id", "group-id"), 2)
     )
     made = commands.create_queue(1, uid, QueueConfig(arguments=first).encode())
     traits = EntryTraits(
@@ -30,7 +31,12 @@ def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *,
     )
     records = [
         pack_record(
-            "", rng.choice("aabc"), BasicProperties(headers={"id": rng.choice((1, "1", "b", None))}), b""
+            "",
+            rng.choice("aabc"),
+            BasicProperties(
+                headers={"id": rng.choice((1, "1", "b", None))}, app_id=rng.choice(("g", "h", None))
+            ),
+            b"",
         )
         for _ in range(COUNT)
     ]

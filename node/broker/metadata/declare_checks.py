@@ -109,7 +109,12 @@ def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arg
     unchecked = {name for name, row in QUEUE_ARGUMENTS.items() if row.since}
     arguments = {key: value for key, value in record.arguments.items() if key not in unchecked} | online
     check_queue_arguments(
-        record.vhost, record.name, arguments, durable=record.durable, exclusive=record.exclusive
+        record.vhost,
+        record.name,
+        arguments,
+        durable=record.durable,
+        exclusive=record.exclusive,
+        version=max(version, Behaviour.RELEASE_0_5),
     )
     return online
 

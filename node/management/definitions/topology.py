@@ -19,7 +19,7 @@ from node.broker.metadata.declare_checks import (
 )
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import RESERVED_PREFIX, QueueRecord
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, version_to_set
+from node.broker.queue_arguments import BY_GROUP_ID, QUEUE_ARGUMENTS, version_to_set
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
@@ -146,9 +146,11 @@ class QueueSection(Section):
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes refuse streams, and two other values that RabbitMQ exports."""
         arguments = entity["arguments"]
+        if arguments.get("x-order-by") == BY_GROUP_ID:
+            return Behaviour.RELEASE_1_0
         if arguments.get(TYPE) == "stream":
             return Behaviour.RELEASE_0_5
-        if (version := version_to_set(entity.get(ONLINE_ARGUMENTS, ()))) > Behaviour.RELEASE_0_4:
+        if (version := version_to_set(entity.get(ONLINE_ARGUMENTS, {}))) > Behaviour.RELEASE_0_4:
             return version
         is_new = arguments.get(TYPE) == NO_TYPE or arguments.get("x-queue-version") == 1
         return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3

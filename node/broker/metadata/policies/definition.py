@@ -82,7 +82,7 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
 
 def version_of_definition(definition: Arguments) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
-    return version_to_set(f"x-{key}" for key in definition)
+    return version_to_set({f"x-{key}": value for key, value in definition.items()})
 
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from itertools import groupby
 from zlib import crc32
 
-from node.broker.queue_arguments import BY_HEADER, BY_ROUTING_KEY
+from node.broker.queue_arguments import BY_GROUP_ID, BY_HEADER, BY_ROUTING_KEY
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.hollow import kept_parts
 from node.broker.queues.commands.publishing import enqueue_layout
 from node.broker.queues.state.runs import KEY_SHIFT, PRIORITY_MASK, Run
 from node.message import codec
-from node.message.content_header import find_header
+from node.message.content_header import find_app_id, find_header
 from node.message.reference import RECORD_HEAD
 
 _TEXTS, _SIGNED, _UNSIGNED = b"Sx", b"bsIlL", b"Bui"
@@ -33,6 +33,8 @@ def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count
         header_at = key_at + 1 + data[key_at]
         if is_routing_key:
             keys.append(data[key_at + 1 : header_at])
+        elif order_by == BY_GROUP_ID:
+            keys.append(find_app_id(data[header_at : start + head_bytes]))
         else:
             keys.append(_as_key(find_header(data[header_at : start + head_bytes], name)))
         offset = start + head_bytes + body_bytes

@@ -54,9 +54,11 @@ class Scene(Replicas):
         return read_record(data, codec.skip(data, start, record))[0].body.decode()
 
     def publish(self, names, **options):
-        """The header `digit` has the last character of the name."""
+        """The header `digit` has the last character of the name, and the group the first."""
         records = [
-            pack_record("", name[0], BasicProperties(headers={"digit": name[-1]}), name.encode())
+            pack_record(
+                "", name[0], BasicProperties(headers={"digit": name[-1]}, app_id=name[0]), name.encode()
+            )
             for name in names.split()
         ]
         return self.do(enqueue_with([UID], len(records), b"".join(records), **options))

@@ -6,6 +6,7 @@ import pytest
 
 from node.broker.metadata.declare_checks import check_queue_arguments
 from node.broker.metadata.policies.definition import version_of_definition
+from node.broker.queue_arguments import version_to_set
 from node.broker.queues.commands.hollow import hollowed
 from node.broker.queues.ordering.keys import read_all_hashes, read_keys
 from node.broker.version import Behaviour
@@ -34,6 +35,22 @@ def test_key_in_a_header(headers, key):
     data = b"".join(enqueue([1], 3, record * 3))
     assert read_keys("header:id", data, 0, 0, 3) == [key] * 3
     assert read_keys("routing-key", data, 0, 2, 1) == [b"route"]
+
+
+@pytest.mark.parametrize(("app_id", "key"), [("g", b"g"), (None, b"")])
+def test_key_in_the_group_id(app_id, key):
+    properties = BasicProperties(headers={"a": 1}, timestamp=1, user_id="u", app_id=app_id, cluster_id="c")
+    data = b"".join(enqueue([1], 2, pack_record("", "route", properties, b"body") * 2))
+    assert read_keys("group-id", data, 0, 0, 2) == [key] * 2
+
+
+def test_group_id_needs_the_version_that_knows_it():
+    arguments = {"x-order-by": "group-id"}
+    assert version_to_set(arguments) is Behaviour.RELEASE_1_0
+    with pytest.raises(PreconditionFailed, match='"expected routing-key or header:NAME"'):
+        check_queue_arguments(
+            "/", "q", arguments, durable=True, exclusive=False, version=Behaviour.RELEASE_0_5
+        )
 
 
 def test_keys_of_a_hollow_entry_keep_their_places():

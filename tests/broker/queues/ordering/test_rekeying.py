@@ -84,6 +84,15 @@ def test_argument_that_an_older_release_stored_begins_with_the_upgrade(monkeypat
     assert [scene.attach(2), scene.read_keys(), scene.ack("a1"), scene.ack("a2")] == ["", "b1", "", "a3"]
 
 
+def test_group_id_that_an_older_release_stored_begins_with_the_upgrade(monkeypatch):
+    monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
+    scene = Scene("group-id")
+    scene.publish("a1 a2 a3 b1")
+    assert scene.attach(1, 2) == "a1 a2"
+    monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_1_0)
+    assert [scene.attach(2), scene.read_keys(), scene.ack("a1"), scene.ack("a2")] == ["", "b1", "", "a3"]
+
+
 def test_getter_that_has_read_ahead_before_is_counted_right():
     scene = Scene("")
     scene.publish("a1 a2")

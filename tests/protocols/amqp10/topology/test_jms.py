@@ -123,3 +123,16 @@ def test_temporary_topic_reaches_no_wildcard() -> None:
     app.send(creator, "by its link")
     assert values(requester) == [address, "amq.a.b", "by its link"]
     assert list(map(values, wildcards)) == [["amq.a.b"] * 2] * 3
+
+
+def test_group_id_is_the_key_of_an_ordered_queue() -> None:
+    app = Application()
+    app.request("PUT", "/queues/q", {"arguments": {"x-order-by": "group-id"}})
+    sender = app.sender("q")
+    for name in ("a1", "a2", "b1"):
+        app.send(sender, name, group_id=name[0])
+    receiver = app.receiver("q")
+    assert values(receiver) == ["a1", "b1"]
+    app.session.settle(receiver.deliveries[0].id)
+    app.flush()
+    assert values(receiver) == ["a1", "b1", "a2"]
