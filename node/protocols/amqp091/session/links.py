@@ -42,7 +42,7 @@ def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
     if channel.numbering is not None:
         numbering.follow(channel.numbering)
     channel.numbering = numbering
-    session.keeps_original = True
+    session.keeps_original = True  # type: ignore[misc]  # AmqpSession has the slot
 
 
 def release(channel: AmqpChannel, method: LinkRelease) -> Script:
