@@ -20,6 +20,7 @@ from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
+from node.session.flow_control.windows import Windows
 from node.session.interfaces import NodeInterface, Output
 from node.session.login_tickets import LoginTickets
 from node.session.metadata_sync import MetadataSync
@@ -75,7 +76,7 @@ class SessionContext:
         "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
         "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
         "output_budget", "outputs", "pressure", "queue_creator", "readers", "repair_waits", "requests", "stalled",
-        "successions", "taps", "throttles", "tickets", "timers", "topics",
+        "successions", "taps", "throttles", "tickets", "timers", "topics", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -109,6 +110,7 @@ class SessionContext:
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
         self.consumers = Consumers(node, self.output_budget, self.stalled)
+        self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, self.requests, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)
         self.queue_creator = QueueCreator(node)

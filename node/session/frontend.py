@@ -38,7 +38,6 @@ from node.session.dead_lettering import DeadLetterForwarders
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
-from node.session.flow_control.windows import UnlimitedWindows
 from node.session.interfaces import (
     NO_SOCKET,
     Close,
@@ -68,7 +67,7 @@ class Frontend:
 
     __slots__ = (
         "_context", "_held", "_is_cut_off", "_lease", "_node", "_pending_bytes_max", "_revocation", "_sessions",
-        "_undecided", "_unlimited_windows", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
+        "_undecided", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
@@ -82,7 +81,6 @@ class Frontend:
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
         self.dead_lettering = DeadLetterForwarders(self._context)
-        self._unlimited_windows = UnlimitedWindows(self._context.consumers, self._context.pressure)
         self.effect_handlers: dict[type, Callable[[Any], None]] = {}
         self._is_cut_off = False
         self._pending_bytes_max = options.node_bytes_max
@@ -229,7 +227,7 @@ class Frontend:
         if self._held.waiting:
             self._held.release(is_leased=self._lease.is_valid)
         self._context.memory.tick()
-        self._unlimited_windows.tick()
+        self._context.windows.tick()
         self._context.consumers.tick()
         self._context.successions.tick()
         self._context.locator.tick()
@@ -390,7 +388,7 @@ class Frontend:
         if self._node.metadata.accounts.change_count != self._revocation.seen:
             self._revocation.follow_accounts()
         answer = self._context.requests.answer
-        consumers = self._context.consumers.by_id
+        consumers, fed = self._context.consumers.by_id, self._context.consumers.fed
         for effect in effects:
             kind = type(effect)
             if kind is Reply:
@@ -398,6 +396,7 @@ class Frontend:
             elif kind is Deliver:
                 consumer = consumers.get(effect.consumer)  # type: ignore[attr-defined]
                 if consumer is not None:
+                    fed[consumer] = None
                     consumer.is_ordered = effect.is_ordered  # type: ignore[attr-defined]
                     consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
             elif kind is Recall:

@@ -36,6 +36,8 @@ ALARM_SHARE = 0.8
 """The alarm begins when this share of a limit is in use. The rest is for consumers, checkpoints and snapshots."""
 CLEAR_SHARE = 0.75
 """The alarm ends below this share."""
+RECLAIM_SHARE = 0.7
+"""From this share on, free pages are given back before a measurement: the room of consumers and links ends soon."""
 ROOM_SHARE = 0.85
 """The memory guard admits requests up to this share. It is above that of the alarm, which explains the refusals."""
 RESERVE_SHARE = 0.025
@@ -126,7 +128,7 @@ class MemoryAlarm:
         """Return the text of the alarm, or None if there is enough memory. Call it a few times a second."""
         share = ALARM_SHARE if self._text is None else CLEAR_SHARE
         try:
-            if self._excess(share, Reusable()) is None:
+            if self._excess(RECLAIM_SHARE, Reusable()) is None:
                 self._text = None
                 return None
             if self._clock() >= self._reclaim_at_s:

@@ -112,6 +112,7 @@ def _start_consumer(
         prefetch=channel.prefetch,
         uid=uid,
     )
+    session.context.windows.begin(consumer)
     if isinstance(consumer, LinkConsumer):
         value = yield from _attach_link(channel, consumer, options.link, priority)
     else:
@@ -137,6 +138,7 @@ def _start_consumer(
         group, name, traffic, options, is_single_active=is_single_active
     )
     session.context.consumers.by_id[consumer.id] = consumer
+    session.context.windows.add(consumer)
     consumer_created(session, channel.id, consumer, holder)
     if channel.is_silenced:  # without acks, messages that are written to nobody would be lost
         consumer.suspend()
@@ -182,7 +184,11 @@ def _attach_in_turn(
 ) -> Generator[None, Any, object]:
     """Attach a consumer once it can overtake no predecessor; see succession.py. Returns the group's reply."""
     command = partial(
-        command, session=channel.id, consumer=consumer.id, prefetch=consumer.window, no_ack=consumer.no_ack
+        command,
+        session=channel.id,
+        consumer=consumer.id,
+        prefetch=consumer.capped_window,
+        no_ack=consumer.no_ack,
     )
     successions = channel.session.context.successions
     with successions.arriving(consumer.id) as newcomer:
@@ -223,7 +229,12 @@ def _attach_link(
     node.submit(
         group,
         attach_link(
-            *ids, prefetch=consumer.window, priority=priority, link=link, sequence=sequence, first_id=first_id
+            *ids,
+            prefetch=consumer.capped_window,
+            priority=priority,
+            link=link,
+            sequence=sequence,
+            first_id=first_id,
         ),
     )
     channel.attaching = consumer

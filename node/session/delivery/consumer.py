@@ -119,11 +119,14 @@ class Consumers:
     Attributes:
         stalled: gets the connections whose deliveries continue in the next turn.
         awaiting: consumers, or requests, whose next message must come from another node.
+        fed: consumers that were assigned messages since the last tick.
         getters: getters that have read ahead, by their ids.
         waiting: consumers that may have read ahead.
     """
 
-    __slots__ = ("ack_batcher", "awaiting", "by_id", "getters", "node", "output_budget", "stalled", "waiting")
+    __slots__ = (
+        "ack_batcher", "awaiting", "by_id", "fed", "getters", "node", "output_budget", "stalled", "waiting",
+    )  # fmt: skip
 
     def __init__(
         self, node: NodeInterface, output_budget: OutputBudget, stalled: dict[int, ClientConnection]
@@ -134,6 +137,7 @@ class Consumers:
         self.by_id: dict[int, ClientConsumer] = {}
         self.ack_batcher = AckBatcher()
         self.awaiting: dict[int, Flushable] = {}
+        self.fed: dict[ClientConsumer, None] = {}
         self.getters: dict[int, ReadingAhead] = {}
         self.waiting: dict[ClientConsumer, None] = {}
 
@@ -185,12 +189,13 @@ class ClientConsumer:
         unacked: number of messages that were sent to the client and that it has not settled.
         read_ahead: messages that are assigned to the consumer and not sent yet.
         is_ordered: see `Deliver`.
+        cap: the group assigns it no more than so many messages, whatever its window; see flow_control/windows.py.
     """
 
     __slots__ = (
-        "_ack_rate", "_batched_acks", "_consumers", "_depth", "_low_water", "_rewinds", "_settled_count", "group",
-        "head", "id", "is_ordered", "no_ack", "prefetch", "read_ahead", "state", "tag", "uid", "unacked", "window",
-        "writer",
+        "_ack_rate", "_batched_acks", "_consumers", "_depth", "_low_water", "_rewinds", "_runs", "_settled_count",
+        "cap", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "read_ahead", "state", "tag", "uid",
+        "unacked", "window", "writer",
     )  # fmt: skip
 
     reads_stream: ClassVar[bool] = False
@@ -220,6 +225,8 @@ class ClientConsumer:
         self.no_ack = no_ack
         self.window = window
         self.prefetch = prefetch
+        self.cap = UNLIMITED
+        self._runs = 0  # it held no more at the last `count_runs`
         self.unacked = 0
         self.is_ordered = False
         self.read_ahead = ReadAheadBuffer()
@@ -242,6 +249,17 @@ class ClientConsumer:
     def assigned_count(self) -> int:
         """How many messages it has got from its group and not rewound."""
         return self._settled_count + self.unacked + self.read_ahead.count
+
+    @property
+    def capped_window(self) -> int:
+        """Its window in the group; 0: any number."""
+        return self.window if self.cap == UNLIMITED else window_of(self.window, self.cap)
+
+    def count_runs(self) -> int:
+        """By how many runs what it holds has grown since the last call, at most. It is negative if that has shrunk."""
+        before, buffer = self._runs, self.read_ahead
+        self._runs, buffer.added = min(before + buffer.added, self.unacked + buffer.slice_count), 0
+        return self._runs - before
 
     # From the group to the client
 
@@ -437,6 +455,17 @@ class ClientConsumer:
             self.window = window
             self._submit_window(window or commands.UNLIMITED_WINDOW)
 
+    def set_cap(self, cap: int) -> None:
+        """What the group has assigned within the window stays. A parked consumer gets its cap with its next window."""
+        before, self.cap = self.capped_window, cap
+        if self.state is not ACTIVE:
+            return
+        is_changed = self.capped_window != before
+        if self._depth and (is_changed or self.window + self._depth > cap):
+            self.return_read_ahead(needs_reply=True)
+        if is_changed:
+            self._submit(commands.resize(self.id, self.capped_window or commands.UNLIMITED_WINDOW))
+
     def park(self) -> None:
         """Return all unsent messages, and get no new ones until `resize`."""
         self._transition("park")
@@ -450,13 +479,15 @@ class ClientConsumer:
 
     def _submit_window(self, size: int) -> None:
         kept = max(size - self.unacked, 0)
-        resize = commands.resize(self.id, size)
+        resize = commands.resize(self.id, size if size < self.cap else self.cap)
         self._submit(
             self._with_rewind(resize, kept) if self.read_ahead.count > kept or self._depth else resize
         )
 
     def _set_depth(self, count: int) -> None:
         node = self._consumers.node
+        if self.window + count > self.cap:
+            count = max(self.cap - self.window, 0)
         if (
             count == self._depth
             or self.state is PARKED
@@ -479,7 +510,7 @@ class ClientConsumer:
         self.group = group
         self._depth = self._low_water = self._batched_acks = self._rewinds = 0
         self.writer.moved(self)
-        return 0 if self.state is PARKED else self.window or commands.UNLIMITED_WINDOW
+        return 0 if self.state is PARKED else self.capped_window or commands.UNLIMITED_WINDOW
 
     # The end
 
@@ -504,9 +535,9 @@ class ClientConsumer:
 
         With an open window, the group assigns messages that the node must return. These messages may expire
         meanwhile. But the window stays open if the consumer reads ahead: when a window changes, the group loses
-        track of which messages were read ahead.
+        track of which messages were read ahead. A consumer without acks gets all that came before its end.
         """
-        return () if self._depth else commands.resize(self.id, 0)
+        return () if self._depth or self.no_ack else commands.resize(self.id, 0)
 
     def detaching(self, request_id: int) -> commands.Parts:
         """Make the commands that end the consumer and return its unsent messages, also those in flight.

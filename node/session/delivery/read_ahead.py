@@ -69,10 +69,11 @@ class AckRate:
 class ReadAheadBuffer:
     """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids."""
 
-    __slots__ = ("_arrivals", "_end_id", "_slices", "count")
+    __slots__ = ("_arrivals", "_end_id", "_slices", "added", "count")
 
     def __init__(self) -> None:
         self.count = 0
+        self.added = 0  # slices, since its owner last took the number
         self._slices: deque[Slice] = deque()
         self._end_id = 1  # the delivery id after the last one that came
         self._arrivals: list[tuple[int, int]] = []  # (id, ms): all lower ids had come by this time
@@ -91,6 +92,7 @@ class ReadAheadBuffer:
         self._slices += slices
         for piece in slices:
             self.count += piece.count
+            self.added += 1
         self._end_id = slices[-1].first_id + slices[-1].count
 
     def peek(self, count: int) -> Iterator[Slice]:

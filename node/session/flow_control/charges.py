@@ -18,6 +18,7 @@ class Need(Enum):
     ESSENTIAL = auto()  # consumers need it to empty their queues, so it has a reserve
     OPTIONAL = auto()  # it ends with its connection, and has a reserve of its own
     GROWTH = auto()  # it is refused
+    ELASTIC = auto()  # it waits, and does so before the alarm would begin: see `MemoryGuard.spare`
 
 
 class Charge(NamedTuple):
@@ -64,5 +65,10 @@ LARGE_SESSION: Final = Charge("session with a large will or client id", Need.GRO
 RETAINED: Final = Charge("retained message", Need.GROWTH, 1 << 10)
 SETTING: Final = Charge("large setting", Need.GROWTH, 0)
 """A policy, parameter or the like."""
+ASSIGNED_RUN: Final = Charge("assigned run", Need.ELASTIC, 768)
+"""Messages that were stored together, from their assignment to a consumer until it has settled them."""
+LINK: Final = Charge("link", Need.ELASTIC, 64 << 10, is_shared=False)
+LINK_MESSAGES: Final = Charge("message of a link", Need.ELASTIC, COPIES, is_shared=False)
+"""One byte of the messages that links hold beyond their budget."""
 SMALL_BYTES_MAX: Final = 4 << 10
 """A session or a setting with more than this is large."""

@@ -7,6 +7,9 @@ A request that finds the room used up in this way waits for the next measurement
 During an alarm nothing grows, but for small reserves: consumers must be able to connect and to empty their queues.
 What a connection has taken of them returns when it ends. One that does not consume must leave when others need that.
 
+What consumers are assigned and what links hold can simply wait. It is elastic: it gets only the room that is spare, so
+it causes no alarm.
+
 Messages in queues are not charged. They are on disk, and back-pressure bounds those on their way.
 """
 
@@ -29,6 +32,8 @@ UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
 """From a charge until a peer has applied it, measured its memory, and reported that."""
 NEEDS: Final = 2
 """Essential charges and the others each have half of a room, and a reserve."""
+HEADROOM_RESERVES: Final = 4
+"""So many times `Room.reserve_bytes` of a room are not spare: an alarm ends only below that."""
 RESERVE_PARTS: Final = 4
 """One connection gets at most one of so many parts of a reserve."""
 IDLE_MS: Final = 2_000
@@ -122,7 +127,7 @@ class _Account:
         self.is_low = is_low
         if self.held and not is_low:
             self.held, self.reserved_bytes = {}, 0
-        if self.unmeasured_bytes:
+        if any(self._ticks):
             self._ticks.append(0)
             self.unmeasured_bytes -= self._ticks.popleft()
         while self.waiting and not self.is_spent:
@@ -145,16 +150,17 @@ class MemoryGuard:
 
     Attributes:
         is_low_here: this node's own alarm. `BackPressure` knows whether any node has one.
+        is_holding_back: the node's last process ran out of memory, so links and the readers of streams wait.
     """
 
-    __slots__ = ("_accounts", "_pressure", "_requests", "is_low_here")
+    __slots__ = ("_accounts", "_pressure", "_requests", "is_holding_back", "is_low_here")
 
     def __init__(self, pressure: BackPressure, requests: PendingRequests) -> None:
         self._pressure = pressure
         self._requests = requests
-        self.is_low_here = False
-        # By `is_shared`, and by whether the need is essential.
-        self._accounts = {(a, b): _Account() for a in (False, True) for b in (False, True)}
+        self.is_low_here = self.is_holding_back = False
+        needs = (Need.ESSENTIAL, Need.GROWTH, Need.ELASTIC)
+        self._accounts = {(is_shared, need): _Account() for is_shared in (False, True) for need in needs}
 
     # For the node
 
@@ -219,8 +225,36 @@ class MemoryGuard:
             if (share := account.held.pop(session, None)) is not None:
                 account.reserved_bytes -= share.size_bytes
 
+    # For elastic charges
+
+    def spare(self, charge: Charge, *, is_urgent: bool = False) -> int:
+        """How many of them there is room for now. What `is_urgent` frees memory later, and may use the whole room."""
+        account = self._account(charge)
+        if account.is_low and not is_urgent:
+            return 0
+        free_bytes, reserve_bytes = account.room
+        if not is_urgent:
+            free_bytes -= HEADROOM_RESERVES * reserve_bytes
+        spare_bytes = free_bytes // (account.nodes * NEEDS) - max(account.unmeasured_bytes, 0)
+        return max(spare_bytes // charge.size_bytes, 0)
+
+    def reserved(self, charge: Charge) -> int:
+        """How many of them there may be in all when there is no room, so that work goes on."""
+        account = self._account(charge)
+        return account.room.reserve_bytes // account.nodes // charge.size_bytes
+
+    def spend(self, charge: Charge) -> None:
+        """Count what was found `spare`, or has been taken already. A negative size returns it."""
+        self._account(charge).spend(charge.size_bytes)
+
+    def is_measured(self, charge: Charge) -> bool:
+        """Whether the last measurement covers all that was spent."""
+        return self._account(charge).unmeasured_bytes <= 0
+
     def _account(self, charge: Charge) -> _Account:
-        account = self._accounts[charge.is_shared, charge.need is Need.ESSENTIAL]
+        account = self._accounts[
+            charge.is_shared, Need.GROWTH if charge.need is Need.OPTIONAL else charge.need
+        ]
         account.is_low = self._is_low(is_shared=charge.is_shared)
         return account
 

@@ -1,52 +1,148 @@
-"""Flow control for consumers without a prefetch, so that they do not take a long queue into memory.
+"""Keeps what the groups assign to this node's consumers within the memory that all nodes have left.
 
-A message that waits in a queue is packed. Once it is assigned, its run takes some hundred bytes on every replica. A
-consumer without a prefetch would be assigned all messages at once. So this node closes its window in the group
+A message that waits in a queue is packed. Once it is assigned, its run takes some hundred bytes on every replica, and
+in a stream that much for each reader. So the growth of what consumers hold is charged. When the memory guard has
+nothing to spare, each consumer that still gets messages is given a cap on its window in the group. A cap rises while
+its consumer uses it and there is room, and ends when the consumer is idle.
 
-- while many assigned messages are not sent yet. The client cannot notice that, because it has enough to read;
-- while a node is low on memory. The client gets more when it has settled what it holds.
+A reader of a stream begins with a cap, because each one has the whole stream before it. A consumer of a queue with a
+usual prefetch gets one last, because its acks free memory.
 
-The window is not closed to 0, so a client that settles its messages goes on. Nothing that is assigned goes back.
+No cap is 0, so a client that settles its messages goes on. Nothing within a client's prefetch goes back.
 """
 
-from node.broker.queues import commands
-from node.session.delivery.consumer import ClientConsumer, Consumers
-from node.session.flow_control.backpressure import BackPressure
+from typing import Final
+
+from node.broker.queues.read_ahead import READ_AHEAD_MAX
+from node.broker.queues.streams.readers import WINDOW_MAX
+from node.broker.version import Behaviour
+from node.session.delivery.consumer import UNLIMITED, ClientConsumer, Consumers
+from node.session.flow_control.charges import ASSIGNED_RUN
+from node.session.flow_control.memory_guard import MemoryGuard
 
 SLICES_MAX = 20_000
-"""A window is closed when so many slices wait to be sent, and opened again at half as many."""
+"""Whatever the room, a consumer gets a cap when so many slices wait to be sent. It has enough to read."""
 NARROW_WINDOW = 10_000
-"""How many messages a consumer may hold meanwhile."""
+"""The highest cap that a consumer gets for that, or for a lack of room."""
+CAP_MIN = 8
+"""The charge for a consumer covers so many runs."""
+USUAL_PREFETCH_MAX: Final = 2_048
+"""That of a kept MQTT session."""
+FIRST_PARTS: Final = 16
+"""A new reader may take one of so many parts of the spare room."""
+CHANGES_MAX: Final = 500
+"""Caps that rise or end in one tick."""
 
 
-class UnlimitedWindows:
-    """Closes and opens the windows of this node's consumers that have no prefetch."""
+class Windows:
+    """Sets `ClientConsumer.cap`. A cap counts messages, each of which may be a run."""
 
-    __slots__ = ("_consumers", "_narrowed", "_pressure")
+    __slots__ = ("_capped", "_consumers", "_guard")
 
-    def __init__(self, consumers: Consumers, pressure: BackPressure) -> None:
+    def __init__(self, consumers: Consumers, guard: MemoryGuard) -> None:
         self._consumers = consumers
-        self._pressure = pressure
-        self._narrowed: dict[ClientConsumer, None] = {}
+        self._guard = guard
+        self._capped: dict[ClientConsumer, int] = {}  # with the messages that they had sent at the last tick
+
+    def begin(self, consumer: ClientConsumer) -> None:
+        """Give a consumer its first cap, if it needs one. Call this before it is attached, and `add` afterwards."""
+        spare = self._guard.spare(ASSIGNED_RUN, is_urgent=_is_usual(consumer))
+        if (spare and not consumer.reads_stream) or not self._can_cap(consumer):
+            return
+        wanted, cap = _wanted(consumer), max(spare // FIRST_PARTS, CAP_MIN) if spare else self._share(1)
+        if self._guard.is_holding_back and consumer.reads_stream:
+            cap = 1
+        self._guard.spend(ASSIGNED_RUN.times(min(wanted, cap)))
+        if cap < wanted:
+            consumer.cap = cap
+
+    def add(self, consumer: ClientConsumer) -> None:
+        if consumer.cap != UNLIMITED:
+            self._capped[consumer] = 0
+
+    @property
+    def capped_count(self) -> int:
+        return len(self._capped)
 
     def tick(self) -> None:
-        """Submit the windows that must change. Call this a few times a second."""
-        consumers, is_low = self._consumers, self._pressure.is_low_on_memory
-        for consumer in list(self._narrowed):
-            if not self._is_unlimited(consumer):
-                del self._narrowed[consumer]  # it has ended, or has submitted a window of its own
-            elif not is_low and consumer.read_ahead.slice_count * 2 <= SLICES_MAX:
-                del self._narrowed[consumer]
-                self._resize(consumer, commands.UNLIMITED_WINDOW)
-        for consumer in consumers.by_id.values() if is_low else consumers.waiting:
-            if consumer.window or consumer in self._narrowed or not self._is_unlimited(consumer):
+        """Submit the caps that must change. Call this a few times a second."""
+        consumers = self._consumers
+        if consumers.fed:
+            fed = [consumer for consumer in consumers.fed if consumer.id in consumers.by_id]
+            self._guard.spend(ASSIGNED_RUN.times(sum([each.count_runs() for each in consumers.fed])))
+            consumers.fed.clear()
+            self._lower(fed)
+        if self._capped:
+            self._raise()
+
+    def _lower(self, fed: list[ClientConsumer]) -> None:
+        spare, share = self._spare(), self._share(len(fed))
+        for consumer in fed:
+            cap = UNLIMITED if spare[_is_usual(consumer)] else share
+            if consumer.read_ahead.slice_count > SLICES_MAX:
+                cap = min(cap, NARROW_WINDOW)
+            # The share changes a little with each tick, which is not worth a command.
+            is_less = 2 * cap <= consumer.cap and cap < (consumer.window or UNLIMITED) + consumer.depth
+            if is_less and self._can_cap(consumer):
+                self._capped.setdefault(consumer, consumer.assigned_count - consumer.read_ahead.count)
+                consumer.set_cap(cap)
+
+    def _raise(self) -> None:
+        spare, is_holding_back = self._spare(), self._guard.is_holding_back
+        hungry, idle = [], []
+        for consumer, before in list(self._capped.items()):
+            if consumer.id not in self._consumers.by_id:
+                del self._capped[consumer]
                 continue
-            if is_low or consumer.read_ahead.slice_count > SLICES_MAX:
-                self._narrowed[consumer] = None
-                self._resize(consumer, NARROW_WINDOW)
+            buffer, cap = consumer.read_ahead, consumer.cap
+            self._capped[consumer] = sent = consumer.assigned_count - buffer.count
+            must_wait = not spare[_is_usual(consumer)] or (is_holding_back and consumer.reads_stream)
+            if must_wait or 2 * buffer.slice_count > SLICES_MAX:
+                continue
+            if 2 * (sent - before) >= cap:
+                hungry.append(consumer)
+            elif 2 * buffer.count <= cap:
+                (hungry if 2 * consumer.unacked >= cap else idle).append(consumer)
+        for consumer in hungry[:CHANGES_MAX]:
+            self._feed(consumer, spare[_is_usual(consumer)] // (2 * min(len(hungry), CHANGES_MAX)))
+        if not hungry and self._guard.is_measured(ASSIGNED_RUN):
+            for consumer in idle[:CHANGES_MAX]:
+                self._lift(consumer)
 
-    def _is_unlimited(self, consumer: ClientConsumer) -> bool:
-        return not consumer.window and consumer.id in self._consumers.by_id
+    def _feed(self, consumer: ClientConsumer, part: int) -> None:
+        """The next ones in `_capped` go first in the next tick."""
+        if part < CAP_MIN:
+            part = min(CAP_MIN, self._guard.spare(ASSIGNED_RUN, is_urgent=_is_usual(consumer)))
+        held = consumer.unacked + consumer.read_ahead.count
+        cap, enough = max(consumer.cap, held) + part, _wanted(consumer) + READ_AHEAD_MAX
+        if part >= WINDOW_MAX or cap >= enough:
+            self._guard.spend(ASSIGNED_RUN.times(min(WINDOW_MAX, max(enough - consumer.cap, 0))))
+            self._lift(consumer)
+        elif part:
+            self._guard.spend(ASSIGNED_RUN.times(part))
+            self._capped[consumer] = self._capped.pop(consumer)
+            consumer.set_cap(cap)
 
-    def _resize(self, consumer: ClientConsumer, window: int) -> None:
-        self._consumers.node.submit(consumer.group, commands.resize(consumer.id, window))
+    def _lift(self, consumer: ClientConsumer) -> None:
+        del self._capped[consumer]
+        consumer.set_cap(UNLIMITED)
+
+    def _spare(self) -> tuple[int, int]:
+        """Runs, by `_is_usual`."""
+        return self._guard.spare(ASSIGNED_RUN), self._guard.spare(ASSIGNED_RUN, is_urgent=True)
+
+    def _share(self, others: int) -> int:
+        """The cap while there is no room: all consumers together may hold what a reserve has."""
+        share = self._guard.reserved(ASSIGNED_RUN) // max(len(self._capped), others, 1)
+        return min(max(share, CAP_MIN), NARROW_WINDOW)
+
+    def _can_cap(self, consumer: ClientConsumer) -> bool:
+        return not consumer.no_ack or self._consumers.node.has_version(consumer.group, Behaviour.RELEASE_1_0)
+
+
+def _is_usual(consumer: ClientConsumer) -> bool:
+    return not consumer.reads_stream and (consumer.no_ack or 0 < consumer.window <= USUAL_PREFETCH_MAX)
+
+
+def _wanted(consumer: ClientConsumer) -> int:
+    return min(consumer.window or UNLIMITED, WINDOW_MAX if consumer.reads_stream else UNLIMITED)

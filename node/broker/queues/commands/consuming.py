@@ -50,8 +50,8 @@ def attach(
     Args:
         session: when it ends, the consumer ends too.
         consumer: a new id.
-        prefetch: most messages that the client may hold, 0: no limit. Not used with `no_ack`.
-        no_ack: the window is always `NO_ACK_WINDOW` messages. The session settles messages when it has written them.
+        prefetch: most messages that the client may hold, 0: no limit. Before 1.0, not used with `no_ack`.
+        no_ack: the window is at most `NO_ACK_WINDOW`. The session settles messages when it has written them.
         exclusive: the queue may have no other consumer, now or later.
         priority: x-priority. Consumers with a higher one are served first.
         timeout_ms: how long the consumer may hold a message; 0: as the queue says.

@@ -39,7 +39,10 @@ def attach(
     elif queue.stream is not None and not readers.has_room_for(queue.stream, name):
         engine.effects.reply(meta, request_id, Rejection.TOO_MANY_NAMES)
     else:
-        window = commands.NO_ACK_WINDOW if no_ack else prefetch or UNLIMITED_WINDOW
+        window = prefetch or UNLIMITED_WINDOW
+        if no_ack:
+            is_capped = window < commands.NO_ACK_WINDOW and engine.version >= Behaviour.RELEASE_1_0
+            window = window if is_capped else commands.NO_ACK_WINDOW
         consumer = Consumer(
             key,
             (meta.origin, session),
@@ -86,7 +89,9 @@ def vouch(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None
 def resize(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     number, window = decode_pair(data, body, end)
     consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
-    if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
+    if consumer is None or queue is None or not consumer.attached:
+        return
+    if not consumer.no_ack or engine.version >= Behaviour.RELEASE_1_0:
         queue.consumers.drop_read_ahead(consumer)
         queue.consumers.resize(consumer, min(window, UNLIMITED_WINDOW))
         engine.dirty.touch(queue.uid)
