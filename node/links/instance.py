@@ -12,9 +12,10 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import LinkProgress
 from node.core import NodeCore
 from node.links import rights
+from node.links.budget import Budget
 from node.links.catalog import Wanted
 from node.links.guard import Guard
-from node.links.interfaces import Budget, Dialer, LinkContext, RunningLink, State, Status, Stop
+from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, Stop
 from node.links.spec import LinkStart
 from node.session.pending_requests import NoReply, Runner, Script
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from typing import Protocol
 
+from node.links.budget import Budget
 from node.links.uri import Uri
 
 
@@ -31,14 +32,6 @@ class Socket(Protocol):
 class Dialer(Protocol):
     def dial(self, uri: Uri, receiver: Receiver) -> Socket:
         """Connect to a broker. A local URI leads to this node's front end, as an internal client."""
-
-
-@dataclass(slots=True)
-class Budget:
-    """The bytes of the messages that all links of a node hold. Beyond the limit, only an empty link reads on."""
-
-    bytes_max: int = 64 << 20
-    held_bytes: int = 0
 
 
 @dataclass(slots=True, frozen=True)

@@ -12,11 +12,13 @@ from typing import Final
 
 from node.core import NodeCore
 from node.links import rights
+from node.links.budget import Budget
 from node.links.catalog import Catalog, LinkId, Wanted
 from node.links.instance import Instance, Report, Surroundings
-from node.links.interfaces import Budget, Dialer, State, Status, Stop
+from node.links.interfaces import Dialer, State, Status, Stop
 from node.links.leftovers import Leftovers, needs_cleanup
 from node.links.rows import Row, link_row
+from node.session.flow_control.charges import LINK, LINK_MESSAGES
 
 __all__ = ["TICK_MS", "LinkManager", "ManagerOptions", "Report"]
 
@@ -29,6 +31,10 @@ TAKE_OVER_MS: Final = 4 * TICK_MS
 """A new leader waits so long, in which a living predecessor usually stops its links and saves their progress."""
 
 NO_OWNER: Final = "no node runs it now: if that lasts, see `warren status`"
+NO_ROOM: Final = "its node is low on memory: it starts when there is room"
+HELD_BACK: Final = "its node has run out of memory, and holds it back: see the alarm out_of_memory"
+WAIT_REPORT_MS: Final = 10_000
+"""When links have waited for their budget for so long, the log says it."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -48,7 +54,9 @@ class LinkManager:
     ) -> None:
         self._core = core
         self._options = options
-        budget = Budget(options.held_bytes_max)
+        self._guard = core.frontend.context.memory
+        self.budget = budget = Budget(options.held_bytes_max, self._borrow)
+        self._served_ms = core.now_ms()  # when no link last waited for it
         self._node = Surroundings(core, dialer, report, self._cluster_name, options.message_bytes_max, budget)
         self._catalog = Catalog(core.metadata)
         self._leftovers = Leftovers(self._node, self._catalog.links, self._owns)
@@ -67,6 +75,7 @@ class LinkManager:
             return
         now_ms = self._core.now_ms()
         self._leftovers.tick(now_ms)
+        self._serve_budget(now_ms)
         if self._waiting and self._core.frontend.metadata_sync.need():
             self._start_some()
         for link, instance in list(self._instances.items()):
@@ -105,6 +114,35 @@ class LinkManager:
             instance.abort()
         self._instances.clear()
         self._leftovers.abort()
+
+    # -- memory
+
+    def _borrow(self, size_bytes: int) -> bool:
+        has_room = self._guard.spare(LINK_MESSAGES) >= size_bytes
+        if has_room:
+            self._guard.spend(LINK_MESSAGES.times(size_bytes))
+        return has_room
+
+    def _serve_budget(self, now_ms: int) -> None:
+        budget = self.budget
+        budget.bytes_max = min(self._options.held_bytes_max, self._guard.own_room.budget_bytes // 2)
+        budget.tick()
+        if not (budget.waiting or budget.is_full):
+            self._served_ms = now_ms
+        elif now_ms - self._served_ms >= WAIT_REPORT_MS:
+            self._served_ms = now_ms
+            text = (
+                f"links wait for memory, and hold {budget.held_bytes >> 20} MiB of messages: if that lasts, "
+                "pause those that are blocked, or give the node more memory"
+            )
+            self._node.report(Report(text, is_warning=True))
+
+    def _reason_to_wait(self) -> str:
+        """Why no link starts now. Some do without spare room, because they may empty the queues that fill it."""
+        guard = self._guard
+        if guard.is_holding_back:
+            return HELD_BACK
+        return "" if guard.spare(LINK) or len(self._instances) < guard.reserved(LINK) else NO_ROOM
 
     # -- what should run here
 
@@ -167,16 +205,17 @@ class LinkManager:
     def _start_some(self) -> None:
         busy, started = self._leftovers.busy(), 0
         for link, wanted in list(self._waiting.items()):
-            if started == STARTS_MAX:
+            if started == STARTS_MAX or self._reason_to_wait():
                 break
             # The catalog may be some ticks behind the metadata.
             if link not in busy and self._core.metadata.links.get(*link[:3]) == wanted.record:
                 self._instances[link] = Instance(self._node, self._waiting.pop(link))
+                self._guard.spend(LINK)
                 started += 1
 
     def _status_of(self, link: LinkId) -> Status:
         if link not in self._refused:
-            return Status()
+            return Status(reason=self._reason_to_wait() if link in self._waiting else "")
         reason, since_ms = self._refused[link]
         return Status(
             State.FAILED, since_ms, reason, reason, since_ms, stalled_ms=self._core.now_ms() - since_ms

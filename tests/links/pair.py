@@ -18,6 +18,9 @@ from node.session.token_scopes import Identity
 from tests.node.single_node import SingleNode
 from tests.session.client import Client
 
+READ_BYTES_MAX = 1 << 40
+"""What a link gets of its socket in one step."""
+
 
 class Wire:
     """A `Socket`. With `is_deaf` it carries nothing to the link, and with `is_mute` nothing to the broker."""
@@ -29,7 +32,7 @@ class Wire:
         self.is_reading = True
         self.is_closed = self.is_deaf = self.is_mute = False
         self.error = ""
-        self.written_bytes = 0
+        self.written_bytes = self.read_bytes = 0
 
     def write(self, data):
         if not self.error:
@@ -62,6 +65,9 @@ class Wire:
             self.broker.receive(self.conn, data)
         if self.incoming and self.is_reading and not (self.is_deaf or self.is_closed):
             data, self.incoming, has_moved = b"".join(self.incoming), [], True
+            if rest := data[READ_BYTES_MAX:]:
+                data, self.incoming = data[:READ_BYTES_MAX], [rest]
+            self.read_bytes += len(data)
             self.receiver.received(data)
         if self.error and not self.is_closed:
             self.is_closed = has_moved = True

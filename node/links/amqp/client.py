@@ -9,9 +9,10 @@ opened again after an error. They are made by scripts, one script at a time:
 
 from collections import deque
 from collections.abc import Generator
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from node.errors import AmqpError
+from node.links.budget import LARGE_BYTES, Intake
 from node.links.ends import Message
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
@@ -65,6 +66,9 @@ class AmqpClient:
         close_code: of the channel whose end has ended the connection.
     """
 
+    is_source: ClassVar[bool] = False
+    """A destination gets only messages that its link holds already, and their confirms free the budget."""
+
     def __init__(self, context: LinkContext, uri: Uri) -> None:
         self.context = context
         self.uri = uri
@@ -75,7 +79,6 @@ class AmqpClient:
         self.frame_max = FRAME_BYTES_MAX
         self._scripts: deque[Script] = deque()  # the first one waits for a reply, if `_is_logged_in`
         self._is_logged_in = False
-        self._is_reading = True
         self._heartbeat_ms = 0
         self._read_ms = self._written_ms = context.now_ms()
         self._deadline_ms = context.now_ms() + (int(uri.options.get("connection_timeout", 0)) or LOGIN_MS)
@@ -86,6 +89,7 @@ class AmqpClient:
         self._messages: list[Message] = []  # complete, and not yet reported
         self._socket = context.dialer.dial(uri, self)
         self._socket.write(b"AMQP\x00\x00\x09\x01")
+        self.intake = Intake(context.budget, self._follow_intake)
 
     # -- for a subclass
 
@@ -129,17 +133,16 @@ class AmqpClient:
             self._written_ms = self.context.now_ms()
             self._socket.write(data)
 
-    def set_reading(self, *, is_reading: bool) -> None:
-        if is_reading != self._is_reading and not self.is_closed:
-            self._is_reading, self._read_ms = is_reading, self.context.now_ms()
-            self._deadline_ms = self._read_ms + REQUEST_MS
-            self._socket.set_reading(is_reading=is_reading)
+    def _follow_intake(self) -> None:
+        self._read_ms = self.context.now_ms()
+        self._deadline_ms = self._read_ms + REQUEST_MS
+        self._socket.set_reading(is_reading=self.intake.is_reading)
 
     def tick(self) -> None:
         now_ms, heartbeat_ms = self.context.now_ms(), self._heartbeat_ms
         if heartbeat_ms and now_ms - self._written_ms >= heartbeat_ms // 2:
             self.write(frame(8, 0, b""))
-        if not self._is_reading:
+        if not self.intake.is_reading:
             return
         if heartbeat_ms and now_ms - self._read_ms > 2 * heartbeat_ms:
             self.fail(f"no heartbeat for {2 * heartbeat_ms // 1000} s")
@@ -158,6 +161,7 @@ class AmqpClient:
             if self._is_logged_in:
                 self.send_method(methods.ConnectionClose(REPLY_SUCCESS, "OK"), 0)
             self.is_closed = True
+            self.intake.close()
             self._socket.close()
 
     def fail(self, reason: str) -> None:
@@ -184,6 +188,7 @@ class AmqpClient:
         self._report_messages()
         if not self.is_closed:
             self.on_read()
+        self.intake.after_read()
 
     # -- frames
 
@@ -222,11 +227,15 @@ class AmqpClient:
                 message.fault = (
                     f"the next message has {self._missing_bytes} bytes: raise message_size_bytes_max"
                 )
+            elif self._missing_bytes > LARGE_BYTES and self.is_source:
+                self.intake.expect(self._missing_bytes)
         elif payload:
             if not message.fault:
                 self._body.append(payload)
             self._missing_bytes -= len(payload)
         if self._missing_bytes <= 0:
+            if self.intake.expected_bytes:
+                self.intake.expect(0)
             message.body, self._body, self._incoming = b"".join(self._body), [], None
             if channel == DATA:
                 self._messages.append(message)

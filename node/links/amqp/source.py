@@ -55,6 +55,8 @@ class SourceOptions:
 class AmqpSource(AmqpClient):
     """A `Source`. With its first two arguments bound, the class is an `OpenSource`."""
 
+    is_source = True
+
     def __init__(
         self, context: LinkContext, options: SourceOptions, link: SourceEvents, attempt: int
     ) -> None:
@@ -135,6 +137,9 @@ class AmqpSource(AmqpClient):
         if not self._is_cancelled:
             self._is_cancelled = True
             self.send_method(methods.BasicCancel(self._options.consumer_tag))
+
+    def set_reading(self, *, is_reading: bool) -> None:
+        self.intake.want(is_reading=is_reading, needs_answers=self._is_finishing or not self.is_consuming)
 
     def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         if self._cursor is not None:

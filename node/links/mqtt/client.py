@@ -3,6 +3,7 @@
 from enum import Enum, auto
 from typing import Final, Protocol
 
+from node.links.budget import Intake
 from node.links.interfaces import LinkContext
 from node.links.mqtt.message import MqttMessage
 from node.links.mqtt.packets import DISCONNECT, V5, Answer, Connect, read_answer
@@ -61,13 +62,13 @@ class MqttClient:
         self._keep_alive_ms = connect.keep_alive_s * 1000
         self._read_ms = self._pinged_ms = context.now_ms()
         self._login_due_ms = context.now_ms() + (int(uri.options.get("connection_timeout", 0)) or LOGIN_MS)
-        self._is_reading = True
         self._buffer = bytearray()
         self._needed_bytes = 0  # a buffer of no more than this holds no packet
         self._skipped_bytes = 0  # the rest of a packet that is too large
         self._output: list[bytes] = []
         self._socket = context.dialer.dial(uri, self)
         self._socket.write(connect.encode())
+        self.intake = Intake(context.budget, self._follow_intake)
 
     def write(self, data: bytes) -> None:
         if self.phase is Phase.OPEN:
@@ -83,17 +84,16 @@ class MqttClient:
         self._pinged_ms = self._context.now_ms()
         self.write(PINGREQ)
 
-    def set_reading(self, *, is_reading: bool) -> None:
-        if is_reading != self._is_reading:
-            self._is_reading, self._read_ms = is_reading, self._context.now_ms()
-            self._socket.set_reading(is_reading=is_reading)
+    def _follow_intake(self) -> None:
+        self._read_ms = self._context.now_ms()
+        self._socket.set_reading(is_reading=self.intake.is_reading)
 
     def tick(self) -> None:
         now_ms, keep_alive_ms = self._context.now_ms(), self._keep_alive_ms
         if self.phase is Phase.LOGGING_IN:
             if now_ms > self._login_due_ms:
                 self.end("no login in time: is the broker up, and is this its port for MQTT?")
-        elif keep_alive_ms and self._is_reading and now_ms - self._read_ms > 2 * keep_alive_ms:
+        elif keep_alive_ms and self.intake.is_reading and now_ms - self._read_ms > 2 * keep_alive_ms:
             self.end(f"no answer for {2 * keep_alive_ms // 1000} s")
         elif keep_alive_ms and now_ms - self._pinged_ms >= keep_alive_ms * 3 // 4:
             self.ping()
@@ -102,13 +102,16 @@ class MqttClient:
         """The broker closes first. A socket that is closed with unread input is reset, and its last acks are lost."""
         self.write(DISCONNECT)
         self.flush()
-        self.set_reading(is_reading=True)
+        self.intake.expect(0)  # it drops what still comes
+        self.intake.want(is_reading=True, needs_answers=True)
+        self.intake.after_read()
         self.phase = Phase.LOGGING_OUT
 
     def close(self) -> None:
         if self.phase is not Phase.CLOSED:
             self.flush()
             self.phase = Phase.CLOSED
+            self.intake.close()
             self._socket.close()
 
     def end(self, reason: str) -> None:
@@ -124,16 +127,22 @@ class MqttClient:
 
     def received(self, data: bytes) -> None:
         self._read_ms = self._context.now_ms()
+        if self.phase is Phase.LOGGING_OUT:
+            return
         skipped = min(self._skipped_bytes, len(data))
         self._skipped_bytes -= skipped
         self._buffer += data[skipped:]
         if len(self._buffer) <= self._needed_bytes:
             return
+        self.intake.expect(0)
         try:
             del self._buffer[: self._read(bytes(self._buffer))]
         except PacketError as error:
             self.end(f"the broker breaks the protocol: {error.text}")
+        if self.phase is Phase.OPEN:
+            self.intake.expect(self._needed_bytes)
         self._events.on_read()
+        self.intake.after_read()
 
     # -- packets
 

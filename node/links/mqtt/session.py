@@ -117,7 +117,7 @@ class Session:
             return
         client.flush()
         awaits_answers = self.destination.awaits_answers or self.subscriptions.is_busy
-        client.set_reading(is_reading=awaits_answers or not self.source.inbox)
+        client.intake.want(is_reading=awaits_answers or not self.source.inbox, needs_answers=awaits_answers)
         if self.source.needs_reconnect and self.destination.is_idle:
             self._connect = replace(self._connect, receive_max=self._connect.receive_max // 4 or 1)
             client.log_out()

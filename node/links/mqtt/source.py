@@ -4,7 +4,8 @@ PUBACK or PUBREC is sent when the destination has the message, and in the order 
 broker repeats after a reconnect is recognized, and not forwarded again.
 
 The socket also brings the answers for the other direction, so it must sometimes be read while the link is full. What
-then exceeds `INBOX_BYTES_MAX` is ignored. The broker still has it, and repeats it on the next connection.
+then exceeds `INBOX_BYTES_MAX` or the budget of all links is ignored. The broker still has it, and repeats it on the
+next connection.
 """
 
 import zlib
@@ -13,8 +14,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from node.links.budget import BEGUN_BYTES, Budget
 from node.links.ends import Message, SourceEvents
-from node.links.interfaces import Budget
 from node.links.link import HELD_BYTES_MAX, MESSAGE_BYTES
 from node.links.mqtt.client import MqttClient
 from node.links.mqtt.message import MqttMessage
@@ -104,7 +105,7 @@ class MqttSource:
     def receive(self, message: MqttMessage) -> None:
         qos, packet_id = message.head.qos, message.tag
         if not qos:
-            if self._inbox_bytes > INBOX_BYTES_MAX // 2:
+            if self._is_over(INBOX_BYTES_MAX // 2):
                 self._notices.drop(message, "it has QoS 0, and the destination is too slow")
             else:
                 self._keep(message)
@@ -114,7 +115,7 @@ class MqttSource:
         checksum = zlib.crc32(message.body, zlib.crc32(message.head.topic.encode()))
         receipt = self._receipts.get(packet_id) if message.is_redelivered else None
         if receipt is None or (receipt.qos, receipt.checksum) != (qos, checksum):
-            if self._inbox_bytes > INBOX_BYTES_MAX:
+            if self._is_over(INBOX_BYTES_MAX):
                 self._has_ignored = True
                 return
             receipt = self._receipts[packet_id] = _Receipt(qos, checksum, message)
@@ -143,6 +144,9 @@ class MqttSource:
         else:
             return False
         return True
+
+    def _is_over(self, bytes_max: int) -> bool:
+        return self._inbox_bytes > (min(bytes_max, BEGUN_BYTES) if self._budget.is_full else bytes_max)
 
     def _keep(self, message: Message) -> None:
         size_bytes = MESSAGE_BYTES + len(message.header) + len(message.body)

@@ -5,6 +5,7 @@ inside a turn of the node, and the node never inside a link.
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -15,7 +16,7 @@ from node.net.outbound.receiver import GuardedReceiver
 from node.session.interfaces import LINK_HOST
 
 READ_BYTES: Final = 256 << 10
-"""The node gets so much at a time, as from a socket, and can pause after each read."""
+"""Each side gets so much at a time, as from a socket, and can pause after each read."""
 
 
 class LocalSocket:
@@ -38,7 +39,8 @@ class _LinkTransport(InternalTransport):
     def __init__(self, peer: asyncio.Protocol, receiver: Receiver) -> None:
         self._loop = asyncio.get_running_loop()
         self._receiver = GuardedReceiver(receiver, self.abort)
-        self._unread: list[bytes] = []
+        self._unread: deque[bytes | memoryview] = deque()
+        self._unread_bytes = 0
         self._is_receiving = True
         self._is_behind = False  # the node was told to pause writing
         self._is_scheduled = False
@@ -64,11 +66,14 @@ class _LinkTransport(InternalTransport):
     # The node's side
 
     def writelines(self, list_of_data: Iterable[Any]) -> None:
-        self._unread.append(b"".join(list_of_data))
+        for data in list_of_data:
+            self._unread.append(data)
+            self._unread_bytes += len(data)
+        self._report_lag()  # at once, as a socket does: the node may write to further links before they can read
         self._on_ready()
 
     def get_write_buffer_size(self) -> int:
-        return sum(map(len, self._unread))
+        return self._unread_bytes
 
     def _on_abort(self) -> None:
         if self._linger is not None:
@@ -83,17 +88,34 @@ class _LinkTransport(InternalTransport):
             self._loop.call_soon(self._exchange)
 
     def _exchange(self) -> None:
-        # The last bytes say why the node has closed, so they reach a link that does not read, too.
-        if self._unread and (self._is_receiving or self._is_closed):
-            data, self._unread = b"".join(self._unread), []
-            self._receiver.received(data)
+        # The last bytes say why the node has closed, so they reach a link that does not read, too, if they are few.
+        while self._unread_bytes and (
+            self._is_receiving or (self._is_closed and self._unread_bytes <= READ_BYTES)
+        ):
+            self._receiver.received(self._read())
         self._is_scheduled = False  # not earlier: the link's answer goes to the node in this call
         if self._is_closed:
             self._receiver.lost("this node has closed the connection")
             return
-        if self._is_behind != (self.get_write_buffer_size() > BEHIND_BYTES):
-            self._is_behind = not self._is_behind
-            (self._peer.pause_writing if self._is_behind else self._peer.resume_writing)()
+        self._report_lag()
         self._feed(READ_BYTES)
         if not (self._receiver.is_attached or self._unsent):
             self.abort()
+
+    def _report_lag(self) -> None:
+        if self._is_behind != (self._unread_bytes > BEHIND_BYTES):
+            self._is_behind = not self._is_behind
+            (self._peer.pause_writing if self._is_behind else self._peer.resume_writing)()
+
+    def _read(self) -> bytes:
+        parts, left_bytes = [], READ_BYTES
+        while self._unread and left_bytes:
+            data = self._unread.popleft()
+            if len(data) > left_bytes:
+                view = memoryview(data)
+                data = view[:left_bytes]
+                self._unread.appendleft(view[left_bytes:])
+            parts.append(data)
+            left_bytes -= len(data)
+        self._unread_bytes -= READ_BYTES - left_bytes
+        return b"".join(parts)

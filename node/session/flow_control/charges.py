@@ -47,28 +47,41 @@ class Charge(NamedTuple):
 
 
 CONNECTION: Final = Charge("connection", Need.ESSENTIAL, 12 << 10, is_shared=False)
-LOGIN: Final = Charge("connection", Need.ESSENTIAL, 0, is_shared=False)
+LOGIN: Final = Charge("login", Need.ESSENTIAL, 0, is_shared=False)
 """What the handshake brings: client properties, or a client id with a will."""
 CHANNEL: Final = Charge("channel", Need.ESSENTIAL, 4 << 10, is_shared=False)
-CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 4 << 10)
+CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 6 << 10)
+GETTER: Final = Charge("getter", Need.ESSENTIAL, 6 << 10)
+"""The first basic.get of a channel from a queue."""
 SESSION: Final = Charge("session", Need.ESSENTIAL, 1 << 10)
 FILTER: Final = Charge("filter", Need.OPTIONAL, 1 << 10)
-ALIAS: Final = Charge("topic alias", Need.GROWTH, 0, is_shared=False)
+ALIAS: Final = Charge("topic alias", Need.GROWTH, 256, is_shared=False)
 WAITING_MESSAGE: Final = Charge("large message", Need.OPTIONAL, 384 << 10, is_shared=False)
 """One read of a socket, and a frame: the beginning of a message that waits for the input budget."""
+UNCOMMITTED: Final = Charge("uncommitted run", Need.GROWTH, 512, is_shared=False)
+"""Beside its bytes, which back-pressure counts."""
 QUEUE: Final = Charge("queue", Need.GROWTH, 12 << 10)
 EXCHANGE: Final = Charge("exchange", Need.GROWTH, 3 << 10)
 BINDING: Final = Charge("binding", Need.GROWTH, 4 << 10)
+WORD_BYTES: Final = 512
+"""For each further word of a binding key, which a topic exchange keeps in a tree."""
 KEPT_SESSION: Final = Charge("kept session", Need.GROWTH, QUEUE.size_bytes)
 KEPT_FILTER: Final = Charge("filter of a kept session", Need.GROWTH, 2 << 10)
-LARGE_SESSION: Final = Charge("session with a large will or client id", Need.GROWTH, SESSION.size_bytes)
-RETAINED: Final = Charge("retained message", Need.GROWTH, 1 << 10)
-SETTING: Final = Charge("large setting", Need.GROWTH, 0)
-"""A policy, parameter or the like."""
+LARGE_SESSION: Final = Charge("session with a large will or client id", Need.OPTIONAL, SESSION.size_bytes)
+"""It does not take from the reserve that consumers need."""
+RETAINED: Final = Charge("retained message", Need.GROWTH, 3 << 10)
+SETTING: Final = Charge("setting", Need.ESSENTIAL, 16 << 10)
+"""Any small change of an operator: a vhost, a user, a policy or the like. It is paced, but never refused."""
+LARGE_SETTING: Final = Charge("large setting", Need.GROWTH, 0)
 ASSIGNED_RUN: Final = Charge("assigned run", Need.ELASTIC, 768)
 """Messages that were stored together, from their assignment to a consumer until it has settled them."""
-LINK: Final = Charge("link", Need.ELASTIC, 64 << 10, is_shared=False)
+LINK: Final = Charge("running link", Need.ELASTIC, 64 << 10, is_shared=False)
 LINK_MESSAGES: Final = Charge("message of a link", Need.ELASTIC, COPIES, is_shared=False)
 """One byte of the messages that links hold beyond their budget."""
 SMALL_BYTES_MAX: Final = 4 << 10
 """A session or a setting with more than this is large."""
+
+
+def of_consumer(arguments: Any, *, has_own_queue: bool) -> Charge:
+    """A consumer of direct replies has its own queue."""
+    return CONSUMER.with_table(arguments).plus(QUEUE.size_bytes * has_own_queue)

@@ -14,7 +14,7 @@ Messages in queues are not charged. They are on disk, and back-pressure bounds t
 """
 
 from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Hashable
 from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, NamedTuple, Protocol
@@ -72,7 +72,17 @@ class _Share:
 class _Account:
     """The charges of one kind against one room, which so many `nodes` spend at the same time."""
 
-    __slots__ = ("_ticks", "held", "is_low", "nodes", "reserved_bytes", "room", "unmeasured_bytes", "waiting")
+    __slots__ = (
+        "_ticks",
+        "held",
+        "is_low",
+        "left",
+        "nodes",
+        "reserved_bytes",
+        "room",
+        "unmeasured_bytes",
+        "waiting",
+    )
 
     def __init__(self) -> None:
         self.room = UNMEASURED
@@ -82,6 +92,7 @@ class _Account:
         self._ticks = deque([0] * UNMEASURED_TICKS)  # its share of each tick, newest last
         self.reserved_bytes = 0
         self.held: dict[ClientConnection, _Share] = {}  # of `reserved_bytes`
+        self.left: dict[Hashable, int] = {}  # the rest of them, which outlasts its connections
         self.waiting: deque[Callable[[], None]] = deque()
 
     @property
@@ -125,8 +136,8 @@ class _Account:
 
     def tick(self, *, is_low: bool) -> None:
         self.is_low = is_low
-        if self.held and not is_low:
-            self.held, self.reserved_bytes = {}, 0
+        if (self.held or self.left) and not is_low:
+            self.held, self.left, self.reserved_bytes = {}, {}, 0
         if any(self._ticks):
             self._ticks.append(0)
             self.unmeasured_bytes -= self._ticks.popleft()
@@ -178,9 +189,11 @@ class MemoryGuard:
 
     def take(self, session: ClientConnection | None, charge: Charge) -> str:
         """Charge a request that cannot wait. Without a session, the request is an operator's."""
-        if charge.need is Need.ESSENTIAL and (session is None or session.is_http_api):
-            return ""  # the HTTP API must work
         account = self._account(charge)
+        if charge.need is Need.ESSENTIAL and (session is None or session.is_http_api):
+            if session is None:
+                account.spend(charge.size_bytes)
+            return ""  # the HTTP API must work
         if not account.is_low:
             if account.is_spent or charge.size_bytes > account.room.free_bytes:
                 return f"low on memory: no room for a new {charge.what} now; try again, or {REMEDY}"
@@ -220,6 +233,19 @@ class MemoryGuard:
         """The connection has given up what it was charged for."""
         self._account(charge).release(session, charge.size_bytes)
 
+    def leave_behind(self, session: ClientConnection, charge: Charge, key: Hashable) -> None:
+        """A charge may outlast its connection. So it stays reserved until `replace`, or the alarm's end."""
+        account = self._account(charge)
+        if (share := account.held.get(session)) is not None:
+            size_bytes = min(charge.size_bytes, share.size_bytes)
+            share.size_bytes -= size_bytes
+            account.left[key] = account.left.get(key, 0) + size_bytes
+
+    def replace(self, charge: Charge, key: Hashable) -> None:
+        """A new request takes the place of what was left behind under this key."""
+        account = self._account(charge)
+        account.reserved_bytes -= account.left.pop(key, 0)
+
     def remove(self, session: ClientConnection) -> None:
         for account in self._accounts.values():
             if (share := account.held.pop(session, None)) is not None:
@@ -246,6 +272,13 @@ class MemoryGuard:
     def spend(self, charge: Charge) -> None:
         """Count what was found `spare`, or has been taken already. A negative size returns it."""
         self._account(charge).spend(charge.size_bytes)
+
+    @property
+    def own_room(self) -> Room:
+        return self._accounts[False, Need.ELASTIC].room
+
+    def is_exhausted(self, charge: Charge) -> bool:
+        return not self._account(charge).room.free_bytes
 
     def is_measured(self, charge: Charge) -> bool:
         """Whether the last measurement covers all that was spent."""

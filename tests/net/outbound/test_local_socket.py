@@ -65,11 +65,19 @@ def test_link_that_does_not_read_is_a_slow_client() -> None:
         socket.set_reading(is_reading=False)
         node.listener.execute([Write(1, [bytes(BEHIND_BYTES + 1)])])
         await passes()
-        assert node.frontend.unread_bytes == [BEHIND_BYTES + 1]
+        assert node.frontend.unread_bytes[-1] == BEHIND_BYTES + 1
         socket.set_reading(is_reading=True)
         assert not events.data
         await passes()
         assert (len(events.data), node.frontend.unread_bytes[-1]) == (BEHIND_BYTES + 1, 0)
+
+    play(scenario)
+
+
+def test_node_learns_of_unread_output_before_it_writes_more() -> None:
+    async def scenario(node: Server, _socket: LocalSocket, _events: Events) -> None:
+        node.listener.execute([Write(1, [bytes(BEHIND_BYTES + 1)])])
+        assert node.frontend.unread_bytes[-1:] == [BEHIND_BYTES + 1]
 
     play(scenario)
 

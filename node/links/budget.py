@@ -1,0 +1,120 @@
+"""The memory for the messages that all links of a node hold, or have begun to receive.
+
+A large message gets its room when its size is known, first come, first served. Until then its socket is not read, so
+the message waits at its source. A link that holds nothing may read small messages a little beyond the limit. After
+that no source is read.
+
+The limit is what links may hold in any case, also during a memory alarm, which their work may end. Beyond it they
+borrow what the memory guard has to spare. So links whose destinations take nothing do not hold up the others.
+"""
+
+from collections.abc import Callable
+from typing import Final
+
+LARGE_BYTES: Final = 64 << 10
+BEGUN_BYTES: Final = 256 << 10
+"""So much of a message may have come with its size: one read of a socket."""
+
+
+class Budget:
+    """`borrow` says whether so many bytes more may be held.
+
+    Attributes:
+        held_bytes: whoever keeps a message adds its size, and takes it off again.
+        is_full: sources are not read.
+    """
+
+    def __init__(self, bytes_max: int = 64 << 20, borrow: Callable[[int], bool] = lambda _: True) -> None:
+        self.bytes_max = bytes_max
+        self.held_bytes = 0
+        self.is_full = False
+        self.intakes: dict[Intake, None] = {}
+        self.waiting: dict[Intake, None] = {}  # for the room of a large message
+        self._borrow = borrow
+        self._borrowed_bytes = 0
+
+    def tick(self) -> None:
+        self._borrowed_bytes = min(self._borrowed_bytes, max(self._taken_bytes - self.bytes_max, 0))
+        self.serve()
+
+    def serve(self) -> None:
+        """Call this when messages have come or gone."""
+        while self.waiting:
+            intake = next(iter(self.waiting))
+            if self.held_bytes and not self._covers(self.held_bytes + intake.expected_bytes, self.bytes_max):
+                break
+            del self.waiting[intake]
+            self.held_bytes += intake.expected_bytes
+            intake.has_room = True
+            intake.follow()
+        is_full = not self._covers(self._taken_bytes, self.bytes_max + self.bytes_max // 2)
+        if is_full != self.is_full:
+            self.is_full = is_full
+            for intake in list(self.intakes):
+                intake.follow()
+
+    @property
+    def _taken_bytes(self) -> int:
+        return self.held_bytes + len(self.waiting) * BEGUN_BYTES
+
+    def _covers(self, size_bytes: int, bytes_max: int) -> bool:
+        lacking_bytes = size_bytes - bytes_max - self._borrowed_bytes
+        if lacking_bytes > 0 and not self._borrow(lacking_bytes):
+            return False
+        self._borrowed_bytes += max(lacking_bytes, 0)
+        return True
+
+
+class Intake:
+    """Decides when one socket of a link is read, and tells each change to `on_change`."""
+
+    __slots__ = (
+        "_budget",
+        "_is_wanted",
+        "_needs_answers",
+        "_on_change",
+        "expected_bytes",
+        "has_room",
+        "is_reading",
+    )
+
+    def __init__(self, budget: Budget, on_change: Callable[[], None]) -> None:
+        self._budget = budget
+        self._on_change = on_change
+        self._is_wanted = self._needs_answers = self.is_reading = True
+        self.expected_bytes = 0  # of the large message that is under way
+        self.has_room = False  # for that
+        budget.intakes[self] = None
+
+    def want(self, *, is_reading: bool, needs_answers: bool) -> None:
+        """With `needs_answers`, it is read although the budget `is_full`. The caller then keeps hardly any message."""
+        if is_reading != self._is_wanted or needs_answers != self._needs_answers:
+            self._is_wanted, self._needs_answers = is_reading, needs_answers
+            self.after_read()
+
+    def expect(self, size_bytes: int) -> None:
+        """A message of this size begins. 0: the last one is complete, and its holder counts it from now on."""
+        if self.has_room:
+            self._budget.held_bytes -= self.expected_bytes
+        self._budget.waiting.pop(self, None)
+        self.expected_bytes, self.has_room = size_bytes if size_bytes > LARGE_BYTES else 0, False
+
+    def after_read(self) -> None:
+        if self.expected_bytes and self._is_wanted and not self.has_room:
+            self._budget.waiting[self] = None
+        else:
+            self._budget.waiting.pop(self, None)
+        self._budget.serve()
+        self.follow()
+
+    def follow(self) -> None:
+        """A message that has its room is read to its end: others may wait for that room."""
+        may_read = self._is_wanted and (self._needs_answers or not self._budget.is_full)
+        is_reading = self.has_room if self.expected_bytes else may_read
+        if is_reading != self.is_reading and self in self._budget.intakes:
+            self.is_reading = is_reading
+            self._on_change()
+
+    def close(self) -> None:
+        self.expect(0)
+        self._budget.intakes.pop(self, None)
