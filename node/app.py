@@ -53,6 +53,7 @@ from node.runtime.links import LinkRunner
 from node.runtime.load_definitions import begin_load
 from node.runtime.login_gate import LoginGate
 from node.runtime.monitor import ClusterMonitor
+from node.runtime.out_of_memory import OutOfMemory
 from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import Participant
 from node.runtime.processes.siblings import Siblings, process_config
@@ -138,6 +139,7 @@ class Node:
         self._creating_user: asyncio.Task[None] | None = None
         self._participant: Participant | None = None
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
+        self._out_of_memory = OutOfMemory(resources.directory.path)
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
         self.must_restart = False  # the next process deals with a removal, or with a boot epoch
         self._later_boot = 0  # see `Turn.later_boot`
@@ -147,6 +149,16 @@ class Node:
         return self._bootstrap.local.roster.is_one_node
 
     async def main(self) -> None:
+        try:
+            await self._run()
+        except MemoryError as error:  # once the node runs, `_fail` gets it
+            raise StartupError(
+                f"{self._out_of_memory.fail(lambda: '')}: give the node more memory"
+            ) from error
+        finally:
+            self._out_of_memory.close()
+
+    async def _run(self) -> None:
         if not (codec.COMPILED and amqp10_codec.COMPILED and sorter.COMPILED):
             logger.warning("the compiled codec is missing: the slower reference codec is used")
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -214,7 +226,14 @@ class Node:
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._prefetcher = store.prefetcher
         self._prefetcher.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
-        self._alarms = ResourceAlarms(config, core, store, self._writer)
+        self._alarms = ResourceAlarms(
+            config,
+            core,
+            store,
+            self._writer,
+            out_of_memory=self._out_of_memory,
+            links_bytes=lambda: self._links.manager.budget.held_bytes,
+        )
         self._queries = Queries(core.node_id, core.names, self._query_peer)
         self._build_network()
         self._build_management()
@@ -287,6 +306,7 @@ class Node:
             local_alarms=[
                 LocalAlarm("disk", lambda: self._alarms.disk),
                 LocalAlarm("memory", lambda: self._alarms.memory),
+                LocalAlarm("out_of_memory", lambda: self._out_of_memory.alarm(self._alarms.recent_holders)),
                 LocalAlarm("descriptors", self._listener.alarm),
                 LocalAlarm("certificate", self._resources.tls.alarm),
                 LocalAlarm("link_stalled", lambda: self._links.alarm),
@@ -383,6 +403,7 @@ class Node:
             )
         await self._ports.start(resources.clients)
         self._status.serving = True
+        self._out_of_memory.serve()
         self._links.start()
         self._tasks.append(_spawn(record(self._core, self._cluster_stats, self._status.update_copied)))
         if self._config.guest_warning:
@@ -483,7 +504,9 @@ class Node:
 
     def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
-        logger.error("%s; this node stops", error)
+        if isinstance(error, MemoryError):
+            error = StartupError(self._out_of_memory.fail(self._alarms.holders))
+        logger.error("%s; this node stops", str(error) or type(error).__name__)
         self._failure = error
         self._driver.stop()
         self._stop.set()

@@ -27,6 +27,7 @@ ALARMS = {
     "peer_disk": Severity.CRITICAL,
     "memory": Severity.CRITICAL,
     "peer_memory": Severity.CRITICAL,
+    "out_of_memory": Severity.CRITICAL,
     "slow_disk": Severity.CRITICAL,
     "peer_slow_disk": Severity.CRITICAL,
     "starved": Severity.CRITICAL,

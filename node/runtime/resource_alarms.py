@@ -1,7 +1,7 @@
 """The disk and memory alarms of a node, and how it frees disk space and memory during them."""
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 
 from cluster.replication.envelope import Health
@@ -9,6 +9,8 @@ from cluster.replication.group import Group
 from node.config.settings import Config
 from node.control.alarms import blocking_shortages
 from node.core import NodeCore
+from node.runtime.memory_holders import holding_most
+from node.runtime.out_of_memory import OutOfMemory
 from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
@@ -19,6 +21,8 @@ POLL_S = 0.25
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
 RESTING_POLLS = 4
 """A node at rest writes nothing, so it measures its disk only in one of so many polls."""
+HOLDERS_POLLS = 20
+"""What holds most memory is counted at most once in so many polls: that looks at every queue."""
 
 
 class ResourceAlarms:
@@ -28,7 +32,20 @@ class ResourceAlarms:
         disk, memory: the text of the alarm; None while it is off.
     """
 
-    def __init__(self, config: Config, core: NodeCore, store: LmdbStore, writer: Writer) -> None:
+    def __init__(
+        self,
+        config: Config,
+        core: NodeCore,
+        store: LmdbStore,
+        writer: Writer,
+        *,
+        out_of_memory: OutOfMemory,
+        links_bytes: Callable[[], int],
+    ) -> None:
+        self._core = core
+        self._out_of_memory = out_of_memory
+        self._links_bytes = links_bytes
+        self._holders = (-HOLDERS_POLLS, "")  # the poll, and the text
         self._store = store
         self._memory_reports = core.memory_reports
         self._free_bytes_min = config.disk_free_bytes_min
@@ -58,10 +75,22 @@ class ResourceAlarms:
                 self._thread, disk_alarm, self._environment, self._free_bytes_min
             )
             self._measuring.add_done_callback(self._on_measured)
-        self.memory = self._memory_alarm.poll()
+        shortage = self._memory_alarm.poll()
+        self.memory = shortage and shortage.replace("; ", f"; most is held by {self.recent_holders()}; ", 1)
         self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
         self._report_shortage()
+        if self._out_of_memory.poll(self._core.frontend.context.memory, shortage and self.recent_holders()):
+            self._thread.submit(self._out_of_memory.write)
         self._timer = loop.call_later(POLL_S, self._poll)
+
+    def holders(self) -> str:
+        """What holds most memory."""
+        return holding_most(self._core, self._links_bytes())
+
+    def recent_holders(self) -> str:
+        if self._polls >= self._holders[0] + HOLDERS_POLLS:
+            self._holders = (self._polls, self.holders())
+        return self._holders[1]
 
     def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
         self._measuring = None

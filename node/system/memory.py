@@ -87,6 +87,14 @@ def reclaim() -> Reusable:
     return Reusable(_free_heap_bytes(), _free_object_bytes())
 
 
+def oom_kills() -> tuple[str, int]:
+    """The id of the machine's boot, and how many processes its kernel has killed for their memory since. Or ("", 0)."""
+    with contextlib.suppress(OSError):
+        if found := re.search(r"^oom_kill (\d+)", Path("/proc/vmstat").read_text(), re.MULTILINE):
+            return Path("/proc/sys/kernel/random/boot_id").read_text().strip(), int(found[1])
+    return "", 0
+
+
 def process_limit(kind: int) -> int:
     """Return the soft limit of a resource of this process, 0 if there is none."""
     soft = resource.getrlimit(kind)[0]

@@ -437,6 +437,12 @@ class QueueMachine:
             counts[queue.uid] = counts.get(queue.uid, 0) + consumer.next_id
         return counts
 
+    def memory_of_queues(self) -> Iterator[tuple[int, int, int]]:
+        """For each queue: its uid, the runs that its consumers hold, and the bytes of its packed runs."""
+        for uid, queue in self._queues.items():
+            held = sum([sum(map(len, each.chunks.values())) for each in queue.consumers.by_key.values()])
+            yield uid, held, sum(map(len, queue.blocks()))
+
     def source_uids(self) -> list[int]:
         """The uids of all queues that have sent dead letters to queues of this group, or numbered messages."""
         inbox = self._engine.inbox

@@ -1,0 +1,129 @@
+"""The way back up for a node that has run out of memory: it says so, and starts with links and readers held back.
+
+They are what takes memory again by itself after a start. An operator has the HTTP API meanwhile, and is told what held
+most. They go on when the node has room, after a time that doubles with each relapse.
+
+A process that the kernel kills cannot say anything. So each keeps a note in its data directory, which a clean stop
+removes. The next one reads there whether the memory alarm was on, and how often the kernel had killed by then.
+"""
+
+import contextlib
+import json
+import logging
+import os
+import time
+from collections.abc import Callable
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from node.session.flow_control.charges import LINK
+from node.session.flow_control.memory_guard import MemoryGuard
+from node.system.memory import oom_kills
+
+logger = logging.getLogger(__name__)
+
+NOTE: Final = "warren.memory"
+NOTE_BYTES: Final = 4096
+"""It is overwritten in place, which needs no free space."""
+HOLD_S_MIN: Final = 30
+HOLD_S_MAX: Final = 960
+STABLE_S: Final = 600
+"""After so long without a hold, an end is no relapse."""
+
+FAILED: Final = "ran out of memory"
+LOW: Final = "ended during a memory alarm, probably killed for its memory"
+KILLED: Final = "was probably killed by the kernel for its memory"
+
+
+@dataclass(slots=True, frozen=True)
+class _Note:
+    """`kills`: see `oom_kills`. `cause` is what an end would mean now, and `ends` how many there were in a row."""
+
+    boot: str = ""
+    kills: int = 0
+    cause: str = ""
+    holders: str = ""
+    ends: int = 0
+
+
+class OutOfMemory:
+    """Reads the note of the last process, and writes that of this one. `kills` and `clock` are replaced in tests."""
+
+    def __init__(
+        self,
+        directory: Path,
+        *,
+        kills: Callable[[], tuple[str, int]] = oom_kills,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._path, self._clock = directory / NOTE, clock
+        boot, count = kills()
+        last = self._read()
+        cause = last.cause or (KILLED if last.boot == boot and count > last.kills else "")
+        self._note = _Note(boot, count, ends=last.ends + 1 if cause else 0)
+        self._hold_s = min(HOLD_S_MIN << min(last.ends, HOLD_S_MAX), HOLD_S_MAX)
+        self._ends_s: float | None = None  # of the hold
+        self._what = f"the last process of this node {cause}" if cause else ""
+        if cause:
+            self._what += f", {self._note.ends} times in a row" * (last.ends > 0)
+            self._what += f"; most was held by {last.holders}" * bool(last.holders)
+            logger.warning("%s", self._what)
+        self.write()
+
+    def serve(self) -> None:
+        """Call this when the node takes clients: the time of the hold counts from then."""
+        self._ends_s = self._clock() + self._hold_s
+
+    def alarm(self, holders: Callable[[], str]) -> str | None:
+        if not self._what:
+            return None
+        return (
+            f"{self._what}; most is now held by {holders()}. Its links wait, and the readers of streams get one "
+            f"message at a time, for {self._hold_s} s and until it has room: pause or delete what holds most, "
+            "or give the node more memory"
+        )
+
+    def poll(self, guard: MemoryGuard, holders: str | None) -> bool:
+        """Call this after each measurement, with `holders` during a memory alarm. True: the note needs a `write`."""
+        before, past_s = self._note, -1 if self._ends_s is None else self._clock() - self._ends_s
+        if self._what and past_s >= 0 and guard.spare(LINK):
+            self._what, self._ends_s, past_s = "", self._clock(), 0
+        guard.is_holding_back = bool(self._what)
+        if before.cause != FAILED:
+            ends = 0 if past_s >= STABLE_S and not self._what else before.ends
+            self._note = replace(
+                before, cause="" if holders is None else LOW, holders=holders or "", ends=ends
+            )
+        return self._note != before
+
+    def fail(self, holders: Callable[[], str]) -> str:
+        """An allocation has failed, and the process ends. Returns the cause, for the log."""
+        self._note = replace(self._note, cause=FAILED)
+        self.write()
+        with contextlib.suppress(MemoryError):
+            self._note = replace(self._note, holders=holders())
+            self.write()
+        held = f"; most is held by {self._note.holders}" * bool(self._note.holders)
+        return f"out of memory{held}; the next start holds back links and the readers of streams"
+
+    def write(self) -> None:
+        """It may wait for the disk. A node runs without its note, too."""
+        with contextlib.suppress(OSError):
+            file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o640)
+            try:
+                os.write(file, json.dumps(asdict(self._note), ensure_ascii=False).encode().ljust(NOTE_BYTES))
+            finally:
+                os.close(file)
+
+    def close(self) -> None:
+        if self._note.cause != FAILED:
+            with contextlib.suppress(OSError):
+                self._path.unlink()
+
+    def _read(self) -> _Note:
+        with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+            stored = json.loads(self._path.read_bytes())
+            kills, ends = int(stored["kills"]), max(int(stored["ends"]), 0)
+            return _Note(str(stored["boot"]), kills, str(stored["cause"]), str(stored["holders"]), ends)
+        return _Note()

@@ -1,0 +1,134 @@
+"""A node that has run out of memory says so, holds back links and readers, and lets them go when it has room."""
+
+from pathlib import Path
+
+import pytest
+
+from node.protocols.amqp091.wire import methods as m
+from node.runtime.memory_holders import holding_most
+from node.runtime.out_of_memory import HOLD_S_MIN, NOTE, STABLE_S, OutOfMemory
+from node.session.flow_control.memory_guard import UNMEASURED, Room
+from tests.links.pair import Network
+from tests.management.advice import advice_of
+from tests.session.delivery.test_stream_reader import offsets, reader, writer
+from tests.session.loopback import Loopback
+
+
+class Machine:
+    """Processes follow each other on one data directory."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory, self.boot, self.kills, self.now_s = directory, "first", 0, 0.0
+        self.start()
+
+    def start(self) -> None:
+        self.broker = Loopback()
+        self.process = OutOfMemory(
+            self.directory, kills=lambda: (self.boot, self.kills), clock=lambda: self.now_s
+        )
+        self.process.serve()
+        self.wait(0)
+
+    def wait(self, seconds: float, holders: str | None = None) -> None:
+        self.now_s += seconds
+        if self.process.poll(self.broker.frontend.context.memory, holders):
+            self.process.write()
+
+    def fail(self) -> None:
+        self.process.fail(lambda: "the links")
+        self.process.close()
+        self.start()
+
+    def alarm(self) -> str | None:
+        return self.process.alarm(lambda: "the queues")
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Machine:
+    return Machine(tmp_path)
+
+
+def test_next_process_names_what_held_most_and_waits_for_room(machine: Machine, caplog) -> None:
+    machine.fail()
+    assert "ran out of memory; most was held by the links" in caplog.text
+    machine.broker.frontend.set_rooms(Room(0, 4 << 20), [])
+    machine.wait(2 * HOLD_S_MIN)
+    with advice_of("out_of_memory", machine.alarm) as text:
+        assert "most is now held by the queues" in text
+        machine.broker.frontend.set_rooms(UNMEASURED, [])
+        machine.wait(0)
+
+
+def test_reader_gets_one_message_at_a_time_until_the_hold_ends(machine: Machine) -> None:
+    machine.fail()
+    writer(machine.broker, 5)
+    client = reader(machine.broker, offset="first")
+    machine.wait(HOLD_S_MIN - 1)
+    machine.broker.tick(50)
+    assert offsets(client) == [0]
+    machine.wait(1)
+    machine.broker.tick(50)
+    assert offsets(client) == [1, 2, 3, 4]
+
+
+def test_hold_doubles_with_each_relapse_until_the_node_has_been_stable(machine: Machine) -> None:
+    machine.fail()
+    machine.wait(HOLD_S_MIN)
+    machine.fail()
+    machine.wait(HOLD_S_MIN)
+    assert "2 times in a row" in machine.alarm()
+    machine.wait(HOLD_S_MIN)
+    machine.wait(STABLE_S)
+    machine.fail()
+    machine.wait(HOLD_S_MIN)
+    assert machine.alarm() is None
+
+
+def test_kill_during_the_memory_alarm_counts(machine: Machine) -> None:
+    machine.wait(1, "the bindings")
+    machine.start()
+    assert (
+        "during a memory alarm, probably killed for its memory; most was held by the bindings"
+        in machine.alarm()
+    )
+
+
+@pytest.mark.parametrize(
+    ("boot", "kills", "counts"), [("first", 1, True), ("first", 0, False), ("second", 1, False)]
+)
+def test_other_kill_counts_if_the_kernel_has_killed_for_memory(
+    machine: Machine, boot: str, kills: int, counts: bool
+) -> None:
+    machine.wait(1, "an alarm that has ended")
+    machine.wait(1)
+    machine.boot, machine.kills = boot, kills
+    machine.start()
+    assert (machine.alarm() is not None) == counts
+
+
+def test_clean_stop_ends_the_hold(machine: Machine) -> None:
+    machine.fail()
+    machine.wait(1, "the queues")
+    machine.process.close()
+    machine.kills += 1
+    machine.start()
+    assert machine.alarm() is None
+
+
+@pytest.mark.parametrize("text", ["", "[]", "{}", '{"kills": null}', "\xff"])
+def test_damaged_note_is_ignored(machine: Machine, text: str) -> None:
+    (machine.directory / NOTE).write_text(text)
+    machine.start()
+    assert machine.alarm() is None
+
+
+def test_queue_with_most_unacked_messages_is_named_first() -> None:
+    broker = Network().broker("a")
+    client = broker.queue("jobs")
+    for _ in range(200):
+        client.publish("jobs", b"m")
+    client.send(1, m.BasicConsume(queue="jobs"))
+    assert holding_most(broker.core, 0).startswith(
+        "unacknowledged messages of queue 'jobs' of vhost '/' (about 1 MiB)"
+    )
+    assert holding_most(broker.core, 8 << 20).startswith("the messages of links (about 16 MiB)")
