@@ -63,6 +63,33 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
 
 
+@pytest.mark.parametrize("delay_s", [0, 600])
+def test_kept_session_with_a_large_will_reconnects_during_an_alarm(delay_s: int) -> None:
+    """However often it does."""
+    fleet = Fleet()
+    will = wire.Will("will", bytes(10_000), properties={"will_delay": delay_s})
+    fleet.kept("device", will=will).drop()
+    raise_alarm(fleet, 2)
+    for _ in range(5):
+        device = fleet.kept("device", will=will)
+        assert device.connack is not None
+        device.drop()
+
+
+def test_delayed_wills_stay_within_the_reserve_when_their_clients_have_gone() -> None:
+    fleet = Fleet()
+    will, names = wire.Will("will", bytes(10_000), properties={"will_delay": 600}), "abcde"
+    for name in names:
+        fleet.kept(name).drop()
+    raise_alarm(fleet, 2)
+    admitted = []
+    for name in names:
+        device = fleet.kept(name, will=will)
+        admitted.append(device.connack is not None)
+        device.drop()
+    assert admitted == [True, True, False, False, False]
+
+
 def test_wills_add_no_retained_topic_during_an_alarm() -> None:
     """A reserve returns when its connection ends, which is just when the will is stored."""
     fleet = Fleet()
@@ -232,12 +259,12 @@ def test_budgets_for_output_and_input_shrink_with_the_room() -> None:
     publisher = fleet.connect()
     measure(fleet, 1, Room(100_000, 1_000))
     frontend.unread(subscribers[0].socket.conn, 60_000)
-    publisher.publish("t")
+    publisher.publish("t", LARGE)
     assert [each.messages() for each in subscribers] == [[], []]
     frontend.receive(publisher.socket.conn, wire.subscribe(1, ("a", 0)) + wire.publish("u", LARGE))
     assert frontend.is_overfull
     measure(fleet, 1, UNMEASURED)
-    assert [each.messages() for each in subscribers] == [[("t", b"x")]] * 2
+    assert [each.messages() for each in subscribers] == [[("t", LARGE)]] * 2
 
 
 def test_alarm_frees_the_cached_routes_of_topics() -> None:

@@ -50,7 +50,9 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
     if packet.will is not None and (yield from _would_retain_more(session, vhost, packet.will)):
         yield from session.admit(charges.RETAINED.times(1, size_bytes))
     charge = charges.SESSION if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SESSION
-    yield from session.admit(charge.times(1, size_bytes))
+    charge, key = charge.times(1, size_bytes), (vhost, session.client_id)
+    session.context.memory.replace(charge, key)
+    yield from session.admit(charge)
     opened = yield from _open_in_turn(session, vhost, packet, 0, session.user)
     if opened is Rejection.OTHER_USER:
         opened = yield from _replace_session(session, vhost, packet)
@@ -66,6 +68,13 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
     session.is_kept = opened.is_present or session.expiry_s > 0
     if session.is_kept and not opened.is_present:
         yield from _admit_kept(session)
+    if (
+        session.is_kept
+        and packet.will is not None
+        and packet.will.delay_s
+        and size_bytes > charges.SMALL_BYTES_MAX
+    ):
+        session.context.memory.leave_behind(session, charge, key)
     return opened
 
 
