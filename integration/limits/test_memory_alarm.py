@@ -85,11 +85,9 @@ def test_consumer_that_never_settles_gets_no_more_than_the_node_can_hold(tmp_pat
         fill(node, expiring, messages)
         with Raw(node, timeout_s=5).open() as client:
             client.send(method(1, 60, 20, b"\0\0" + short(QUEUE) + short("") + b"\0" + NO_TABLE))
-            while "alarm memory" not in node.log():
-                with contextlib.suppress(TimeoutError):
-                    assert client.socket.recv(1 << 20), node.log()[-2000:]
+            assert client.socket.recv(1 << 20), node.log()[-2000:]
             with contextlib.suppress(TimeoutError):
-                client.end()
+                client.end()  # it reads until nothing more comes
             print(node.status(60)["queues"])
             assert node.status(60)["queues"][0]["ready"] > 0
         assert wait_for(is_all_ready, 300, every_s=1), node.log()[-2000:]

@@ -125,8 +125,9 @@ class Administration:
             parts = command(0)  # raises for what no command can carry, before anybody waits for a reply
         except UnicodeEncodeError:
             raise PreconditionFailed("a name or a text is not valid Unicode") from None
-        if (size_bytes := sum(map(len, parts))) > charges.SMALL_BYTES_MAX:
-            await self._admit(charges.SETTING.times(1, size_bytes))
+        size_bytes = sum(map(len, parts))
+        charge = charges.SETTING if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SETTING
+        await self._admit(charge.times(1, size_bytes))
         value = await self.submit(caller, text, METADATA_GROUP, command)
         if isinstance(value, AmqpError):
             raise value

@@ -105,11 +105,11 @@ class SessionContext:
         )
         self.lag_control = LagControl(self.pressure, node.now_ms())
         self.locator = Locator(node)
-        self.repair_waits: list[int] = []  # request ids of basic.get whose entry must come from another node
+        self.repair_waits: list[int] = []  # request ids of basic.get that wait for an entry or the budget
         self.dirty: dict[int, ClientConnection] = {}  # connections with something to send
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn
         self.output_budget = OutputBudget(options.budget_bytes_max, self.stalled, self.outputs, self.timers)
-        self.consumers = Consumers(node, self.output_budget, self.stalled)
+        self.consumers = Consumers(node, self.locator, self.output_budget, self.stalled)
         self.windows = Windows(self.consumers, self.memory)
         self.successions = Successions(self.consumers, self.requests, options.request_timeout_ms)
         self.moves = MovingQueues(node, self.requests, self.consumers)

@@ -213,7 +213,7 @@ def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     yield from check_binding(script, binding)
     check_events(session, source)
     key = (to_exchange, destination, routing_key, encode_table(arguments))
-    charge = charges.BINDING.with_table(dict(arguments))
+    charge = charges.BINDING.with_table(dict(arguments)).plus(charges.WORD_BYTES * routing_key.count("."))
     yield from _check_memory(
         script, charge, lambda: session.node.metadata.topology.has_binding(vhost, source, key)
     )

@@ -43,6 +43,20 @@ def test_client_that_reads_nothing_is_cut_off_when_memory_is_short(start, sees, 
 
 
 @pytest.mark.parametrize("dialect", main_dialects(), ids=str)
+def test_clients_that_read_nothing_hold_up_no_other(start) -> None:
+    broker = start(**SMALL_NODE)
+    stuck = [broker.subscriber("large") for _ in range(8)]
+    reading, publisher = broker.subscriber(), broker.client()
+    for client in stuck:
+        client.link.set_reading(is_reading=False)
+    publisher.publish("large", LARGE)
+    frontend = broker.cores[1].frontend
+    assert frontend.unread_bytes > 2 * frontend.budget_bytes_max
+    publisher.publish(body=bytes(1_000), count=50)
+    assert (len(reading.messages), all(client.is_open for client in stuck)) == (50, True)
+
+
+@pytest.mark.parametrize("dialect", main_dialects(), ids=str)
 def test_unfinished_handshake_ends_however_it_trickles(broker: Broker, sees) -> None:
     silent, trickling = broker.open(), broker.open()
     trickling.driver.connect(broker.login())

@@ -202,6 +202,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             self._release_consumer(consumer)
             leaving.setdefault(consumer.group, []).extend(consumer.leaving())
         self.consumers.clear()
+        session.context.memory.release(session, charges.GETTER.times(len(self.getters)))
         # These come last, because a request that has no answer yet may get messages that the consumers give back.
         for receiver in (*self.getters.values(), self.attaching):
             if receiver is not None:
@@ -338,7 +339,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     def _release_consumer(self, consumer: ClientConsumer) -> None:
         session, holder = self.session, self.holders[consumer.id]
-        session.context.memory.release(session, charges.CONSUMER.with_table(holder.options.arguments))
+        is_for_replies = self.reply_consumer is not None and self.reply_consumer.tag == consumer.tag
+        session.context.memory.release(
+            session, charges.of_consumer(holder.options.arguments, has_own_queue=is_for_replies)
+        )
         consumer_deleted(session, self.id, consumer, holder)
 
     # Events

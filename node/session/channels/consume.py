@@ -22,6 +22,7 @@ from node.errors import (
     ResourceError,
     ResourceLocked,
 )
+from node.message import codec
 from node.session import direct_reply, revocation
 from node.session.access_control import consume_error, require_access
 from node.session.channels.channel import ClientChannel
@@ -64,7 +65,7 @@ def consume(
     session = channel.session
     if tag in channel.consumers:
         raise NotAllowed(f"attempt to reuse consumer tag '{tag}'")
-    charge = charges.CONSUMER.with_table(options.arguments)
+    charge = charges.of_consumer(options.arguments, has_own_queue=name == direct_reply.QUEUE)
     if refusal := (yield from session.context.memory.admit(channel, charge)):
         raise ResourceError(refusal)
     try:
@@ -269,21 +270,10 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
     session = channel.session
     yield from require_access(channel, "read", "queue", name)
     record = yield from find_queue(channel, name)
-    if record.settings.is_stream:
-        raise AmqpNotImplemented(
-            f"basic.get not supported by stream queues {resource_name('queue', name, session.vhost)}"
-        )
-    if record.settings.single_active:
-        raise ResourceLocked(
-            f"cannot obtain access to locked {resource_name('queue', name, session.vhost)}. basic.get operations "
-            f"are not supported by {record.settings.type} queues with single active consumer"
-        )
-    getter = channel.getters.get(record.uid)
-    if getter is None or getter.group != record.group:  # after a move, the old one holds nothing
-        getter = Getter(session.context.consumers, record.group, record.uid, channel.id)
-        channel.getters[record.uid] = getter
-        traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
-        channel.holders[getter.id] = Holder(record.group, name, traffic, ConsumerOptions({}), getter)
+    _check_get(channel, record)
+    getter = _getter_of(channel, record)
+    if not no_ack:
+        session.context.windows.admit_get(getter)
     channel.groups[record.group] = None
     result = None
     while True:
@@ -313,8 +303,51 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
             channel.fail_to_write(result.slice, error)
             return None
         else:
-            _sent(channel.holders[getter.id], getter, result, no_ack=no_ack)
-            return getter.id, result, data, offset
+            if session.context.output_budget.may_send(session) or _is_spared(channel, data, offset):
+                _sent(channel.holders[getter.id], getter, result, no_ack=no_ack)
+                return getter.id, result, data, offset
+            del data
+            yield from _await_output_budget(channel, getter.group)
+
+
+def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
+    session, name = channel.session, record.name
+    if record.settings.is_stream:
+        raise AmqpNotImplemented(
+            f"basic.get not supported by stream queues {resource_name('queue', name, session.vhost)}"
+        )
+    if record.settings.single_active:
+        raise ResourceLocked(
+            f"cannot obtain access to locked {resource_name('queue', name, session.vhost)}. basic.get operations "
+            f"are not supported by {record.settings.type} queues with single active consumer"
+        )
+    getter = channel.getters.get(record.uid)
+    if getter is not None and getter.group == record.group:  # after a move, the old one holds nothing
+        return getter
+    if getter is None and (refusal := session.context.memory.take(session, charges.GETTER)):
+        raise ResourceError(refusal)
+    getter = channel.getters[record.uid] = Getter(
+        session.context.consumers, record.group, record.uid, channel.id
+    )
+    traffic = (channel.traffic, session.context.counters.queue(record.uid), session.traffic)
+    channel.holders[getter.id] = Holder(record.group, name, traffic, ConsumerOptions({}), getter)
+    return getter
+
+
+def _is_spared(channel: ClientChannel, data: bytes, offset: int) -> bool:
+    """Whether a message goes out although the output budget is used up."""
+    session, size_bytes = channel.session, codec.skip(data, offset, 1) - offset
+    return (
+        session.is_http_api
+        or session.context.output_budget.portion(session, [size_bytes], holds_nothing=True) > 0
+    )
+
+
+def _await_output_budget(channel: ClientChannel, group: int) -> Script:
+    context = channel.session.context
+    while not (channel.is_silenced or context.output_budget.may_send(channel.session)):
+        context.repair_waits.append(channel.request(group, has_deadline=False))
+        yield
 
 
 def _check_get(channel: ClientChannel, record: QueueRecord) -> None:

@@ -3,6 +3,7 @@
 from node.errors import ContentTooLarge
 from node.message.channel_events import Settle
 from node.session.client import ClientSession
+from node.session.flow_control.charges import UNCOMMITTED
 from node.session.publishing.bundle import Bundle
 
 SETTLEMENT_BYTES = 64
@@ -35,6 +36,8 @@ class Transaction:
         self.bundles += bundles
         self._session.context.moves.transactions[self] = self.bundles
         self._charge(size_bytes)
+        if bundles:
+            self._session.context.memory.pace(self._session, UNCOMMITTED.times(len(bundles)))
 
     def add_returned(self, count: int, packed: bytes) -> None:
         """Buffer unroutable mandatory messages."""

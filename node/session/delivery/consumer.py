@@ -19,10 +19,12 @@ from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queues import commands
 from node.broker.version import Behaviour
+from node.errors import InternalError
 from node.session.connection import ClientConnection, Flushable
 from node.session.delivery.ack_batcher import AckBatcher
+from node.session.delivery.locator import Locator
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
-from node.session.flow_control.output_budget import OutputBudget
+from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
 
 UNLIMITED = 1 << 62
@@ -125,13 +127,18 @@ class Consumers:
     """
 
     __slots__ = (
-        "ack_batcher", "awaiting", "by_id", "fed", "getters", "node", "output_budget", "stalled", "waiting",
+        "ack_batcher", "awaiting", "by_id", "fed", "getters", "locator", "node", "output_budget", "stalled", "waiting",
     )  # fmt: skip
 
     def __init__(
-        self, node: NodeInterface, output_budget: OutputBudget, stalled: dict[int, ClientConnection]
+        self,
+        node: NodeInterface,
+        locator: Locator,
+        output_budget: OutputBudget,
+        stalled: dict[int, ClientConnection],
     ) -> None:
         self.node = node
+        self.locator = locator
         self.output_budget = output_budget
         self.stalled = stalled
         self.by_id: dict[int, ClientConsumer] = {}
@@ -193,9 +200,9 @@ class ClientConsumer:
     """
 
     __slots__ = (
-        "_ack_rate", "_batched_acks", "_consumers", "_depth", "_low_water", "_rewinds", "_runs", "_settled_count",
-        "cap", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "read_ahead", "state", "tag", "uid",
-        "unacked", "window", "writer",
+        "_ack_rate", "_batched_acks", "_consumers", "_depth", "_large_id", "_low_water", "_rewinds", "_runs",
+        "_settled_count", "cap", "group", "head", "id", "is_ordered", "no_ack", "prefetch", "read_ahead", "state",
+        "tag", "uid", "unacked", "window", "writer",
     )  # fmt: skip
 
     reads_stream: ClassVar[bool] = False
@@ -226,6 +233,7 @@ class ClientConsumer:
         self.window = window
         self.prefetch = prefetch
         self.cap = UNLIMITED
+        self._large_id = 0  # of a delivery that is too large for any portion
         self._runs = 0  # it held no more at the last `count_runs`
         self.unacked = 0
         self.is_ordered = False
@@ -296,10 +304,10 @@ class ClientConsumer:
         if writer is None:
             return False
         session = writer.session
-        if not self._consumers.output_budget.may_send(session):
+        buffer, limit, portion = self.read_ahead, writer.limit, UNLIMITED
+        if not self._consumers.output_budget.may_send(session) and not (portion := self._portion(session)):
             session.stalled[self.id] = self
             return False
-        buffer, limit = self.read_ahead, writer.limit
         credit = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
         # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
         if limit is not None and not (self.no_ack and limit.credit > 0):
@@ -308,7 +316,7 @@ class ClientConsumer:
             credit = min(credit, count_max)
         has_sent = False
         while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
-            piece = buffer.take(credit)
+            piece = buffer.take(credit if credit < portion else portion)
             try:
                 writer.write(self, piece)
             except LostEntry:  # settle these messages, so that those behind them go on
@@ -337,6 +345,21 @@ class ClientConsumer:
         elif session.stalled:
             session.stalled.pop(self.id, None)
         return has_sent
+
+    def _portion(self, session: ClientConnection) -> int:
+        """How many messages it may write while the output budget is used up."""
+        buffer, consumers = self.read_ahead, self._consumers
+        if not buffer.count or session.unread_bytes or buffer.next_id == self._large_id:
+            return 0
+        piece, holds_nothing = next(buffer.peek(1)), not (self.unacked or self.no_ack)
+        try:
+            if next(consumers.locator.sizes(self.group, piece)) > UNREAD_BYTES_MAX:
+                self._large_id = piece.first_id  # its entry need not be read at each attempt
+                return 0
+        except (RepairPending, LostEntry, PartlyLost, InternalError):
+            return 1  # the write raises it again, and `flush` deals with it
+        sizes = consumers.locator.sizes(self.group, piece)
+        return consumers.output_budget.portion(session, sizes, holds_nothing=holds_nothing)
 
     def _stall(self, session: ClientConnection) -> None:
         """Go on in the next turn, or when the socket has room again."""

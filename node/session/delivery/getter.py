@@ -20,11 +20,12 @@ class Getter:
     Attributes:
         id: the id by which the group knows this getter.
         unacked: number of messages that were sent to the client and that it has not settled.
+        peak: so many were charged.
     """
 
     __slots__ = (
         "_ack_rate", "_buffer", "_consumers", "_remaining", "_sent_id", "_session", "_taken_at_tick", "_taken_count",
-        "group", "id", "uid", "unacked",
+        "group", "id", "peak", "uid", "unacked",
     )  # fmt: skip
 
     def __init__(self, consumers: Consumers, group: int, uid: int, session: int) -> None:
@@ -35,7 +36,7 @@ class Getter:
         self._ack_rate = AckRate(consumers.node.now_ms())
         self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
         self._sent_id = 0  # the delivery id of the last message that was sent to the client
-        self.unacked = 0
+        self.unacked = self.peak = 0
         self.id = consumers.node.next_id()
         self.group = group
         self.uid = uid

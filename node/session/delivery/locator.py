@@ -4,7 +4,7 @@ A run is delivered in slices, and mostly in order. So the locator remembers wher
 next slice of the run usually begins there.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.replication.hollow import MARK
@@ -85,6 +85,13 @@ class Locator:
             offset = codec.skip(data, offset, record - at)
         self._runs[key] = (start, record + count, codec.skip(data, offset, count))
         return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
+
+    def sizes(self, group: int, piece: Slice) -> Iterator[int]:
+        """The bytes of each message of a slice. Raises what `locate` raises."""
+        data, offset = self.locate(group, piece)
+        for _ in range(piece.count):
+            start, offset = offset, codec.skip(data, offset, 1)
+            yield offset - start
 
 
 def _in_hollow_entry(data: bytes, piece: Slice) -> tuple[bytes, int]:

@@ -2,10 +2,12 @@
 
 If a client reads slowly, most of its deliveries wait as references into the log, which take hardly any memory. But many
 slow clients, or large messages, can still take much memory. If all clients together have more unread output than the
-bound, only a client that has read everything gets more. Beyond twice the bound, nobody gets more. A client that reads
-nothing for ten seconds is then cut off, and its messages go to others.
+bound, only a client that has read everything gets more. Beyond twice the bound, it gets only a small portion in each
+turn, which its socket takes at once. So those that read nothing do not hold it up. They are cut off after ten seconds,
+and their messages go to others.
 """
 
+from collections.abc import Iterable
 from typing import Final
 
 from node.limits import NEVER_MS
@@ -15,6 +17,9 @@ from node.session.timers import Timers
 
 UNREAD_BYTES_MAX: Final = 1 << 20
 """A client with more unread bytes than this gets no more deliveries for now."""
+PORTION_BYTES: Final = 16 << 10
+FRAMING_BYTES: Final = 128
+"""About what a protocol adds to a message."""
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 10_000
 
@@ -93,6 +98,27 @@ class OutputBudget:
             return True
         self._waiting[session.conn] = session
         return False
+
+    def portion(self, session: ClientConnection, sizes: Iterable[int], *, holds_nothing: bool = False) -> int:
+        """How many messages of these sizes a client gets although `may_send` has said no.
+
+        Args:
+            holds_nothing: it has settled all that it got, which a client that reads nothing does not do. So it may
+                have one larger message.
+        """
+        if session.unread_bytes:
+            return 0
+        count, left_bytes = 0, PORTION_BYTES
+        for size_bytes in sizes:
+            left_bytes -= size_bytes + FRAMING_BYTES
+            if left_bytes < 0:
+                has_room = self.size_bytes + self.built_bytes <= 3 * self._bytes_max
+                count = count or int(holds_nothing and has_room and size_bytes <= UNREAD_BYTES_MAX)
+                break
+            count += 1
+        if count:
+            session.budget_bytes = min(session.budget_bytes, 1)  # so it is the last write of this turn
+        return count
 
     def on_timer(self, now_ms: int) -> None:
         """Called once a second while there is too much unread output: cut off clients that do not read."""

@@ -16,7 +16,9 @@ from typing import Final
 from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.broker.queues.streams.readers import WINDOW_MAX
 from node.broker.version import Behaviour
+from node.errors import ResourceError
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer, Consumers
+from node.session.delivery.getter import Getter
 from node.session.flow_control.charges import ASSIGNED_RUN
 from node.session.flow_control.memory_guard import MemoryGuard
 
@@ -25,7 +27,7 @@ SLICES_MAX = 20_000
 NARROW_WINDOW = 10_000
 """The highest cap that a consumer gets for that, or for a lack of room."""
 CAP_MIN = 8
-"""The charge for a consumer covers so many runs."""
+"""A consumer with so many runs takes about twice what it was charged itself."""
 USUAL_PREFETCH_MAX: Final = 2_048
 """That of a kept MQTT session."""
 FIRST_PARTS: Final = 16
@@ -60,9 +62,18 @@ class Windows:
         if consumer.cap != UNLIMITED:
             self._capped[consumer] = 0
 
-    @property
-    def capped_count(self) -> int:
-        return len(self._capped)
+    def admit_get(self, getter: Getter) -> None:
+        """Charge a basic.get with acks. It cannot wait for room: the client would not ack meanwhile.
+
+        Raises:
+            ResourceError: even the room beyond the alarm is used up, and the getter holds more than its share.
+        """
+        if getter.unacked < getter.peak:
+            return
+        if self._guard.is_exhausted(ASSIGNED_RUN) and getter.unacked >= self._share(1):
+            raise ResourceError("low on memory: acknowledge messages before you get more")
+        getter.peak += 1
+        self._guard.spend(ASSIGNED_RUN)
 
     def tick(self) -> None:
         """Submit the caps that must change. Call this a few times a second."""

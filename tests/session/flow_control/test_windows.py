@@ -200,3 +200,14 @@ def test_cap_of_an_idle_consumer_ends_with_the_shortage() -> None:
         broker.tick(50)
     other.publish("q", *[b"m"] * 500, channel=9)
     assert len(consumer.take()) == 500
+
+
+def test_client_that_gets_without_acks_is_closed_when_no_room_is_left() -> None:
+    broker = Loopback()
+    client, other = ready(broker), watched(broker)
+    other.publish("q", *[b"m"] * 100, channel=9)
+    client.call(m.BasicGet(queue="q"), m.BasicGetOk)
+    broker.frontend.set_rooms(Room(0, RESERVE_BYTES), [])
+    client.send(1, *[m.BasicGet(queue="q")] * 99)
+    *got, close = client.take_methods()
+    assert (1 + len(got), close.reply_code) == (RESERVE_BYTES // ASSIGNED_RUN.size_bytes, 506)

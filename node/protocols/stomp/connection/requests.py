@@ -35,7 +35,8 @@ from node.protocols.stomp.wire.properties import TEMP_QUEUE
 from node.protocols.stomp.wire.sends import Resolve, Sends, single_send
 
 KEPT_BYTES: Final = 128
-"""What a transaction, and each of its receipts and acks, is charged beside its text."""
+"""What each receipt and ack of a transaction is charged beside its text."""
+TRANSACTION_BYTES: Final = 1024
 
 
 class Names(NamedTuple):
@@ -167,7 +168,7 @@ class Requests:
         if len(self._transactions) >= STOMP_TRANSACTIONS_MAX:
             raise ResourceError(f"a connection may have {STOMP_TRANSACTIONS_MAX} open transactions")
         self._transactions[name] = _Uncommitted([], [])
-        self.step(Extend(name, KEPT_BYTES + len(name)), receipt)
+        self.step(Extend(name, TRANSACTION_BYTES + len(name)), receipt)
 
     def _commit(self, name: bytes, receipt: bytes | None) -> None:
         """It fails if a message was settled outside it meanwhile. Its own acks may cover each other."""

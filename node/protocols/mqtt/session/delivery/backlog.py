@@ -81,10 +81,10 @@ class Backlog:
             is_expired = item.header.is_expired(session.node.cluster_ms())
             if is_expired or not self._outbound.readable.allows(item.header.topic):
                 self._pop()
-            elif not self._may_write():
+            elif not (count := len(item.payloads) if self._may_write() else self._portion(item)):
                 session.stall(self)
                 return False
-            elif not self._write_some(item):
+            elif not self._write_some(item, count):
                 break
         session.stalled.pop(session.id, None)
         if not items:
@@ -101,10 +101,19 @@ class Backlog:
             session.writable and session.budget_bytes > 0 and session.context.output_budget.may_send(session)
         )
 
-    def _write_some(self, item: _Waiting) -> bool:
+    def _portion(self, item: _Waiting) -> int:
+        """How many of its messages may go out while the output budget is used up."""
+        session, head_bytes = self.session, len(item.header.topic) + len(item.header.properties)
+        if session.budget_bytes <= 0:
+            return 0
+        return session.context.output_budget.portion(
+            session, (head_bytes + len(each) for each in item.payloads)
+        )
+
+    def _write_some(self, item: _Waiting, count_max: int) -> bool:
         header, payloads, _, options = item
         outbound, has_ids = self._outbound, header.qos and options.qos
-        count = min(len(payloads), outbound.credit) if has_ids else len(payloads)
+        count = min(count_max, outbound.credit) if has_ids else count_max
         if count <= 0:
             return False
         self._pop()
