@@ -55,7 +55,7 @@ GETTER: Final = Charge("getter", Need.ESSENTIAL, 6 << 10)
 """The first basic.get of a channel from a queue."""
 SESSION: Final = Charge("session", Need.ESSENTIAL, 1 << 10)
 FILTER: Final = Charge("filter", Need.OPTIONAL, 1 << 10)
-ALIAS: Final = Charge("topic alias", Need.GROWTH, 256, is_shared=False)
+ALIAS: Final = Charge("topic alias", Need.GROWTH, 1 << 10, is_shared=False)
 WAITING_MESSAGE: Final = Charge("large message", Need.OPTIONAL, 384 << 10, is_shared=False)
 """One read of a socket, and a frame: the beginning of a message that waits for the input budget."""
 UNCOMMITTED: Final = Charge("uncommitted run", Need.GROWTH, 512, is_shared=False)
@@ -66,14 +66,14 @@ BINDING: Final = Charge("binding", Need.GROWTH, 4 << 10)
 WORD_BYTES: Final = 512
 """For each further word of a binding key, which a topic exchange keeps in a tree."""
 KEPT_SESSION: Final = Charge("kept session", Need.GROWTH, QUEUE.size_bytes)
-KEPT_FILTER: Final = Charge("filter of a kept session", Need.GROWTH, 2 << 10)
+KEPT_FILTER: Final = Charge("filter of a kept session", Need.GROWTH, 3 << 10)
 LARGE_SESSION: Final = Charge("session with a large will or client id", Need.OPTIONAL, SESSION.size_bytes)
 """It does not take from the reserve that consumers need."""
 RETAINED: Final = Charge("retained message", Need.GROWTH, 3 << 10)
 SETTING: Final = Charge("setting", Need.ESSENTIAL, 16 << 10)
 """Any small change of an operator: a vhost, a user, a policy or the like. It is paced, but never refused."""
 LARGE_SETTING: Final = Charge("large setting", Need.GROWTH, 0)
-ASSIGNED_RUN: Final = Charge("assigned run", Need.ELASTIC, 768)
+ASSIGNED_RUN: Final = Charge("assigned run", Need.ELASTIC, 1 << 10)
 """Messages that were stored together, from their assignment to a consumer until it has settled them."""
 LINK: Final = Charge("running link", Need.ELASTIC, 64 << 10, is_shared=False)
 LINK_MESSAGES: Final = Charge("message of a link", Need.ELASTIC, COPIES, is_shared=False)

@@ -22,7 +22,7 @@ from node.session.pending_requests import Script
 REQUEST_CREDIT: Final = 32
 WAITING_REPLIES_MAX: Final = 256
 """So many may wait for the client's credit. The next request is not executed, and ends its link."""
-_WAITING_REPLY: Final = Charge("reply", Need.OPTIONAL, EVENT_BYTES, is_shared=False)
+_WAITING_REPLY: Final = Charge("reply", Need.OPTIONAL, 2 * EVENT_BYTES, is_shared=False)
 
 
 class _Call(NamedTuple):
