@@ -438,6 +438,8 @@ class NodeCore:
             elif group in self.host.transients.links:
                 effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
+        if self.metadata.dependencies:
+            self.metadata.dependencies.clear()  # of an earlier epoch, whose replies nobody gets
         if self._forwarded:
             self._reply_to_forwarded()
         for request_id in turn.passed:

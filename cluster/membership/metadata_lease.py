@@ -96,7 +96,8 @@ class MetadataLease:
                 self._use(node, report)
             else:
                 self._conditional.setdefault(node, report)
-        self.update()
+        if not self.is_valid:  # a valid lease is extended when it would end
+            self.update()
 
     def check(self, now_ms: int) -> None:
         """Let the lease lapse if its time is over. The process may have stood still since it last read its clock."""
@@ -108,15 +109,15 @@ class MetadataLease:
         """Decide anew whether the lease is valid: time has passed, or entries are applied."""
         applied, now_ms = self._group.applied, max(self._clock.now_ms, self._checked_ms)
         self._follow_barriers()
-        if self._group.configuration != self._configuration:
+        if self._group.raft.configuration != self._configuration:
             # Voters that have left may have made promises, and the new majorities need not include them.
-            self._configuration, self._fence_ms = (
-                self._group.configuration,
-                now_ms + binding_ms(self._lease_ms),
-            )
-        for node, report in list(self._conditional.items()):
-            if report.index <= applied:
+            self._fence_ms = now_ms + binding_ms(self._lease_ms)
+            self._configuration, self.ends_ms = self._group.configuration, 0
+        if self._conditional:
+            for node in [node for node, report in self._conditional.items() if report.index <= applied]:
                 self._use(node, self._conditional.pop(node))
+        if self.is_valid and now_ms < self.ends_ms and applied >= self._expected and not self.is_stopping:
+            return
         ends_ms = self._quorum_ms() + self._lease_ms if self._peers else NEVER_MS
         is_promised = now_ms < ends_ms and self._has_caught_up and not self.is_stopping
         is_valid = is_promised and applied >= self._expected

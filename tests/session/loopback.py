@@ -276,6 +276,7 @@ class Loopback:
             self.frontend.lag_control.observe(machine.take_flows())
 
     def _dispatch_effects(self, group: int, effects: Sequence[object]) -> None:
+        self.metadata.dependencies.clear()  # no other node has a lease
         self.frontend.on_effects(group, effects)
 
     def _apply_elsewhere(self, meta: Meta, data: bytes, parts: tuple[bytes, ...]) -> None:
