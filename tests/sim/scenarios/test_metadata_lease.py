@@ -131,7 +131,8 @@ def test_a_repeated_bind_waits_for_the_first_one() -> None:
     fleet.wait(ROUND_MS)
     answer_ms(fleet, second)
     scene.publish()
-    assert counts(fleet, scene.writer, "old") and counts(fleet, scene.writer, "new") == [1]
+    answer_ms(fleet, scene.publisher, Confirmed)
+    assert counts(fleet, scene.writer, "new") == [1]
 
 
 @pytest.mark.parametrize(("write", "answer"), [("^$", ChannelGone), (".*", Confirmed)])
@@ -180,7 +181,8 @@ def test_a_dead_letter_takes_a_binding_that_its_leader_lacked() -> None:
     scene.bind_ms()
     scene.writer.amqp.publish(1, "", "dying", b"second")
     fleet.finish(scene.writer)
-    assert counts(fleet, scene.writer, "old") and counts(fleet, scene.writer, "old", "new") == [3, 1]
+    fleet.wait(GRACE_MS)
+    assert counts(fleet, scene.writer, "old", "new") == [3, 1]
 
 
 def test_a_node_that_stood_still_checks_its_lease_before_it_reads() -> None:
@@ -194,8 +196,7 @@ def test_a_node_that_stood_still_checks_its_lease_before_it_reads() -> None:
     world.heal()
     world.resume(scene.node)
     scene.fleet.wait(GRACE_MS)
-    old, new = counts(scene.fleet, scene.writer, "old", "new")
-    assert old - 1 == new, "the message is in both queues, or its client is closed"
+    assert counts(scene.fleet, scene.writer, "old", "new") == [2, 1]
 
 
 def test_a_broken_link_to_the_writer_costs_a_detour() -> None:
@@ -295,22 +296,28 @@ def test_nodes_of_an_older_release_get_no_invalidation() -> None:
 def test_a_node_that_was_out_of_reach_at_a_suback_routes_to_the_subscriber(session: str) -> None:
     scene = Scene()
     fleet = scene.fleet
-    fleet.subscriber("other", 1, node=scene.leader)  # so that the peers have a table of this node
-    device = fleet.kept("reader", scene.leader) if session == "kept" else fleet.connect(node=scene.leader)
+    fleet.subscriber("other", 1, node=scene.third)  # so that the peers have a table of this node
+    device = fleet.kept("reader", scene.third) if session == "kept" else fleet.connect(node=scene.third)
     sender = fleet.connect(node=scene.node)
     sender.publish("t", b"early", qos=1)
     scene.cut(scene.leader, scene.third)
     device.socket.send(wire.subscribe(1, ("$share/g/t" if session == "shared" else "t", 1), version=5))
     took_ms(fleet, lambda: device.socket.packets)
     assert [each.kind for each in device.take()] == ["SUBACK"]
-    if not sender.socket.is_open:
-        fleet.world.heal()
-        took_ms(fleet, lambda: fleet.cores[scene.node].lease.is_valid)
-        fleet.wait(GRACE_MS)
-        sender = fleet.connect(node=scene.node)
     sender.socket.send(wire.publish("t", b"late", qos=1, version=5))
     fleet.wait(2)
     fleet.world.heal()
+    for other in (scene.leader, scene.node):
+        fleet.world.rules[scene.third, other].delay_ms = (200, 200)  # the new table comes last
     fleet.wait(GRACE_MS)
-    is_acked = any(each.kind == "PUBACK" for each in sender.take())
-    assert device.messages() == [("t", b"late")] or not is_acked
+    assert device.messages() == [("t", b"late")]
+
+
+def test_the_first_binding_for_events_gets_those_of_a_node_that_lags() -> None:
+    scene = Scene()
+    scene.withhold_metadata(600)
+    scene.writer.amqp.bind(1, "new", "amq.rabbitmq.event", "connection.created")
+    answer_ms(scene.fleet, scene.writer)
+    SimClient(scene.fleet.cluster, scene.node)
+    scene.fleet.wait(GRACE_MS)
+    assert counts(scene.fleet, scene.writer, "new") == [1]
