@@ -2,16 +2,22 @@
 
 import contextlib
 import os
+import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 
+import pika
 import pytest
 
+from integration.backup.commands import api_url
 from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
+from node.cli.main import main
 
 SETTINGS = {"shards": 1, "disk_free_bytes_min": "40MiB"}
 BODY = bytes(500_000)
@@ -164,3 +170,36 @@ def test_full_btrfs_ends_no_node(tmp_path: Path, btrfs: Path, *, has_snapshot: b
         publish(node, 5)
         assert cluster.counts("bulk", node)[0] == (25 if has_snapshot else 5)
         assert node.stop() == 0
+
+
+@not_relayed("it fills the store of the client's own node")
+@pytest.mark.parametrize(
+    ("arguments", "headers"),
+    [({"x-retain-acked": "7D"}, {}), ({"x-queue-type": "stream"}, {}), ({}, {"x-delay": 3_600_000})],
+    ids=["retained", "stream", "delayed"],
+)
+def test_command_in_the_alarm_frees_what_no_consumer_does(
+    tmp_path: Path, arguments: dict[str, str], headers: dict[str, int]
+) -> None:
+    """The consumer of the stream holds all that it gets."""
+    settings = {"shards": 1, "store_size_bytes_max": "160MiB", "disk_free_bytes_min": "1MiB"}
+    with Cluster(tmp_path, nodes=1, settings=settings) as cluster:
+        (node,) = cluster.nodes
+        with connected(node) as channel:
+            channel.confirm_delivery()
+            channel.queue_declare("-odd name", durable=True, arguments=arguments)
+            for _ in range(120):
+                channel.basic_publish("", "-odd name", BODY, pika.BasicProperties(headers=headers))
+                if "x-retain-acked" in arguments:
+                    assert channel.basic_get("-odd name", auto_ack=True)[0]
+        assert node.stop() == 0
+        node.file.write_text(node.file.read_text().replace('"1MiB"', '"110MiB"'))
+        cluster.restart(node)
+        with connected(node) as channel:
+            if "x-queue-type" in arguments:
+                channel.basic_qos(prefetch_count=1000)
+                held = channel.consume("-odd name", arguments={"x-stream-offset": "first"})
+                assert len(list(islice(held, 120))) == 120
+            (command,) = wait_for(lambda: re.findall("`warren ([^`]*)`", disk_alarm(node)), ANSWER_S_MAX)
+            assert main(["--url", api_url(node), *shlex.split(command)]) == 0
+            assert wait_for(lambda: not disk_alarm(node), ANSWER_S_MAX)

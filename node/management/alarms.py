@@ -11,6 +11,7 @@ from cluster.replication.envelope import Health
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
+from node.management.disk_advice import DiskAdvice
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus
 
@@ -46,6 +47,7 @@ class Alarms:
         self._names = names
         self._health = health
         self._local_alarms = local_alarms
+        self._disk_advice = DiskAdvice(core)
         self._leaderless: dict[int, int] = {}
         self._local_since_ms: dict[str, int] = {}
         self._recovering_since_ms = 0
@@ -93,6 +95,7 @@ class Alarms:
         yield from self._corruption_alarms()
         for name, check in self._local_alarms:
             if text := check():
+                text += self._disk_advice.text() if name == "disk" else ""
                 yield AlarmStatus(name, text, self._local_since_ms.setdefault(name, now))
             else:
                 self._local_since_ms.pop(name, None)

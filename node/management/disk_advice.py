@@ -1,0 +1,78 @@
+"""Names what takes a node's disk although no list of queues shows it as waiting, each with the command that frees it."""
+
+import heapq
+import shlex
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues.machine import QueueMachine
+from node.core import NodeCore
+
+NAMED_MAX: Final = 3
+"""Queues of each kind."""
+REFRESH_MS: Final = 2_000
+"""The search passes all queues of the node, and each request for the alarms asks for its result."""
+
+
+class _Kind(NamedTuple):
+    """Messages that neither consuming frees, nor purging a queue."""
+
+    title: str
+    command: str
+    measure: Callable[[QueueMachine, int], int]
+    unit: str = "messages"
+
+
+def _retained(machine: QueueMachine, uid: int) -> int:
+    retained = machine.retained(uid)
+    return retained.messages if retained is not None else 0
+
+
+def _stream_mib(machine: QueueMachine, uid: int) -> int:
+    stream = machine.stream(uid)
+    return (stream.history.size_bytes + stream.history.head_bytes) >> 20 if stream is not None else 0
+
+
+def _delayed(machine: QueueMachine, uid: int) -> int:
+    return machine.waiting(uid)[0] if machine.stream(uid) is None else 0
+
+
+_KINDS: Final = (
+    _Kind("drop the acknowledged messages that queues retain", "replay --drop", _retained),
+    _Kind("empty streams", "streams truncate --before-offset next", _stream_mib, "MiB"),
+    _Kind("remove delayed messages", "remove --state delayed --all", _delayed),
+)
+
+
+class DiskAdvice:
+    def __init__(self, core: NodeCore) -> None:
+        self._core = core
+        self._text = ""
+        self._due_ms = 0
+
+    def text(self) -> str:
+        """It continues the text of the disk alarm. Empty: this node stores no such messages."""
+        if (now_ms := self._core.host.clock.now_ms) >= self._due_ms:
+            self._text, self._due_ms = "".join(map(self._advise, _KINDS)), now_ms + REFRESH_MS
+        return self._text
+
+    def _advise(self, kind: _Kind) -> str:
+        found = [
+            (amount, uid)
+            for machine in self._core.shards.values()
+            for uid in machine.queue_uids()
+            if (amount := kind.measure(machine, uid))
+        ]
+        named = [
+            f"`warren {kind.command} {_arguments(record)}` ({amount:,} {kind.unit})"
+            for amount, uid in heapq.nlargest(NAMED_MAX, found)
+            if (record := self._core.metadata.topology.queue_by_uid(uid)) is not None
+        ]
+        others = f", and {len(found) - NAMED_MAX} more" if len(found) > NAMED_MAX else ""
+        return f"; or {kind.title}: {', '.join(named)}{others}" if named else ""
+
+
+def _arguments(record: QueueRecord) -> str:
+    vhost = [] if record.vhost == "/" else [f"--vhost={record.vhost}"]
+    return shlex.join([*vhost, *(["--"] if record.name.startswith("-") else []), record.name])
