@@ -124,9 +124,10 @@ class ApiClient:
                 self._raise_error(Response(opened.status, opened.read()), "POST", (collection,))
             yield opened
 
-    def delete(self, *path: str, reason: str | None = None, **query: str) -> None:
-        """`reason` is sent to the client whose connection is closed."""
-        self._request("DELETE", path, query=query, headers={"X-Reason": reason} if reason else {})
+    def delete(self, *path: str, reason: str | None = None, **query: str) -> Any:
+        """Returns what `post` does. `reason` is sent to the client whose connection is closed."""
+        response = self._request("DELETE", path, query=query, headers={"X-Reason": reason} if reason else {})
+        return self._parse(response, "DELETE", path) if response.body else None
 
     def _request(
         self,

@@ -18,12 +18,11 @@ from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
-    EXPIRES_AT,
     FIRST,
     LOG_INDEX,
     RETURNS,
-    TRAITS,
     Run,
+    expiry_of,
     first_part,
     last_part,
 )
@@ -109,7 +108,7 @@ def first_waiting(queue: Queue) -> int:
 
 
 def _browsed(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
-    return BrowsedRun(position, state, run[COUNT], run[RETURNS], run[TRAITS][EXPIRES_AT], since_ms)
+    return BrowsedRun(position, state, run[COUNT], run[RETURNS], expiry_of(run), since_ms)
 
 
 # --- ready messages ----------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-"""`warren replay`: deliver acknowledged messages again."""
+"""`warren replay`: deliver acknowledged messages again, or drop them."""
 
 import argparse
 import time
@@ -18,7 +18,7 @@ UNANSWERED_MAX: Final = 20
 
 def add_replay(commands: Commands) -> None:
     parser = add_command(
-        commands, "replay", _run, "deliver acknowledged messages again, or show what a queue has retained",
+        commands, "replay", _run, "deliver acknowledged messages again, or show or drop what a queue has retained",
         "warren replay orders --since 2h --dry-run", has_vhost=True,
     )  # fmt: skip
     complete(parser.add_argument("queue", help="name of a queue with x-retain-acked"), "queues")
@@ -27,6 +27,9 @@ def add_replay(commands: Commands) -> None:
         "--since", type=moment_ms, metavar="TIME", help=f"acknowledged since then: {MOMENT_HELP}"
     )
     action.add_argument("--cancel", action="store_true", help="stop the replay; the rest stays retained")
+    action.add_argument(
+        "--drop", action="store_true", help="delete the retained messages, or those --until a time"
+    )
     parser.add_argument("--until", type=moment_ms, metavar="TIME", help="and before then (default: now)")
     parser.add_argument("--id", default="", help="any text; a repeat with it starts no second replay")
     mode = parser.add_mutually_exclusive_group()
@@ -41,6 +44,9 @@ def _run(api: ApiClient, options: argparse.Namespace) -> None:
     path = ("queues", options.vhost or "/", options.queue, "replay")
     if options.since is not None:
         _start(api, path, options)
+        return
+    if options.drop:
+        _drop(api, path[:-1], options)
         return
     if options.until is not None or options.dry_run or options.id:
         raise RequestError("--until, --dry-run and --id need --since")
@@ -74,6 +80,22 @@ def _start(api: ApiClient, path: tuple[str, ...], options: argparse.Namespace) -
         )
     if options.wait and answer["messages"]:
         _wait(api, path)
+
+
+def _drop(api: ApiClient, queue: tuple[str, ...], options: argparse.Namespace) -> None:
+    if options.id or options.wait:
+        raise RequestError("--id and --wait do not go with --drop")
+    if options.dry_run:
+        body = {"since_ms": 0, "until_ms": options.until, "dry_run": True}
+        answer = {"deleted": api.post(*queue, "replay", body=body)["messages"]}
+    else:
+        answer = api.delete(
+            *queue, "retained", **{} if options.until is None else {"until_ms": str(options.until)}
+        )
+    if options.json:
+        show_json(answer)
+    else:
+        print_line(f"{'would drop' if options.dry_run else 'dropped'} {_messages(answer['deleted'])}")
 
 
 def _wait(api: ApiClient, path: tuple[str, ...]) -> None:

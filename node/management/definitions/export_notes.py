@@ -9,7 +9,7 @@ from node.broker.metadata.records import QueueRecord, Scope
 from node.links.shovel.settings import OWN_KEYS
 from node.system.cooperative import filter_cooperatively
 
-_OWN_SETTINGS = ("order-by", "retain-acked")
+_OWN_SETTINGS = ("order-by", "retain-acked", "retain-acked-bytes")
 _OWN_KEYS = (
     *_OWN_SETTINGS,
     "ha-",

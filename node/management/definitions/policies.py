@@ -58,7 +58,7 @@ class PolicySection(Section):
         return [_set_policy_command(entity["vhost"], entity["name"], entity, is_operator=False)]
 
     def min_version(self, entity: Entity) -> Behaviour:
-        return version_of_definition(entity["definition"])
+        return version_of_definition(entity["definition"], is_operator=False)
 
 
 class ParameterSection(Section):
@@ -115,6 +115,11 @@ class ParameterSection(Section):
         if self._links.has_links(names):
             raise PreconditionFailed(f"it keeps its valid value, because {mistake}")
         return [self._links.store(names, value)]
+
+    def min_version(self, entity: Entity) -> Behaviour:
+        if entity["component"] == OPERATOR_POLICY:
+            return version_of_definition(entity["value"]["definition"], is_operator=True)
+        return super().min_version(entity)
 
 
 class GlobalParameterSection(Section):

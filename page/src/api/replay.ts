@@ -23,3 +23,7 @@ export async function replay({ vhost, name }: Queue, body: Period & ({ dry_run: 
 export function cancelReplay({ vhost, name }: Queue): Promise<void> {
   return request(["queues", vhost, name, "replay"], { method: "DELETE" });
 }
+
+export function dropRetained({ vhost, name }: Queue): Promise<void> {
+  return request(["queues", vhost, name, "retained"], { method: "DELETE" });
+}

@@ -6,9 +6,12 @@ import pytest
 
 from node.broker.effects import Deliver, GetResult, Rejection, Reply
 from node.broker.queues import commands, engine
-from node.broker.queues.commands.replay import Period, cancel_replay, start_replay
+from node.broker.queues.browse import START, MessageState
+from node.broker.queues.commands.replay import Period, cancel_replay, drop_retained, start_replay
+from node.broker.queues.machine import QueueMachine
 from node.broker.queues.replay import feeding
 from node.broker.queues.state import history
+from node.broker.version import NEWEST, Behaviour
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.replicas import START_MS, Replicas
 
@@ -102,6 +105,7 @@ class Scene(Replicas):
 def small_limits(monkeypatch):
     monkeypatch.setattr(history, "BLOCK_RUNS", 3)
     monkeypatch.setattr(feeding, "FED_RUNS_MAX", 3)
+    monkeypatch.setattr(feeding, "CACHED_RUNS", 2)
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 8)
 
 
@@ -187,7 +191,150 @@ def test_replay_outlasts_the_age_and_the_policy():
     scene.attach()
     assert scene.drain() == [1, 2, 3]
     scene.wait(1000)
+    assert scene.retained.messages == 3
+    scene.wait(HOUR_MS)
     assert (scene.retained, dict(scene.machine.live())) == (None, {})
+
+
+def test_retained_messages_outlive_their_setting_until_their_age():
+    scene = Scene().handle(3, apart_ms=1000)
+    scene.change(x_max_length=9)
+    scene.change(x_max_length=8)
+    scene.handle(2)
+    scene.wait(HOUR_MS - 3001)
+    assert scene.retained[:2] == (3, START_MS)
+    scene.wait(1001)
+    assert scene.retained.messages == 1
+    scene.wait(1000)
+    assert (scene.retained, dict(scene.machine.live())) == (None, {})
+
+
+def test_messages_that_outlive_their_setting_are_replayed_more_than_once():
+    scene = Scene().handle(3)
+    scene.change()
+    scene.publish()
+    scene.attach(prefetch=1)
+    assert (scene.replay(), scene.drain()) == (3, [3, 0, 1, 2])
+    assert (scene.replay(), scene.drain()) == (3, [0, 1, 2])
+
+
+def test_setting_that_comes_back_gives_its_own_age():
+    scene = Scene().handle(2)
+    scene.change()
+    scene.change(x_retain_acked="2h")
+    scene.wait(HOUR_MS + 1000)
+    assert scene.retained.messages == 2
+    scene.change(x_retain_acked="1m")
+    scene.wait(1000)
+    assert scene.retained.messages == 0
+
+
+def test_drop_takes_the_retained_messages_until_a_time_and_no_others():
+    scene = Scene().handle(4, apart_ms=1000)
+    scene.publish()
+    assert scene.do(drop_retained(9, UID, Period(until_ms=START_MS + 2000))) == 2
+    assert scene.retained[:2] == (2, START_MS + 2000)
+    assert scene.do(drop_retained(9, UID, Period())) == 2
+    assert (scene.machine.counts(UID), len(scene.machine.live())) == ((1, 0, 0), 1)
+
+
+@pytest.mark.parametrize(
+    ("until_ms", "state", "replayed"), [(2000, "running", [2, 3]), (3000, "cancelled", [])]
+)
+def test_drop_cancels_a_replay_only_if_it_takes_its_messages(until_ms, state, replayed):
+    scene = Scene().handle(4, apart_ms=1000)
+    scene.replay(2000)
+    scene.do(drop_retained(9, UID, Period(until_ms=START_MS + until_ms)))
+    assert scene.retained.replay.state == state
+    scene.attach()
+    assert scene.drain() == replayed
+
+
+def test_limit_of_retained_bytes_drops_the_oldest():
+    scene = Scene(x_retain_acked_bytes=18).handle(9, apart_ms=1000)
+    scene.publish(6)
+    assert (scene.retained.messages, scene.machine.counts(UID)[0]) == (4, 6)
+    scene.attach(prefetch=0)
+    scene.do(commands.settle(1, [(1, 6)]))
+    scene.held.clear()
+    assert (scene.replay(), scene.drain(), scene.machine.stored_bytes(UID)) == (4, [11, 12, 13, 14], 16)
+
+
+@pytest.mark.parametrize("setting", [{"x_retain_acked": "1h"}, {}])
+def test_limit_of_retained_bytes_counts_those_from_before_it(setting):
+    scene = Scene().handle(9, apart_ms=1000)
+    scene.change(x_retain_acked_bytes=8, **setting)
+    scene.attach()
+    assert (scene.replay(), scene.drain()) == (2, [7, 8])
+
+
+@pytest.mark.parametrize(("bytes_max", "left"), [(8, [7, 8]), (0, [])])
+def test_limit_of_retained_bytes_does_not_wait_for_a_replay(bytes_max, left):
+    scene = Scene(x_retain_acked_bytes=99).handle(9)
+    scene.replay()
+    scene.change(x_retain_acked="1h", x_retain_acked_bytes=bytes_max)
+    assert scene.machine.counts(UID)[0] == len(left)
+    scene.attach()
+    assert scene.drain() == left
+
+
+def test_upgrade_brings_the_limit_and_the_order_to_what_was_retained_before(monkeypatch):
+    monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
+    scene = Scene(x_retain_acked_bytes=20).handle(7, apart_ms=1000)
+    assert (scene.do(drop_retained(9, UID, Period())), scene.retained.messages) == (Rejection.NO_QUEUE, 7)
+    monkeypatch.setattr(QueueMachine, "version", NEWEST)
+    scene.attach()
+    scene.backfill(UID)
+    assert (scene.replay(3000, 5000), scene.drain()) == (2, [3, 4])
+    assert (scene.replay(), scene.drain()) == (5, [2, 3, 4, 5, 6])
+
+
+@pytest.mark.parametrize("arguments", [{}, {"x_order_by": "routing-key"}])
+@pytest.mark.parametrize("seed", range(3))
+def test_replays_keep_the_order_of_the_first_acks_whatever_was_replayed_before(seed, arguments):
+    rng, scene = random.Random(seed), Scene(**arguments)
+    scene.attach(prefetch=1)
+    for _ in range(6):
+        scene.publish(rng.randint(1, 5))
+        while scene.held:
+            scene.ack()
+            scene.wait(rng.choice((0, 1000)))
+    for _ in range(8):
+        scene.replay(*sorted(rng.sample(range(0, scene.now_ms - START_MS + 2000, 1000), 2)))
+        got = []
+        while scene.held:
+            if rng.random() < 0.1:
+                scene.do(cancel_replay(9, UID))
+            got.append(scene.ack())
+            scene.wait(rng.choice((0, 1000)))
+        assert got == sorted(got)
+    scene.replay()
+    assert scene.drain() == list(range(scene.published))
+
+
+def test_replay_keeps_the_place_of_a_delayed_message():
+    scene = Scene()
+    scene.attach(prefetch=1)
+    scene.publish(delay_ms=1000)
+    scene.publish()
+    for _ in range(2):
+        scene.drain()
+        scene.note(scene.wait(1000))
+    assert (scene.replay(0, 1000), scene.drain()) == (1, [1])
+    assert (scene.replay(), scene.drain()) == (2, [1, 0])
+
+
+def test_replayed_message_keeps_its_rank_through_a_new_time_to_live():
+    scene = Scene().handle(3, apart_ms=1000)
+    scene.attach(8)
+    scene.replay(0, 2000)
+    scene.ack()
+    scene.do(commands.close_session(9, 8))
+    scene.held.clear()
+    scene.change(x_retain_acked="1h", x_message_ttl=1)
+    assert [run.expires_ms for run in next(scene.machine.browse(UID, MessageState.READY, START))] == [0]
+    scene.attach()
+    assert (scene.drain(), scene.replay(), scene.drain()) == ([1], 3, [0, 1, 2])
 
 
 def test_replay_forgets_expiry_and_failures():

@@ -10,14 +10,26 @@ from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, dec
 from node.broker.queue_arguments import (
     QUEUE_ARGUMENTS,
     QueueArgument,
+    age_ms,
     declares_stream,
     version_to_set,
 )
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
-LIMITS = frozenset({"x-expires", "x-message-ttl", "x-max-length", "x-max-length-bytes", "x-delivery-limit"})
+LIMITS = frozenset(
+    {
+        "x-expires",
+        "x-message-ttl",
+        "x-max-length",
+        "x-max-length-bytes",
+        "x-delivery-limit",
+        "x-retain-acked-bytes",
+    }
+)
 """For these the lowest value wins. A negative value is no limit."""
+RETENTION = "x-retain-acked"
+"""An operator policy can shorten it, but does not switch it on."""
 
 FOR_OPERATORS = frozenset(
     {
@@ -27,6 +39,7 @@ FOR_OPERATORS = frozenset(
         "overflow",
         "queue-master-locator",
         "queue-version",
+        "retain-acked",
         "target-group-size",
     }
 )
@@ -80,8 +93,10 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
             raise PreconditionFailed(f"Validation failed\n\n{term(value)} {error}\n")
 
 
-def version_of_definition(definition: Arguments) -> Behaviour:
+def version_of_definition(definition: Arguments, *, is_operator: bool) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
+    if is_operator and "retain-acked" in definition:
+        return Behaviour.RELEASE_1_0
     return version_to_set({f"x-{key}": value for key, value in definition.items()})
 
 
@@ -124,7 +139,8 @@ def effective_table(table: bytes, policy: bytes, operator_policy: bytes) -> byte
 
 def effective_definition(policy: bytes, operator_policy: bytes) -> Arguments:
     """The policy merged with the operator policy, by RabbitMQ's keys."""
-    both = _merge(_as_arguments(operator_policy), _as_arguments(policy))
+    by_operator, by_policy = _as_arguments(operator_policy), _as_arguments(policy)
+    both = _combine({}, by_operator=by_operator, by_policy=by_policy)
     return {name.removeprefix("x-"): value for name, value in both.items()}
 
 
@@ -174,7 +190,14 @@ def _combine(own: Arguments, *, by_operator: Arguments, by_policy: Arguments) ->
     """As in RabbitMQ, a policy overrides the arguments of a stream. So it can extend the retention, too."""
     if declares_stream(own):
         return _merge(by_operator, {**own, **by_policy})
-    return _merge(own, _merge(by_operator, by_policy))
+    uncapped = {name: value for name, value in by_operator.items() if name != RETENTION}
+    return _with_retention_cap(_merge(own, _merge(uncapped, by_policy)), by_operator)
+
+
+def _with_retention_cap(arguments: dict[str, Any], by_operator: Arguments) -> dict[str, Any]:
+    age, cap = arguments.get(RETENTION), by_operator.get(RETENTION)
+    is_capped = isinstance(age, str) and isinstance(cap, str) and age_ms(cap) < age_ms(age)
+    return arguments | {RETENTION: cap} if is_capped else arguments
 
 
 def _merge(stronger: Arguments, weaker: Arguments) -> dict[str, Any]:

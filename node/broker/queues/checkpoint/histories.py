@@ -2,7 +2,6 @@
 
 import struct
 from collections.abc import Iterator
-from dataclasses import astuple
 
 from node.broker.queues.checkpoint.blocks import checked
 from node.broker.queues.checkpoint.layout import (
@@ -14,12 +13,15 @@ from node.broker.queues.checkpoint.layout import (
     Rows,
 )
 from node.broker.queues.state import packed
-from node.broker.queues.state.history import FIELDS, History
+from node.broker.queues.state.history import HEAD_BYTES, History, has_heads
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.replay import Replay
 from node.broker.queues.state.stream import StoredOffset
 
 END = struct.Struct(">Q")
+IS_EXTENDED = 1 << 63
+"""In `END`: the fields of `Behaviour.RELEASE_1_0` come next. They are left out while all are 0."""
+EXTENSION = struct.Struct(">QQ")  # `History.kept_ms`, `Replay.is_ranked`
 MERGING = struct.Struct(">Qq?")  # follows in a stream: `merged_end`, `unweighed`, `is_merge_due`
 REPLAY = struct.Struct(">6Q")  # follows in a queue that had a `Replay`, and then its user
 OFFSET_VALUE = struct.Struct(">QQ")
@@ -72,14 +74,9 @@ def read(queue: Queue, section: int, key: bytes, value: bytes) -> None:
     history, stream = queue.history or History(), queue.stream
     queue.history = history
     if section == HISTORY:
-        (history.end,) = END.unpack_from(value)
-        if stream is not None:
-            stream.merged_end, stream.unweighed, stream.is_merge_due = MERGING.unpack_from(value, END.size)
-        else:
-            queue.is_timed = True  # without x-retain-acked too: its timer drops what is left
-            _read_replay(queue, value[END.size :])
+        _read_head(queue, history, value)
     elif section == HISTORY_BLOCK:
-        history.restore(NUMBER_KEY.unpack(key)[3], checked(value, FIELDS))
+        history.restore(NUMBER_KEY.unpack(key)[3], value if has_heads(value) else checked(value, HEAD_BYTES))
         queue.stored_bytes += packed.size_of(value)
     elif stream is not None:
         stream.offsets[key[QUEUE_KEY.size :]] = StoredOffset(*OFFSET_VALUE.unpack(value))
@@ -87,19 +84,32 @@ def read(queue: Queue, section: int, key: bytes, value: bytes) -> None:
         raise ValueError(f"queue {queue.uid} has a stored offset, and is no stream")
 
 
-def _read_replay(queue: Queue, value: bytes) -> None:
-    if value:
-        fields = (*REPLAY.unpack_from(value), value[REPLAY.size :])
+def _read_head(queue: Queue, history: History, value: bytes) -> None:
+    is_extended, history.end = divmod(END.unpack_from(value)[0], IS_EXTENDED)
+    extension = EXTENSION.unpack_from(value, END.size) if is_extended else (0, 0)
+    rest = value[END.size + is_extended * EXTENSION.size :]
+    if (stream := queue.stream) is not None:
+        stream.merged_end, stream.unweighed, stream.is_merge_due = MERGING.unpack_from(rest)
+        return
+    queue.is_timed = True  # without x-retain-acked too: its timer drops what is left
+    history.kept_ms, is_ranked = extension
+    if rest:
+        fields = (*REPLAY.unpack_from(rest), rest[REPLAY.size :], bool(is_ranked))
         replay = queue.last_replay = Replay(*fields)
         queue.replay = replay if replay.is_running else None
 
 
 def _head(queue: Queue, history: History) -> bytes:
-    if (replay := queue.last_replay) is not None:
-        return END.pack(history.end) + REPLAY.pack(*astuple(replay)[:-1]) + replay.by
-    stream = queue.stream
-    merging = MERGING.pack(stream.merged_end, stream.unweighed, stream.is_merge_due) if stream else b""
-    return END.pack(history.end) + merging
+    extension, rest = (history.kept_ms, 0), b""
+    if (stream := queue.stream) is not None:
+        rest = MERGING.pack(stream.merged_end, stream.unweighed, stream.is_merge_due)
+    elif (replay := queue.last_replay) is not None:
+        extension = (history.kept_ms, replay.is_ranked)
+        numbers = (replay.token, replay.start, replay.stop, replay.total, replay.remaining, replay.started_ts)
+        rest = REPLAY.pack(*numbers) + replay.by
+    if any(extension):
+        return END.pack(history.end + IS_EXTENDED) + EXTENSION.pack(*extension) + rest
+    return END.pack(history.end) + rest
 
 
 def _block_key(queue: Queue, start: int) -> bytes:

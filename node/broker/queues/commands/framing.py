@@ -91,6 +91,7 @@ class CommandKind(IntEnum):
     MERGE = 62
     START_REPLAY = 63
     CANCEL_REPLAY = 64
+    DROP_RETAINED = 65
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

@@ -7,6 +7,7 @@ from node.broker.queues.commands.admin import USER_BYTES_MAX
 from node.broker.queues.commands.framing import U64_PAIR, CommandKind, Parts, frame
 
 REPLAY: Final = struct.Struct(">QQQQQ?")  # request id, uid, a `Period`, token, whether it is a dry run
+DROP: Final = struct.Struct(">QQQ")  # request id, uid, the end of a `Period`
 
 
 class Period(NamedTuple):
@@ -30,3 +31,11 @@ def start_replay(
 def cancel_replay(request_id: int, uid: int) -> Parts:
     """The messages that have not been delivered stay retained. The reply is their number or a `Rejection`."""
     return frame(CommandKind.CANCEL_REPLAY, U64_PAIR.pack(request_id, uid))
+
+
+def drop_retained(request_id: int, uid: int, period: Period) -> Parts:
+    """Drop all that is retained up to the end of a period (`Behaviour.RELEASE_1_0`), and cancel a replay of any of it.
+
+    The reply is the number of messages or a `Rejection`.
+    """
+    return frame(CommandKind.DROP_RETAINED, DROP.pack(request_id, uid, period.until_ms))

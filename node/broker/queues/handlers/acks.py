@@ -33,7 +33,7 @@ def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
         engine.effects.late = consumer
     held = consumer.unacked
     runs = release(engine, consumer, queue, ranges)
-    if queue.retains_acked and runs:
+    if runs and (queue.retains_acked or (queue.history is not None and queue.history.kept_ms)):
         retaining.retain(queue, runs, meta.ts)
     else:
         engine.refcounts.release(queue, runs)

@@ -53,9 +53,14 @@ def upgrade_queues(engine: Engine, meta: Meta) -> None:
 
 
 def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
-    order_by = queue.settings.order_by
+    before = queue.settings
     reconfigure.change(queue, revision, queue.config.with_arguments(arguments, engine.version), meta)
-    if queue.settings.order_by not in ("", order_by):  # what was not sent yet must follow the new order
+    if queue.history is not None and engine.version >= Behaviour.RELEASE_1_0:
+        retention.follow_settings(queue, queue.history, before)
+    if queue.settings.order_by not in (
+        "",
+        before.order_by,
+    ):  # what was not sent yet must follow the new order
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
     _reconfigured(engine, queue)
 
@@ -67,6 +72,8 @@ def backfill(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> No
         reconfigure.backfill(queue, last, entry_traits)
         if queue.order is not None and queue.order.is_rekeying and not queue.backfill_pending[1]:
             rekeying.finish(queue, queue.order, meta.ts)
+        if queue.history is not None:
+            retention.enforce_retained_bytes(queue, queue.history)
         engine.unsaved_runs += len(entry_traits)
         _reconfigured(engine, queue)
 

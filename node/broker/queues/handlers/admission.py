@@ -62,7 +62,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     settings = queue.settings
     dedup_ids = options.dedup_ids
     runs = _without_duplicates(queue, run, dedup_ids) if dedup_ids else [run]
-    if settings.bytes_max >= 0:
+    if queue.counts_bytes:
         runs = [part for one in runs for part in by_size(one, sizes)]
         queue.stored_bytes += size_of(runs)
     priority = options.priority if options.priority < settings.priority_max else settings.priority_max

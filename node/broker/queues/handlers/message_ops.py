@@ -24,6 +24,7 @@ from node.broker.queues.state.runs import (
     RETURNS,
     TRAITS,
     Run,
+    expiry_of,
     first_part,
     last_part,
     size_of,
@@ -68,7 +69,7 @@ def _by_command(selection: Iterable[MessageRange]) -> Selected:
 def _later(run: Run, ms: int) -> Run:
     """A message with a time to live lives as long after its new time as it would have lived after the old one."""
     priority, expires_at, size = run[TRAITS]
-    return (*run[:6], (priority, min(max(expires_at + ms, 1), TIME_MAX), size)) if expires_at else run
+    return (*run[:6], (priority, min(max(expires_at + ms, 1), TIME_MAX), size)) if expiry_of(run) else run
 
 
 # --- ready messages ----------------------------------------------------------------------------------

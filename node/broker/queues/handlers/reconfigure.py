@@ -29,6 +29,7 @@ from node.broker.queues.state.runs import (
     LOG_INDEX,
     OFFSET,
     PRIORITY,
+    RANKED,
     SIZE,
     TRAITS,
     Run,
@@ -87,7 +88,7 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta) -> None
         or queue.delayed.count
         or (queue.history and queue.history.count)
     )
-    counts_bytes_now = before.bytes_max < 0 <= settings.bytes_max
+    counts_bytes_now = settings.counts_bytes and not before.counts_bytes
     if settings.order_by != before.order_by:
         rekeying.begin(queue, has_messages=bool(has_messages))
     has_new_keys = settings.order_by not in ("", before.order_by)
@@ -216,7 +217,8 @@ def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]
     has_sizes = queue.counts_bytes and len(entry.sizes) >= run[FIRST] + run[COUNT]
     parts = by_size(run, entry.sizes) if has_sizes else [run]
     end = run[FIRST] + run[COUNT]
-    if queue.config.exclusive:  # the entries of a transient group have no times
+    # The entries of a transient group have no times, and a replayed message never expires.
+    if queue.config.exclusive or run[TRAITS][EXPIRES_AT] in RANKED:
         expires_at = run[TRAITS][EXPIRES_AT]
     elif entry.times is not None and len(entry.times[0]) >= end:
         begins, ttls = (column[run[FIRST] : end] for column in entry.times)

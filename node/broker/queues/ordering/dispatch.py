@@ -78,7 +78,7 @@ def serve(
         if queue.replay:
             budget -= LOOK_AHEAD_RUNS // _SCANNED_PER_COST
         if source is _Source.REPLAYED:
-            (run,) = feeding.take(queue, at, at + 1)
+            (run,) = feeding.take(queue, {at: 1})
             order.since[key_of(run)] = now
         else:
             if source is _Source.PARKED:

@@ -2,6 +2,9 @@
 
 So they pass through their lane within one `apply`. A replay of millions unpacks no more than its consumers hold, and no
 length limit sees it. Within a priority, only an older message that was returned goes before its messages.
+
+A message that is acknowledged again goes to the end of the history, where its time belongs. It takes its rank along
+(`runs.RANKED`), so that a later replay still has the order of the first acknowledgements.
 """
 
 from itertools import chain
@@ -13,10 +16,12 @@ from node.broker.queues.state.history import Extent, History
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.replay import Replay
-from node.broker.queues.state.runs import COUNT, PRIORITY, PRIORITY_MASK, TRAITS, Run
+from node.broker.queues.state.runs import COUNT, PRIORITY, PRIORITY_MASK, TRAITS, Run, ranked
 
 FED_RUNS_MAX: Final = 256
 """Most runs in one step. All of them are assigned, even beyond the budget of the entry."""
+CACHED_RUNS: Final = 1024
+"""A ranked replay looks for so many more runs than it needs, because the search passes all blocks of its period."""
 
 
 def serve(queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow_read_ahead: bool) -> int:
@@ -61,13 +66,13 @@ def feed_get(queue: Queue, more: int) -> int:
 def feed(queue: Queue, count_max: int) -> int:
     """Make up to `count_max` messages ready, as far as they go before all ready ones. Returns the number of runs."""
     top, extents = queue.top() if queue.ready_count else None, pending(queue, FED_RUNS_MAX)
-    stop = 0
+    counts: dict[int, int] = {}
     for extent in extents:
         if not count_max or (top is not None and not _precedes(extent.run, top)):
             break
-        count = min(extent.run[COUNT], count_max)
-        stop, count_max = extent.start + count, count_max - count
-    runs = take(queue, extents[0].start, stop) if stop else []
+        counts[extent.start] = min(extent.run[COUNT], count_max)
+        count_max -= counts[extent.start]
+    runs = take(queue, counts) if counts else []
     queue.make_ready_again(sorted(runs))
     return len(runs)
 
@@ -80,19 +85,44 @@ def _precedes(run: Run, lane: Lane) -> bool:
 
 
 def pending(queue: Queue, count_max: int) -> list[Extent]:
-    """The next extents of the replay, at least one. A later ack may have extended the last beyond its end."""
+    """The next extents of the replay, at least one.
+
+    Unless the replay is ranked, a later ack may have extended the last beyond its end.
+    """
     history, replay = _running(queue)
-    return history.window(replay.start, replay.stop, count_max)
+    if not replay.is_ranked:
+        return history.window(replay.start, replay.stop, count_max)
+    is_short = len(replay.upcoming) < count_max and replay.upcoming_count < replay.remaining
+    if is_short or replay.rewrites != history.rewrites:
+        replay.upcoming = history.lowest_ranked(replay.start, replay.stop, count_max + CACHED_RUNS)
+        replay.upcoming_count = sum([extent.run[COUNT] for extent in replay.upcoming])
+        replay.rewrites = history.rewrites
+    return replay.upcoming[:count_max]
 
 
-def take(queue: Queue, start: int, stop: int) -> list[Run]:
-    """Remove the replay's messages at the positions [start, stop) from the history."""
+def take(queue: Queue, counts: dict[int, int]) -> list[Run]:
+    """Remove messages of `pending` extents from the history: by the `start` of each, how many of its first ones."""
     history, replay = _running(queue)
-    runs = [extent.run for extent in history.replace(start, min(stop, replay.stop), [])]
+    if replay.is_ranked:
+        runs = [ranked(extent.run, extent.start) for extent in history.take_fronts(counts)]
+        _forget_upcoming(replay, counts)
+    else:  # they are neighbours
+        stop = min(max(counts) + counts[max(counts)], replay.stop)
+        runs = [extent.run for extent in history.replace(min(counts), stop, [])]
     replay.remaining -= sum([run[COUNT] for run in runs])
     if not replay.remaining:
         queue.end_replay()
     return runs
+
+
+def _forget_upcoming(replay: Replay, counts: dict[int, int]) -> None:
+    upcoming, at = replay.upcoming, 0
+    for start, count in counts.items():  # in the order of `upcoming`
+        while upcoming[at].start != start:
+            at += 1
+        rest = upcoming[at].split(start + count)[1]
+        upcoming[at : at + 1] = [rest] if rest.run[COUNT] else []
+        replay.upcoming_count -= count
 
 
 def _running(queue: Queue) -> tuple[History, Replay]:

@@ -1,13 +1,15 @@
-"""Applies the commands that start and cancel a replay. A stream answers them as if it were not there."""
+"""Applies the commands that start and cancel a replay, or drop what is retained. To them, a stream is not there."""
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Rejection
+from node.broker.queues import retention
 from node.broker.queues.commands.admin import USER_BYTES_MAX
-from node.broker.queues.commands.framing import decode_head, decode_pair
-from node.broker.queues.commands.replay import REPLAY
+from node.broker.queues.commands.framing import decode_exact, decode_head, decode_pair
+from node.broker.queues.commands.replay import DROP, REPLAY
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.history import History
 from node.broker.queues.state.replay import Replay
+from node.broker.version import Behaviour
 
 
 def start_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -27,6 +29,7 @@ def start_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.effects.reply(meta, request_id, count)
         if count and not is_dry_run:
             replay = Replay(token, start, stop, count, count, meta.ts, by[:USER_BYTES_MAX])
+            replay.is_ranked = engine.version >= Behaviour.RELEASE_1_0
             queue.replay = queue.last_replay = replay
             if queue.order is not None:
                 queue.order.begin_replay(meta.ts)
@@ -43,5 +46,20 @@ def cancel_replay(engine: Engine, meta: Meta, data: bytes, body: int, end: int) 
         return
     engine.effects.reply(meta, request_id, queue.replay_count)
     queue.end_replay()
+    engine.dirty.touch(uid)
+    engine.follow_up(queue)
+
+
+def drop_retained(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+    request_id, uid, until_ms = decode_exact(DROP, data, body, end)
+    queue = engine.queues.get(uid)
+    if queue is None or queue.stream is not None or engine.version < Behaviour.RELEASE_1_0:
+        engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
+        return
+    history = queue.history or History()
+    position = history.position_at(-(-until_ms // 1000) * 1000)
+    if queue.replay is not None and history.count_between(queue.replay.start, position):
+        queue.end_replay()
+    engine.effects.reply(meta, request_id, retention.truncate(queue, history, position))
     engine.dirty.touch(uid)
     engine.follow_up(queue)

@@ -5,16 +5,28 @@ count references: its owner does, for what it adds and for what it gets back.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from operator import attrgetter
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.lane import BLOCK_RUNS
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run, first_part, follows, last_part
+from node.broker.queues.state.runs import (
+    COUNT,
+    EXPIRES_AT,
+    FIRST,
+    LOG_INDEX,
+    SIZE,
+    TRAITS,
+    Run,
+    first_part,
+    follows,
+    last_part,
+    rank_of,
+)
 
-START, TS, BYTES, IS_EVEN, FIELDS = range(packed.FIELDS, packed.FIELDS + 5)
-"""The columns of a block behind those of the runs."""
+START, TS, BYTES, IS_EVEN, HEAD_BYTES = range(packed.FIELDS, packed.FIELDS + 5)
+"""The columns of a block behind those of the runs. The last one is left out if it is 0 throughout."""
 OPEN_BLOCKS: Final = 4
 """So many blocks at the end stay unpacked between checkpoints: readers and merges work there."""
 
@@ -27,6 +39,8 @@ class Extent(NamedTuple):
         ts: when its last message was added, in ms since 1970.
         size_bytes: of all its bodies.
         is_even: its bodies have the same size.
+        head_bytes: what its messages take beside their bodies, by the average of their batch. Only a stream counts
+            them, from `Behaviour.RELEASE_1_0` on.
     """
 
     run: Run
@@ -34,6 +48,7 @@ class Extent(NamedTuple):
     ts: int
     size_bytes: int
     is_even: bool
+    head_bytes: int = 0
 
     @property
     def end(self) -> int:
@@ -43,19 +58,55 @@ class Extent(NamedTuple):
     def log_index(self) -> int:
         return self.run[LOG_INDEX]
 
+    @property
+    def rank(self) -> int:
+        """The position that its first message had before any replay."""
+        return rank_of(self.run, self.start)
+
     def split(self, position: int) -> "tuple[Extent, Extent]":
         """Cut it before a position inside. Unless it `is_even`, the bytes of each part are an estimate."""
-        run, start, ts, size_bytes, is_even = self
+        run, start, ts, size_bytes, is_even, head_bytes = self
         count = position - start
-        front_bytes = size_bytes * count // run[COUNT]
-        front = Extent(first_part(run, count), start, ts, front_bytes, is_even)
-        return front, Extent(last_part(run, count), position, ts, size_bytes - front_bytes, is_even)
+        bodies, heads = size_bytes * count // run[COUNT], head_bytes * count // run[COUNT]
+        front = Extent(first_part(run, count), start, ts, bodies, is_even, heads)
+        return front, Extent(
+            last_part(run, count), position, ts, size_bytes - bodies, is_even, head_bytes - heads
+        )
+
+
+class Measure(NamedTuple):
+    """A way to count the bytes of a history.
+
+    Args:
+        of_extent: its bytes, and whether they are taken to be the same for each message.
+    """
+
+    of_block: Callable[[bytes], int]
+    of_extent: Callable[[Extent], tuple[int, bool]]
+
+
+def _size_of(block: bytes) -> int:
+    return sum(columns.column(block, BYTES))
+
+
+def has_heads(block: bytes) -> bool:
+    """Whether it has the column `HEAD_BYTES`."""
+    return columns.is_valid(block, HEAD_BYTES + 1)
+
+
+def _head_bytes_of(block: bytes) -> int:
+    return sum(columns.column(block, HEAD_BYTES)) if has_heads(block) else 0
+
+
+BODIES: Final = Measure(_size_of, attrgetter("size_bytes", "is_even"))
+HEADS: Final = Measure(_head_bytes_of, lambda extent: (extent.head_bytes, True))
+RETAINED: Final = Measure(packed.size_of, lambda extent: (extent.run[COUNT] * extent.run[TRAITS][SIZE], True))
 
 
 _Block = bytes | list[Extent]
 """Packed, or open since it has changed. It is never empty."""
 
-_start_of, _ts_of = attrgetter("start"), attrgetter("ts")
+_start_of, _ts_of, _order_of = attrgetter("start"), attrgetter("ts"), attrgetter("rank", "start")
 
 
 class History:
@@ -64,15 +115,22 @@ class History:
     Attributes:
         end: the position of the next message.
         count: messages.
-        size_bytes: of their bodies.
+        size_bytes, head_bytes: of a stream's messages; the measures `BODIES` and `HEADS`.
+        retained_bytes: of the bodies of a queue's messages, as far as their runs know them; the measure `RETAINED`.
+        kept_ms: how long a queue's messages stay since it has ceased to retain new ones. 0: they go at once.
+        rewrites: how often `rewrite` was called on this replica.
         saved: the blocks in the last checkpoint, by their first position.
     """
 
-    __slots__ = ("_blocks", "_counts", "_starts", "count", "end", "saved", "size_bytes")
+    __slots__ = (
+        "_blocks", "_counts", "_starts", "count", "end", "head_bytes", "kept_ms", "retained_bytes", "rewrites", "saved",
+        "size_bytes",
+    )  # fmt: skip
 
     def __init__(self, end: int = 0) -> None:
         self.end = end
-        self.count = self.size_bytes = 0
+        self.count = self.size_bytes = self.head_bytes = self.retained_bytes = 0
+        self.kept_ms = self.rewrites = 0
         self.saved: dict[int, bytes] = {}
         self._blocks: list[_Block] = []
         self._starts: list[int] = []
@@ -114,6 +172,28 @@ class History:
                 break
         return found[:count_max]
 
+    def lowest_ranked(self, start: int, stop: int, count_max: int) -> list[Extent]:
+        """The extents of the lowest ranks at the positions [start, stop), in that order.
+
+        It looks at each block in the range, so ask for many at once.
+        """
+        numbers = range(max(bisect_right(self._starts, start) - 1, 0), bisect_left(self._starts, stop))
+        found: list[Extent] = []
+        for rank, number in sorted([(self._lowest_rank(number), number) for number in numbers]):
+            if len(found) == count_max and found[-1].rank < rank:
+                break
+            found += _split(_split(self._open(number), start)[1], stop)[0]
+            if len(found) >= count_max:
+                found = sorted(found, key=_order_of)[:count_max]
+        return sorted(found, key=_order_of)
+
+    def _lowest_rank(self, number: int) -> int:
+        """No message of a block has a lower one."""
+        block = self._blocks[number]
+        if isinstance(block, list):
+            return min([rank_of(extent.run, extent.start) for extent in block])
+        return _lowest_packed_rank(block, self._starts[number])
+
     def position_at(self, ts: int) -> int:
         """The position of the first extent of this time or a later one, or `end`."""
         number = bisect_left(self._blocks, ts, key=_last_ts)
@@ -124,31 +204,30 @@ class History:
             return block[bisect_left(block, ts, key=_ts_of)].start
         return columns.record(block, bisect_left(columns.column(block, TS), ts))[START]
 
-    def position_within(self, size_bytes: int) -> int:
-        """The lowest position from which on the bodies are sure to take no more than so many bytes."""
-        excess = self.size_bytes - size_bytes
-        if excess <= 0:
-            return self.start
+    def position_behind(self, excess: int, measure: Measure) -> int:
+        """The lowest position before which the messages are sure to take `excess` bytes, which is above 0. Or `end`."""
         for block in self._blocks:
-            if isinstance(block, bytes) and (whole := _size_of(block)) < excess:
+            if isinstance(block, bytes) and (whole := measure.of_block(block)) < excess:
                 excess -= whole
                 continue
             for extent in _extents_from(block, 0):
-                if extent.size_bytes >= excess:
-                    count = -(-excess * extent.run[COUNT] // extent.size_bytes)
-                    return extent.start + count if extent.is_even else extent.end
-                excess -= extent.size_bytes
+                size_bytes, is_even = measure.of_extent(extent)
+                if size_bytes >= excess:
+                    count = -(-excess * extent.run[COUNT] // size_bytes)
+                    return extent.start + count if is_even else extent.end
+                excess -= size_bytes
         return self.end
 
     def count_between(self, start: int, stop: int) -> int:
-        """The messages at the positions [start, stop). Both are results of `position_at`."""
+        """The messages at the positions [start, stop)."""
         return max(self._count_before(stop) - self._count_before(start), 0)
 
     def _count_before(self, position: int) -> int:
         number = bisect_left(self._starts, position) - 1
         if number < 0:
             return 0
-        inside = [each.run[COUNT] for each in _extents_from(self._blocks[number], 0) if each.start < position]
+        extents = _extents_from(self._blocks[number], 0)
+        inside = [min(each.end, position) - each.start for each in extents if each.start < position]
         return sum(self._counts[:number]) + sum(inside)
 
     def loose_runs(self) -> list[Run]:
@@ -160,8 +239,9 @@ class History:
 
     # --- changing ---
 
-    def append(self, run: Run, now: int, size_bytes: int, *, is_even: bool) -> None:
-        extent, blocks = Extent(run, self.end, max(now, self.last_ts), size_bytes, is_even), self._blocks
+    def append(self, run: Run, now: int, size_bytes: int, *, is_even: bool, head_bytes: int = 0) -> None:
+        extent = Extent(run, self.end, max(now, self.last_ts), size_bytes, is_even, head_bytes)
+        blocks = self._blocks
         if blocks and _length(blocks[-1]) < BLOCK_RUNS:
             self._open(-1).append(extent)
         else:
@@ -174,6 +254,8 @@ class History:
         self.end += run[COUNT]
         self.count += run[COUNT]
         self.size_bytes += size_bytes
+        self.head_bytes += head_bytes
+        self.retained_bytes += run[COUNT] * run[TRAITS][SIZE]
 
     def append_joined(self, run: Run, now: int) -> None:
         """Append a run without counting its bytes. It joins the last one if it continues that in the same second."""
@@ -186,11 +268,13 @@ class History:
                 self._counts[-1] += run[COUNT]
                 self.end += run[COUNT]
                 self.count += run[COUNT]
+                self.retained_bytes += run[COUNT] * run[TRAITS][SIZE]
                 return
         self.append(run, now, 0, is_even=False)
 
     def rewrite(self, recompute: Callable[[Run], list[Run]], first: int, last: int) -> None:
         """Replace runs by their recomputed parts. Only those of the entries from `first` to `last` may change."""
+        self.rewrites += 1
         for number, block in reversed(list(enumerate(self._blocks))):
             if isinstance(block, list) or packed.may_refer(block, first, last):
                 parts = []
@@ -199,6 +283,8 @@ class History:
                     for run in recompute(extent.run):
                         part, rest = rest.split(rest.start + run[COUNT])
                         parts.append(part._replace(run=run))
+                self._count(self._open(number), -1)
+                self._count(parts, 1)
                 self._put(number, number + 1, parts)
                 for at in range(number, number - (-len(parts) // BLOCK_RUNS)):
                     self._blocks[at] = _packed(self._blocks[at])
@@ -212,6 +298,8 @@ class History:
         dropped = [extent for block in self._blocks[:whole] if isinstance(block, list) for extent in block]
         self.count -= sum([self._counts[at] for at in range(whole) if isinstance(self._blocks[at], bytes)])
         self.size_bytes -= sum(map(_size_of, blocks)) if self.size_bytes else 0
+        self.head_bytes -= sum(map(_head_bytes_of, blocks)) if self.head_bytes else 0
+        self.retained_bytes -= sum(map(packed.size_of, blocks)) if self.retained_bytes else 0
         del self._blocks[:whole], self._starts[:whole], self._counts[:whole]
         if self._blocks:
             front, rest = _split(self._open(0), position)
@@ -233,12 +321,29 @@ class History:
         self._count(extents, 1)
         return replaced
 
+    def take_fronts(self, counts: Mapping[int, int]) -> list[Extent]:
+        """Remove and return the first messages of extents. `counts` has their number by the extent's `start`."""
+        taken: list[Extent] = []
+        for number in sorted({bisect_right(self._starts, start) - 1 for start in counts}, reverse=True):
+            left = []
+            for extent in self._open(number):
+                if extent.start not in counts:
+                    left.append(extent)
+                    continue
+                front, rest = extent.split(extent.start + counts[extent.start])
+                taken.append(front)
+                left += [rest] if rest.run[COUNT] else []
+            self._put(number, number + 1, left)
+        self._count(taken, -1)
+        return taken
+
     def _open(self, number: int) -> list[Extent]:
         block = self._blocks[number]
         if isinstance(block, bytes):
             more = [columns.column(block, field) for field in (START, TS, BYTES)]
             evens = map(bool, columns.column(block, IS_EVEN))
-            block = self._blocks[number] = list(map(Extent, packed.unpack(block), *more, evens))
+            heads = [columns.column(block, HEAD_BYTES)] if has_heads(block) else []
+            block = self._blocks[number] = list(map(Extent, packed.unpack(block), *more, evens, *heads))
         return block
 
     def _put(self, low: int, high: int, extents: list[Extent]) -> None:
@@ -253,6 +358,8 @@ class History:
         for extent in extents:
             self.count += sign * extent.run[COUNT]
             self.size_bytes += sign * extent.size_bytes
+            self.head_bytes += sign * extent.head_bytes
+            self.retained_bytes += sign * extent.run[COUNT] * extent.run[TRAITS][SIZE]
 
     # --- checkpoints ---
 
@@ -269,14 +376,12 @@ class History:
         self._counts.append(packed.message_count(block))
         self.count += self._counts[-1]
         self.size_bytes += _size_of(block)
+        self.head_bytes += _head_bytes_of(block)
+        self.retained_bytes += packed.size_of(block)
 
 
 def _length(block: _Block) -> int:
     return len(block) if isinstance(block, list) else columns.length(block)
-
-
-def _size_of(block: bytes) -> int:
-    return sum(columns.column(block, BYTES))
 
 
 def _last_ts(block: _Block) -> int:
@@ -284,7 +389,20 @@ def _last_ts(block: _Block) -> int:
 
 
 def _packed(block: _Block) -> bytes:
-    return packed.pack(*zip(*block, strict=True)) if isinstance(block, list) else block
+    if isinstance(block, bytes):
+        return block
+    runs, *more, heads = zip(*block, strict=True)
+    return packed.pack(runs, *more, heads) if any(heads) else packed.pack(runs, *more)
+
+
+def _lowest_packed_rank(block: bytes, start: int) -> int:
+    """That of a run with the lowest value of each column. A run without a rank has 0 in that of the expiry."""
+    low, high = packed.expiries(block)
+    if not high:
+        return start
+    if not low:
+        low = min(filter(None, columns.column(block, TRAITS + EXPIRES_AT)))
+    return min(start, rank_of((0, 0, columns.bounds(block, FIRST)[0], 0, 0, 0, (0, low, 0)), start))
 
 
 def _extents_from(block: _Block, position: int) -> Iterator[Extent]:
@@ -295,7 +413,14 @@ def _extents_from(block: _Block, position: int) -> Iterator[Extent]:
     starts = columns.column(block, START)
     for at in range(max(bisect_right(starts, position) - 1, 0), len(starts)):
         values = columns.record(block, at)
-        yield Extent(packed.run_of(values), values[START], values[TS], values[BYTES], bool(values[IS_EVEN]))
+        yield Extent(
+            packed.run_of(values),
+            values[START],
+            values[TS],
+            values[BYTES],
+            bool(values[IS_EVEN]),
+            *values[HEAD_BYTES:],
+        )
 
 
 def _split(extents: list[Extent], position: int) -> tuple[list[Extent], list[Extent]]:

@@ -29,6 +29,7 @@ from node.broker.queues.state.runs import (
     PLAIN,
     PRIORITY,
     PRIORITY_MASK,
+    RANKED,
     RETURNS,
     SIZE,
     TRAITS,
@@ -64,7 +65,7 @@ class Queue:
     settings: Settings = field(init=False)
     skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
-    counts_bytes: bool = field(init=False)  # the number of bytes has a limit, or it is a stream
+    counts_bytes: bool = field(init=False)  # see `Settings.counts_bytes`
     retains_acked: bool = field(init=False)  # an exclusive queue never does: its messages are in memory
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
     lanes: dict[int, Lane] = field(default_factory=dict)
@@ -115,13 +116,13 @@ class Queue:
         self.config = config
         settings = self.settings = config.settings
         self.is_limited = settings.is_limited
-        self.skips_admission = (
-            settings.ttl_ms < 0 and not (settings.is_limited or settings.order_by) and self.stream is None
+        self.skips_admission = settings.ttl_ms < 0 and not (
+            settings.is_limited or settings.order_by or settings.counts_bytes
         )
         self.is_timed = (
             self.is_timed or settings.ttl_ms >= 0 or settings.expires_ms > 0 or settings.retention_ms > 0
         )
-        self.counts_bytes = settings.bytes_max >= 0 or self.stream is not None
+        self.counts_bytes = settings.counts_bytes
         self.retains_acked = bool(settings.retain_acked) and not config.exclusive
         self.consumers.is_single_active = settings.single_active
 
@@ -148,7 +149,7 @@ class Queue:
 
     def end_replay(self) -> None:
         if self.replay is not None:
-            self.replay.stop = self.replay.start
+            self.replay.end()
             self.replay = None
 
     def lane(self, priority: int) -> Lane:
@@ -489,11 +490,12 @@ class Queue:
         due = self.delayed.next_due()
         for lane in self.fronts:
             run = lane.next_run()
-            if run is not None and run[TRAITS][EXPIRES_AT]:
+            if run is not None and run[TRAITS][EXPIRES_AT] and run[TRAITS][EXPIRES_AT] not in RANKED:
                 due = min(due or run[TRAITS][EXPIRES_AT], run[TRAITS][EXPIRES_AT])
         if self.history is not None and self.history.start < self.ageing_end(self.history):
             # On whole seconds, or an idle queue would need an entry for each message that ages.
-            aged = -(-(self.history.first_ts + self.settings.retention_ms) // 1000) * 1000
+            age_ms = self.settings.retention_ms or self.history.kept_ms
+            aged = -(-(self.history.first_ts + age_ms) // 1000) * 1000
             due = min(due or aged, aged)
         if self.settings.expires_ms and not self.consumers.attached_count:
             unused = self.used_ts + self.settings.expires_ms

@@ -29,6 +29,11 @@ KEY_SHIFT: Final = 8
 PRIORITY_MASK: Final = (1 << KEY_SHIFT) - 1
 """In an ordered queue, the bits above the priority are the hash of the key. They stay if the order is removed."""
 
+RANKED: Final = range(3 << 61, 7 << 60)
+"""A message that was replayed never expires. In place of a time it has one of these, which gives its rank: the
+position that it first had in its queue's history."""
+_RANK_ZERO: Final = RANKED.start + (1 << 32)
+
 PLAIN: Traits = (0, 0, 0)
 ATTEMPTS_MAX = 0xFFFF
 """The highest count of returns and of failures. A row has 16 bits for each."""
@@ -38,6 +43,24 @@ count_of: Callable[[Run], int] = itemgetter(COUNT)
 
 def key_of(run: Run) -> int:
     return run[TRAITS][PRIORITY] >> KEY_SHIFT
+
+
+def expiry_of(run: Run) -> int:
+    """When its messages expire. 0: never."""
+    expires_at = run[TRAITS][EXPIRES_AT]
+    return 0 if expires_at in RANKED else expires_at
+
+
+def rank_of(run: Run, position: int) -> int:
+    """The rank of the first message of a run that is at this position of a history."""
+    mark = run[TRAITS][EXPIRES_AT]
+    return mark - _RANK_ZERO + run[FIRST] if mark in RANKED else position
+
+
+def ranked(run: Run, position: int) -> Run:
+    """Record the rank in a run that leaves this position of a history. It holds for each part of the run."""
+    priority, _, size = run[TRAITS]
+    return (*run[:TRAITS], (priority, _RANK_ZERO + rank_of(run, position) - run[FIRST], size))
 
 
 def size_of(runs: Iterable[Run]) -> int:

@@ -67,6 +67,8 @@ export const replay = {
   remaining: (n: string) => `Remaining: ${n}.`,
   stop: "Stop replay",
   stopQuestion: (queue: string) => `Stop the replay of “${queue}”? What it has not delivered stays retained.`,
+  drop: "Delete retained messages",
+  dropQuestion: (queue: string) => `Delete the retained messages of “${queue}”? They can then no longer be replayed. Waiting messages stay.`,
 };
 
 export const keys = {

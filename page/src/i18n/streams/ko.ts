@@ -69,6 +69,8 @@ export const replay: typeof en.replay = {
   remaining: (n) => `남은 메시지: ${n}.`,
   stop: "리플레이 중지",
   stopQuestion: (queue) => `“${queue}” 큐의 리플레이를 중지하시겠습니까? 전달하지 않은 메시지는 계속 보관됩니다.`,
+  drop: "보관된 메시지 삭제",
+  dropQuestion: (queue) => `“${queue}” 큐의 보관된 메시지를 삭제하시겠습니까? 삭제한 메시지는 리플레이할 수 없습니다. 대기 중인 메시지는 유지됩니다.`,
 };
 
 export const keys: typeof en.keys = {

@@ -1,7 +1,7 @@
 /** The acknowledged messages that a queue retains, and the progress of their replay. */
 import { useState } from "preact/hooks";
 import type { Queue } from "../../api/queues";
-import { cancelReplay, type Retained } from "../../api/replay";
+import { cancelReplay, dropRetained, type Retained } from "../../api/replay";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
 import { count, timestamp } from "../../i18n/format";
@@ -33,6 +33,7 @@ export function RetainedMessages({ queue, retained, onChange }: { queue: Queue; 
         {mayReplay && (isRunning
           ? <ConfirmButton isPlain action={texts.stop} question={texts.stopQuestion(queue.name)} onConfirm={() => cancelReplay(queue).then(onChange)} />
           : <button type="button" disabled={messages === 0} onClick={() => setOpen(true)}>{texts.start}</button>)}
+        {mayRead && messages > 0 && <ConfirmButton action={texts.drop} question={texts.dropQuestion(queue.name)} onConfirm={() => dropRetained(queue).then(onChange)} />}
         {mayRead && messages > 0 && <a href={linkTo(["queues", queue.vhost, queue.name, "messages"], { state: "retained" })}>{texts.browse}</a>}
       </div>
       {isOpen && <ReplayDialog queue={queue} onDone={onChange} onClose={() => setOpen(false)} />}

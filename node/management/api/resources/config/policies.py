@@ -86,7 +86,7 @@ class OnePolicy(
         await request.require(Behaviour.RELEASE_0_3)
         vhost, name = request.vhost, request["policy"]
         body = request.body(PolicyBody)
-        await request.require(version_of_definition(body.definition))
+        await request.require(version_of_definition(body.definition, is_operator=self.is_operator))
         check_unframed(body.definition)
         with suppress(PreconditionFailed):  # the command raises it again
             await asyncio.to_thread(check_pattern, body.pattern)  # caches the automaton for the command

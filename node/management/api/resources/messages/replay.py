@@ -1,13 +1,15 @@
-"""`.../replay`: deliver the acknowledged messages again that a queue has retained."""
+"""`.../replay` and `.../retained`: deliver again, or drop, the acknowledged messages that a queue has retained."""
 
 import datetime as dt
 from functools import partial
 from hashlib import blake2b
 from typing import Any
 
+from pydantic import Field
+
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.commands.replay import Period, cancel_replay, start_replay
+from node.broker.queues.commands.replay import Period, cancel_replay, drop_retained, start_replay
 from node.broker.version import Behaviour
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, LongCount, Model, check_unicode, takes
@@ -25,6 +27,12 @@ class ReplayBody(Model):
     until_ms: LongCount | None = None
     dry_run: Flag = False
     id: str = ""
+
+
+class DropParams(Model):
+    until_ms: LongCount | None = Field(
+        None, description="Only those acknowledged before this time, in ms since 1970."
+    )
 
 
 class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
@@ -47,7 +55,7 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
         """
         body = request.body(ReplayBody)
         record, period = await _open(request, is_change=not body.dry_run), _period(body)
-        if not record.settings.retain_acked:
+        if not (record.settings.retain_acked or await _retained_count(request, record)):
             raise errors.bad_request(
                 f"queue '{record.name}' keeps no acknowledged messages: it needs x-retain-acked, or a policy with"
                 " retain-acked, before they are consumed"
@@ -65,6 +73,32 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
         record = await _open(request, is_change=True)
         text, command = f"{_name(record)}: cancel the replay", partial(cancel_replay, uid=record.uid)
         await request.node.changes.submit(request.caller, text, record.group, command)
+
+
+class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
+    """The acknowledged messages that a queue keeps for `x-retain-acked`. A purge leaves them."""
+
+    @takes(query=DropParams)
+    async def delete(self, request: ApiRequest) -> dict[str, Any]:
+        """Drop them, and cancel a replay of any of them. Returns how many they were."""
+        until_ms = request.params(DropParams).until_ms
+        record = await open_queue(request)
+        refuse_stream(record, "truncate it")
+        await request.require(Behaviour.RELEASE_1_0)
+        period = _period(ReplayBody(since_ms=0, until_ms=until_ms))
+        until = "now" if until_ms is None else _format(until_ms)
+        text, command = (
+            f"{_name(record)}: drop what was retained until {until}",
+            partial(drop_retained, uid=record.uid, period=period),
+        )
+        reply = await request.node.changes.submit(request.caller, text, record.group, command)
+        return {"deleted": _answer(reply)["messages"]}
+
+
+async def _retained_count(request: ApiRequest, record: QueueRecord) -> int:
+    """Retained messages outlive the setting."""
+    command = partial(start_replay, uid=record.uid, period=Period(), is_dry_run=True)
+    return int(_answer(await request.node.changes.read(record.group, command))["messages"])
 
 
 async def _open(request: ApiRequest, *, is_change: bool) -> QueueRecord:

@@ -11,6 +11,7 @@ from tests.management.api.client import ApiDriver
 from tests.management.api.test_without_replica import Cluster
 
 REPLAY = "queues/%2F/jobs/replay"
+RETAINED = "queues/%2F/jobs/retained"
 ALL = {"since_ms": 0}
 
 
@@ -105,3 +106,48 @@ def test_node_without_a_replica_starts_and_shows_a_replay() -> None:
     cluster.run(300)
     assert cluster.far("POST", path, ALL).json == {"messages": 2}
     assert cluster.far("GET", path).json["replay"]["total"] == 2
+
+
+def test_retained_messages_outlive_a_displaced_policy_until_they_are_dropped(api: ApiDriver) -> None:
+    api("PUT", "policies/%2F/short", {"pattern": "jobs", "definition": {"max-length": 9}, "priority": 1})
+    api.alone.wait(2000)
+    assert api("POST", REPLAY, ALL).json == {"messages": 2}
+    assert get(api) == [("tea", True), ("milk", True)]
+    assert api("DELETE", f"{RETAINED}?until_ms=1").json == {"deleted": 0}
+    assert api("DELETE", RETAINED).json == {"deleted": 2}
+    assert "retained" not in api("GET", "queues/%2F/jobs").json
+
+
+def test_drop_needs_the_permission_to_read_and_a_valid_time(api: ApiDriver) -> None:
+    api.add_user("mia", "management")
+    api("PUT", "permissions/%2F/mia", {"configure": ".*", "read": "", "write": ".*"})
+    assert api("DELETE", RETAINED, user="mia").status == 401
+    assert [api("DELETE", f"{RETAINED}?until_ms={text}").status for text in ("1h", "-1", "", 10**17)] == [
+        400
+    ] * 4
+    assert api("GET", REPLAY).json["messages"] == 2
+
+
+def test_operator_policy_shortens_retention_and_switches_none_on(api: ApiDriver) -> None:
+    api.alone.declare("other")
+    api.connect().call(
+        m.QueueDeclare(queue="own", durable=True, arguments={"x-retain-acked": "7D"}), m.QueueDeclareOk
+    )
+    api.connect().call(
+        m.QueueDeclare(queue="short", durable=True, arguments={"x-retain-acked": "2s"}), m.QueueDeclareOk
+    )
+    assert (
+        api("PUT", "operator-policies/%2F/cap", {"pattern": "", "definition": {"retain-acked": "1m"}}).status
+        == 201
+    )
+    ages = {each.name: each.settings.retain_acked for each in api.core.metadata.topology.queues("/")}
+    assert ages == {"jobs": "1m", "own": "1m", "short": "2s", "other": ""}
+    assert api("GET", "queues/%2F/other").json["effective_policy_definition"] == {}
+
+
+def test_operator_policy_caps_the_retained_bytes(api: ApiDriver) -> None:
+    api("PATCH", "queues/%2F/jobs", {"arguments": {"x-retain-acked-bytes": 1000}})
+    api("PUT", "operator-policies/%2F/cap", {"pattern": "", "definition": {"retain-acked-bytes": 5}})
+    api.alone.wait(1000)
+    api("POST", REPLAY, ALL)
+    assert get(api) == [("milk", True)]
