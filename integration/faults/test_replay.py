@@ -61,6 +61,9 @@ def test_replay_outlives_its_leader(tmp_path: Path, capsys: pytest.CaptureFixtur
             assert "replay done: 600 of 600 delivered" in replay(node)
             cluster.restart(leader)
             assert "601 messages retained" in replay(leader)
+            assert "dropped 0 messages" in replay(node, "--drop --until 1h")
+            assert "would drop 601 messages" in replay(node, "--drop --dry-run")
+            assert json.loads(replay(node, "--drop --json")) == {"deleted": 601}
 
 
 @pytest.mark.long

@@ -1,4 +1,4 @@
-"""Names what takes a node's disk although no list of queues shows it as waiting, each with the command that frees it."""
+"""Names what takes a node's disk although it waits for no consumer, each with the command that frees it."""
 
 import heapq
 import shlex

@@ -28,6 +28,9 @@ def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterato
         for policy in metadata.policies.in_vhost(name, is_operator=False):
             if keys := [key for key in policy.definition if key.startswith(_OWN_KEYS)]:
                 yield f"{REFUSED} {', '.join(keys)} from the policy {policy.name!r} in the vhost {name!r}"
+        for policy in metadata.policies.in_vhost(name, is_operator=True):
+            if keys := [key for key in policy.definition if key in _OWN_SETTINGS]:
+                yield f"{REFUSED} {', '.join(keys)} from the operator policy {policy.name!r} in the vhost {name!r}"
         yield from _parameters(metadata, name)
         yield from _limits(metadata, Scope.VHOST, name)
     for user in metadata.accounts.users() if vhost is None else ():
