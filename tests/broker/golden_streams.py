@@ -26,6 +26,7 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
     steps = [
         streams.merge(uid, 0, 5, index, _records((1, 30, 30, 30, 30))),
         commands.enqueue_with(1, commands.targets([uid]), 3, _records((1, 1, 0)), rng.choice(OPTIONS)),
+        commands.enqueue(1, commands.targets([uid]), 1, [(40 << 32).to_bytes(8) + bytes(40)]),
         commands.settle(uid, [(1, rng.randint(1, 6))]),
         commands.discard(uid, [(3, 4)]),
         commands.requeue(uid, [(2, 2)], failed=True),

@@ -331,7 +331,8 @@ class BackupRun(Run):
 
 def _being_read(machine: QueueMachine | MetadataMachine) -> int:
     queues = machine._queues.values() if isinstance(machine, QueueMachine) else ()
-    return sum(each.unacked for queue in queues if queue.stream for each in queue.consumers.by_key.values())
+    readers = [each for queue in queues if queue.stream for each in queue.consumers.by_key.values()]
+    return sum(run[3] for each in readers for chunk in each.chunks.values() for _, run in chunk if run[0])
 
 
 def run(seed: int, *, keep_trace: bool = False) -> Report:

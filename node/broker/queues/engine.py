@@ -23,7 +23,7 @@ from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.stream import Stream
 from node.broker.queues.state.timer_heap import TimerHeap
-from node.broker.queues.streams import appending, merging, readers
+from node.broker.queues.streams import appending, merging, overtaking, readers
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
@@ -221,6 +221,13 @@ class Engine:
             queue, history, self._slices_left, now, refcounts=self.refcounts, assigned=self.effects.deliver
         )
         retention.enforce_size(queue, history)  # last, so that a reader at the end gets a message of any size
+        if self.version >= Behaviour.RELEASE_1_0 and (
+            stream.overtaken_ts <= now
+            if stream.overtaken_ts
+            else queue.unacked_count and history.end - history.count > stream.overtaken_end
+        ):
+            overtaking.advance(queue, stream, self.effects)
+            self.retimed[uid] = None
         if history.start > stream.merged_end if stream.is_merge_due else stream.unweighed < 0:
             merging.plan(stream)
         for index, is_listed in (

@@ -43,6 +43,7 @@ from node.broker.queues.state.queue import TIME_MAX
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.state.stream import Stream
+from node.broker.queues.streams.overtaking import reference_count
 from node.broker.version import NEWEST
 
 UNSAVED_RUNS_MAX = 65_536
@@ -219,7 +220,7 @@ class QueueMachine:
         return self._engine.refcounts
 
     def live_snapshot(self) -> LiveSnapshot:
-        being_read = sum([queue.unacked_count for queue in self._queues.values() if queue.stream is not None])
+        being_read = sum([reference_count(each) for each in self._queues.values() if each.stream is not None])
         return LiveSnapshot(self._engine.refcounts, being_read)
 
     def census(self, uses: Mapping[int, int]) -> Census:

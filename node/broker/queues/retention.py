@@ -1,13 +1,15 @@
-"""Drops the oldest messages of a history, by their age or the size of all. What a reader holds stays readable."""
+"""Drops the oldest messages of a history, by their age or the size of all."""
 
 from typing import Final
 
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
-from node.broker.queues.state.history import BODIES, RETAINED, History
+from node.broker.queues.state.history import BODIES, HEADS, RETAINED, History
 from node.broker.queues.state.queue import Queue
 
 PRECISION: Final = 1024
 """An extent with bodies of different sizes can only go as a whole. It takes at most this part of the size limit."""
+HEAD_BYTES_MIN = 256 << 10
+"""What a stream's messages have beside their bodies may take as much as its size limit again, and at least this."""
 
 
 def uneven_bytes_max(settings: Settings) -> int:
@@ -21,10 +23,12 @@ def enforce_age(queue: Queue, history: History, now: int) -> None:
 
 
 def enforce_size(queue: Queue, history: History) -> None:
-    if 0 <= queue.settings.bytes_max < history.size_bytes:
-        truncate(
-            queue, history, history.position_behind(history.size_bytes - queue.settings.bytes_max, BODIES)
-        )
+    bytes_max = queue.settings.bytes_max
+    if 0 <= bytes_max < history.size_bytes:
+        truncate(queue, history, history.position_behind(history.size_bytes - bytes_max, BODIES))
+    if 0 <= bytes_max < history.head_bytes > HEAD_BYTES_MIN:
+        excess = history.head_bytes - max(bytes_max, HEAD_BYTES_MIN)
+        truncate(queue, history, history.position_behind(excess, HEADS))
 
 
 def enforce_retained_bytes(queue: Queue, history: History) -> None:

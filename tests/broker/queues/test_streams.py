@@ -6,13 +6,15 @@ import pytest
 
 from cluster.replication.origin import OriginStream
 from cluster.types import Entry
-from node.broker.effects import Deliver, Rejection, Reply
+from node.broker.effects import Deliver, Recall, Rejection, Reply
 from node.broker.merger import Merger
-from node.broker.queues import commands, engine
+from node.broker.queues import commands, engine, retention
 from node.broker.queues.commands import links, streams
 from node.broker.queues.commands.streams import Seek, Whence
+from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import history
-from node.broker.queues.streams import merging, readers
+from node.broker.queues.streams import merging, overtaking, readers
+from node.broker.version import NEWEST, Behaviour
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.replicas import START_MS, Replicas
 
@@ -121,6 +123,87 @@ def test_messages_age_in_an_idle_stream_but_not_under_a_reader():
     scene.ack(1, 0, 0)
     assert scene.got[1] == [0, 2]
     assert not scene.machine.is_drained(UID)
+
+
+@pytest.mark.parametrize("limit", [{"x_max_length_bytes": 8}, {"x_max_age": "1s"}, {}])
+def test_readers_that_hang_keep_nothing_that_was_dropped(limit, monkeypatch):
+    monkeypatch.setattr(overtaking, "RELEASED_RUNS_MAX", 3)
+    scene = Scene(**limit)
+    for number in (1, 2, 3):
+        scene.attach(number, prefetch=5)
+        for _ in range(3):
+            scene.publish(4, 4)
+    if not limit:
+        scene.do(streams.truncate(9, UID, Seek(Whence.OFFSET, 16)))
+    effects = scene.wait(1000 + 2 * overtaking.GRACE_MS)
+    assert {effect.consumer for _, effect in effects if isinstance(effect, Recall) and effect.is_all} == {
+        1,
+        2,
+        3,
+    }
+    assert sum(scene.machine.live().values()) == scene.stream.history.count
+    assert sum(scene.machine.live_snapshot().uses()) == scene.stream.history.count
+    assert scene.machine.due_ts == 0
+    scene.do(commands.close_session(9, 1) + commands.delete_queue(9, UID, if_unused=False, if_empty=False))
+    assert not scene.machine.live()
+
+
+def test_an_overtaken_reader_keeps_its_credit_and_its_stored_offset():
+    scene = Scene(x_max_length_bytes=16)
+    scene.attach(1, name=b"a", prefetch=4)
+    scene.publish(4, 4, 4, 4, 4, 4)
+    scene.ack(1, 1, 1)
+    scene.note(scene.wait(overtaking.GRACE_MS))
+    assert (scene.got[1], scene.stream.offsets[b"a"].offset) == ([0, 1, 2, 3, 4], 0)
+    assert sum(scene.machine.live().values()) == 4 + 3
+    scene.ack(1, 0, 2)
+    assert (scene.got[1][5:], scene.stream.offsets[b"a"].offset) == ([5], 3)
+
+
+def test_a_reader_that_hung_before_the_upgrade_lets_go_after_it(monkeypatch):
+    monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
+    scene = Scene(x_max_length_bytes=4)
+    scene.attach(1, prefetch=3)
+    scene.publish(4, 4, 4, 4)
+    scene.wait(3 * overtaking.GRACE_MS)
+    assert sum(scene.machine.live().values()) == 4
+    monkeypatch.setattr(QueueMachine, "version", NEWEST)
+    scene.publish(4)
+    scene.wait(overtaking.GRACE_MS)
+    assert sum(scene.machine.live().values()) == 1
+
+
+def publish_heads(scene, count, body_bytes=0, **options):
+    """Each takes 100 bytes beside its body."""
+    record = (92 << 32 | body_bytes).to_bytes(8) + bytes(92 + body_bytes)
+    scene.do(enqueue_with([UID], count, record * count, **options))
+
+
+@pytest.mark.parametrize(("bytes_max", "kept"), [(1000, 10), (10, 5)])
+@pytest.mark.parametrize("delay_ms", [0, 100])
+def test_the_size_limit_bounds_the_headers_too(bytes_max, kept, delay_ms, monkeypatch):
+    monkeypatch.setattr(retention, "HEAD_BYTES_MIN", 500)
+    scene = Scene(x_max_length_bytes=bytes_max)
+    for count in (1, 1, 1, 1, 1, 1, 1, 30, 1, 2):
+        publish_heads(scene, count, delay_ms=delay_ms)
+        scene.wait(delay_ms)
+        for command in scene.merges():
+            scene.do(command)
+    assert (scene.stream.history.count, scene.stream.history.head_bytes) == (kept, 100 * kept)
+    assert scene.machine.message_bytes(UID) == 0
+
+
+def test_an_upgrade_drops_nothing_for_the_headers_of_older_messages(monkeypatch):
+    monkeypatch.setattr(retention, "HEAD_BYTES_MIN", 500)
+    monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
+    scene = Scene(x_max_length_bytes=1000)
+    for _ in range(5):
+        publish_heads(scene, 10, 1)
+    monkeypatch.setattr(QueueMachine, "version", NEWEST)
+    publish_heads(scene, 10, 1)
+    assert scene.stream.history.count == 60
+    publish_heads(scene, 1, 1)
+    assert scene.stream.history.count == 10
 
 
 def test_a_delayed_message_gets_its_offset_when_it_is_due():

@@ -12,7 +12,16 @@ from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, PRIORITY_MASK, RETURNS, Run, key_of, size_of
+from node.broker.queues.state.runs import (
+    COUNT,
+    LOG_INDEX,
+    NO_ENTRY,
+    PRIORITY_MASK,
+    RETURNS,
+    Run,
+    key_of,
+    size_of,
+)
 from node.broker.queues.streams import readers
 from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes
@@ -139,7 +148,9 @@ def audit(who: str, machine: QueueMachine) -> None:
         for consumer in queue.consumers.by_key.values():
             runs = [run for chunk in consumer.chunks.values() for _, run in chunk]
             own: set[tuple[int, int, int]] = set()  # each reader of a stream has its own references
-            count = _place(who, uid, runs, seen if queue.stream is None else own)
+            overtaken = [run for run in runs if queue.stream is not None and run[LOG_INDEX] == NO_ENTRY]
+            count = _place(who, uid, runs[len(overtaken) :], seen if queue.stream is None else own)
+            count += sum(run[COUNT] for run in overtaken)
             references.update([index for index, _, _ in own])
             if count != consumer.unacked:
                 raise Violation("counts", f"{who} {consumer.key} holds {count}, says {consumer.unacked}")
@@ -201,6 +212,9 @@ def _history(who: str, queue: Queue) -> list[Run]:
     found = (sum(each.run[COUNT] for each in extents), sum(each.size_bytes for each in extents))
     if found != (history.count, history.size_bytes):
         raise Violation("counts", f"{who} keeps {found}, not {history.count, history.size_bytes}")
+    found = (sum(each.head_bytes for each in extents), size_of(each.run for each in extents))
+    if found != (history.head_bytes, history.retained_bytes):
+        raise Violation("counts", f"{who} keeps {found}, not {history.head_bytes, history.retained_bytes}")
     return [each.run for each in extents]
 
 

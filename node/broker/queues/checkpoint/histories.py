@@ -21,7 +21,7 @@ from node.broker.queues.state.stream import StoredOffset
 END = struct.Struct(">Q")
 IS_EXTENDED = 1 << 63
 """In `END`: the fields of `Behaviour.RELEASE_1_0` come next. They are left out while all are 0."""
-EXTENSION = struct.Struct(">QQ")  # `History.kept_ms`, `Replay.is_ranked`
+EXTENSION = struct.Struct(">QQ")  # `kept_ms` and `is_ranked`; in a stream: `overtaken_end`, `overtaken_ts`
 MERGING = struct.Struct(">Qq?")  # follows in a stream: `merged_end`, `unweighed`, `is_merge_due`
 REPLAY = struct.Struct(">6Q")  # follows in a queue that had a `Replay`, and then its user
 OFFSET_VALUE = struct.Struct(">QQ")
@@ -90,6 +90,8 @@ def _read_head(queue: Queue, history: History, value: bytes) -> None:
     rest = value[END.size + is_extended * EXTENSION.size :]
     if (stream := queue.stream) is not None:
         stream.merged_end, stream.unweighed, stream.is_merge_due = MERGING.unpack_from(rest)
+        stream.overtaken_end, stream.overtaken_ts = extension
+        queue.is_timed = queue.is_timed or stream.overtaken_ts > 0
         return
     queue.is_timed = True  # without x-retain-acked too: its timer drops what is left
     history.kept_ms, is_ranked = extension
@@ -102,6 +104,7 @@ def _read_head(queue: Queue, history: History, value: bytes) -> None:
 def _head(queue: Queue, history: History) -> bytes:
     extension, rest = (history.kept_ms, 0), b""
     if (stream := queue.stream) is not None:
+        extension = (stream.overtaken_end, stream.overtaken_ts)
         rest = MERGING.pack(stream.merged_end, stream.unweighed, stream.is_merge_due)
     elif (replay := queue.last_replay) is not None:
         extension = (history.kept_ms, replay.is_ranked)

@@ -281,6 +281,15 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     return records, count
 
 
+def records_bytes(data: bytes, command_offset: int) -> int:
+    """The bytes of all messages of an enqueue command that was decoded."""
+    kind, length, _, _, queues = ENQUEUE.unpack_from(data, command_offset)
+    before = ENQUEUE.size + UID_BYTES * queues
+    if kind != KIND_ENQUEUE:
+        before += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, command_offset + before)[0]
+    return int(HEAD.size + length - before)
+
+
 def is_dead_letter(data: bytes, command_offset: int) -> bool:
     """Whether the messages of an enqueue command are dead letters of another queue."""
     if data[command_offset] == KIND_ENQUEUE:

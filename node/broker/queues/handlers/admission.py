@@ -9,6 +9,7 @@ from operator import add, ne, sub
 
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.links import LINKED
+from node.broker.queues.commands.publishing import records_bytes
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.dead_letter_outbox import DeathReason
@@ -17,6 +18,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
+    KEY_SHIFT,
     OFFSET,
     SIZE,
     TRAITS,
@@ -56,7 +58,11 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     """
     options = options or _NO_OPTIONS
     if queue.stream is not None:
-        _append(queue, queue.stream, run, options, sizes, now)
+        heads = (
+            records_bytes(data, run[OFFSET]) - sum(sizes) if engine.version >= Behaviour.RELEASE_1_0 else 0
+        )
+        head_bytes = -(-heads // len(sizes)) if heads > 0 else 0
+        _append(queue, queue.stream, run, options, sizes, now, head_bytes)
         engine.follow_up(queue)
         return []
     settings = queue.settings
@@ -120,7 +126,13 @@ def _place_each(  # noqa: PLR0917 - as `admit`
 
 
 def _append(  # noqa: PLR0917 - as `admit`
-    queue: Queue, stream: Stream, run: Run, options: MessageOptions, sizes: list[int], now: int
+    queue: Queue,
+    stream: Stream,
+    run: Run,
+    options: MessageOptions,
+    sizes: list[int],
+    now: int,
+    head_bytes: int,
 ) -> None:
     """A stream rejects nothing. Of the options, it follows only the deduplication ids and the delays."""
     runs = [run]
@@ -130,9 +142,10 @@ def _append(  # noqa: PLR0917 - as `admit`
     dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not _NO_OPTIONS else [now]
     if max(dues) <= now:
         for part in runs:
-            appending.append(queue, stream, part, sizes, now)
+            appending.append(queue, stream, part, sizes, now, head_bytes=head_bytes)
         return
-    runs = by_times([part for one in runs for part in by_size(one, sizes)], 0, dues, [0] * len(dues), 0)
+    runs = [part for one in runs for part in by_size(one, sizes)]
+    runs = by_times(runs, head_bytes << KEY_SHIFT, dues, [0] * len(dues), 0)
     queue.stored_bytes += size_of(runs)
     for part in runs:
         if dues[part[FIRST]] > now:

@@ -25,6 +25,7 @@ from node.broker.queues.state.runs import (
     FAILURES,
     FIRST,
     LOG_INDEX,
+    NO_ENTRY,
     OFFSET,
     PLAIN,
     PRIORITY,
@@ -234,6 +235,8 @@ class Queue:
         runs += [run for _, run in self.delayed.fresh]
         for consumer in self.consumers.by_key.values():
             runs += [run for chunk in consumer.chunks.values() for _, run in chunk]
+        if self.stream is not None:
+            runs = [run for run in runs if run[LOG_INDEX] != NO_ENTRY]
         if self.history is not None:
             runs += self.history.loose_runs()
         return runs + self.outbox.loose_runs() if with_dead_letters else runs
@@ -497,6 +500,8 @@ class Queue:
             age_ms = self.settings.retention_ms or self.history.kept_ms
             aged = -(-(self.history.first_ts + age_ms) // 1000) * 1000
             due = min(due or aged, aged)
+        if self.stream is not None and self.stream.overtaken_ts:
+            due = min(due or self.stream.overtaken_ts, self.stream.overtaken_ts)
         if self.settings.expires_ms and not self.consumers.attached_count:
             unused = self.used_ts + self.settings.expires_ms
             due = min(due or unused, unused)

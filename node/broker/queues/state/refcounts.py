@@ -17,7 +17,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from cluster.replication.state_machine import LiveEntries
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run, size_of
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, Run, size_of
 
 PAGE_SHIFT = 13
 """A page covers 2 ** PAGE_SHIFT indexes. An item has the rest of its index in the high bits, and then the count."""
@@ -158,6 +158,8 @@ class EntryRefCounts(Mapping[int, int]):
         recent = self.recent
         for run in runs:
             index = run[LOG_INDEX]
+            if index == NO_ENTRY and queue.stream is not None:
+                continue
             left = recent[index] - run[COUNT]
             if left:
                 recent[index] = left

@@ -34,6 +34,9 @@ RANKED: Final = range(3 << 61, 7 << 60)
 position that it first had in its queue's history."""
 _RANK_ZERO: Final = RANKED.start + (1 << 32)
 
+NO_ENTRY: Final = 0
+"""The log index of a run that a stream's reader holds as delivery ids alone; see `streams.overtaking`."""
+
 PLAIN: Traits = (0, 0, 0)
 ATTEMPTS_MAX = 0xFFFF
 """The highest count of returns and of failures. A row has 16 bits for each."""

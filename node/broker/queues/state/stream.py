@@ -22,6 +22,7 @@ class Stream:
         merged_end: the extents before this offset are merged, or need no merging.
         unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
+        overtaken_end, overtaken_ts: at this time, readers lose the messages before this offset. 0: they have.
         to_wake: the readers that have left the rotations since the stream last grew, by their numbers. None: any may
             have. It is not saved, because to wake the others changes nothing.
     """
@@ -32,6 +33,8 @@ class Stream:
     merged_end: int = 0
     unweighed: int = 0
     is_merge_due: bool = False
+    overtaken_end: int = 0
+    overtaken_ts: int = 0
     to_wake: dict[int, Consumer] | None = None
 
     def store(self, name: bytes, offset: int, now: int) -> None:

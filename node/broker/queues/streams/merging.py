@@ -86,4 +86,5 @@ def _joined(front: Extent, back: Extent, bytes_max: int) -> Extent | None:
     )
     if front.ts // 1000 != back.ts // 1000 or not (is_even or size_bytes <= bytes_max):
         return None
-    return Extent(first_part(front.run, front_count + back_count), front.start, back.ts, size_bytes, is_even)
+    run = first_part(front.run, front_count + back_count)
+    return Extent(run, front.start, back.ts, size_bytes, is_even, front.head_bytes + back.head_bytes)
