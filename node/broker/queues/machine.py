@@ -9,7 +9,6 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 `apply` never raises on what a client can cause: it replies with a `Rejection`, or ignores the command.
 """
 
-from collections import Counter
 from collections.abc import Container, Iterable, Iterator, KeysView, Mapping
 from functools import partial
 from typing import NamedTuple, TypeVar
@@ -36,6 +35,7 @@ from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
 from node.broker.queues.replay.summary import Retained, summarize_retained
+from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
@@ -260,11 +260,12 @@ class QueueMachine:
         queue = self._queues.get(uid)
         return queue.history if queue is not None else None
 
-    def attached_names(self, uid: int) -> Counter[bytes]:
-        """How many readers of a stream are attached under each name."""
+    def attached(self, uid: int) -> list[Consumer]:
+        """The attached consumers of a queue. Do not change them."""
         queue = self._queues.get(uid)
-        consumers = queue.consumers.by_key.values() if queue is not None else ()
-        return Counter([each.name for each in consumers if each.attached])
+        return (
+            [each for each in queue.consumers.by_key.values() if each.attached] if queue is not None else []
+        )
 
     def retained(self, uid: int) -> Retained | None:
         queue = self._queues.get(uid)

@@ -36,6 +36,7 @@ _CONSUMERS = {
     "PREFETCH": "prefetch_count",
     "ACKS": "ack_required",
     "ACTIVE": "active",
+    "LAG": "stream.lag",
 }
 
 

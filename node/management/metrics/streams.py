@@ -9,7 +9,7 @@ from node.broker.queues.state.stream import Stream
 from node.core import NodeCore
 from node.management.interfaces import Metric
 from node.management.metrics.queues import BATCH_LINES, LABEL_ESCAPES, labels_of
-from node.management.stats.streams import ReaderStats, lag_max, read_readers
+from node.management.stats.streams import ReaderStats, consumer_lag_max, lag_max, read_readers
 from node.management.stats.totals import led_queues
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
@@ -57,15 +57,20 @@ async def lines(core: NodeCore, vhosts: Collection[str] | None) -> AsyncIterator
     """The exposition text for each stream that this node leads in `vhosts` (None: all), and for its readers."""
     streams: list[tuple[str, Stream]] = []
     readers: list[tuple[str, ReaderStats]] = []
+    lags: list[tuple[str, int]] = []
     async for machine, uid, stream in _led_streams(core):
         if labels := labels_of(core, uid, vhosts):
             streams.append((labels, stream))
+            lags.append((labels, consumer_lag_max(machine, uid)))
             for reader in read_readers(machine, uid, nsmallest(READERS_MAX, stream.offsets)):
                 escaped = reader.name.translate(LABEL_ESCAPES)
                 readers.append((f'{labels[:-1]},reader="{escaped}"}}', reader))
     for name, text, of_stream in _OF_STREAMS:
         async for part in gauge(f"warren_stream_{name}", text, streams, of_stream):
             yield part
+    text = "The highest lag of an attached reader, with or without a name."
+    async for part in gauge("warren_stream_max_consumer_lag_messages", text, lags, int):
+        yield part
     for name, text, of_reader in _OF_READERS:
         async for part in gauge(f"warren_stream_reader_{name}", text, readers, of_reader):
             yield part

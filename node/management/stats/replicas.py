@@ -9,7 +9,7 @@ from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.shard_queries import ShardQuery
-from node.management.stats.streams import read_readers, read_stream
+from node.management.stats.streams import read_cursors, read_readers, read_stream
 from node.management.stats.time_series import LENGTHS, Samples, key_of
 
 SCAN_BATCH: Final = 50
@@ -104,6 +104,12 @@ class ShardReaders(ShardQuery, about="readers"):
     name: str | None
 
 
+class ShardCursors(ShardQuery, about="cursors"):
+    """The `Cursor` of each attached reader of these streams."""
+
+    uids: Sequence[int]
+
+
 class ShardSamples(ShardQuery, about="lengths"):
     """Like `OwnSamples`. Each key comes with its number and its shard; 0 for a vhost, which is in all."""
 
@@ -119,6 +125,7 @@ def serve(queries: Queries, core: NodeCore, samples: Samples) -> None:
     queries.serve(ShardQueues, partial(answer, _Replicas.queues))
     queries.serve(ShardVhosts, partial(answer, _Replicas.vhosts))
     queries.serve(ShardReaders, partial(answer, _Replicas.readers))
+    queries.serve(ShardCursors, partial(answer, _Replicas.cursors))
     queries.serve(ShardSamples, partial(answer, _Replicas.changes))
 
 
@@ -140,6 +147,12 @@ class _Replicas:
         names = None if query.name is None else [query.name.encode(errors="surrogateescape")]
         for machine in self.machines.values():
             yield from read_readers(machine, query.uid, names)
+
+    def cursors(self, query: ShardCursors) -> Iterator[Any]:
+        for machine in self.machines.values():
+            for uid in query.uids:
+                yield None
+                yield from read_cursors(machine, uid)
 
     def vhosts(self, query: ShardVhosts) -> Iterator[Any]:
         return (row for gid in self.machines for row in self._totals(gid, range(*query.uids[str(gid)])))

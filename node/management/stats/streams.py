@@ -1,14 +1,21 @@
-"""What a replica knows of a stream and of its named readers."""
+"""What a replica knows of a stream and of its readers."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.stream import Stream
 
 
 class StreamStats(NamedTuple):
-    """The stream has the offsets [start, end). The times are 0 if it has none. `lag_max`: of its named readers."""
+    """The stream has the offsets [start, end). The times are 0 if it has none.
+
+    Args:
+        lag_max: of its named readers.
+        consumer_lag_max: of its attached readers, with or without a name.
+    """
 
     start: int = 0
     end: int = 0
@@ -16,6 +23,7 @@ class StreamStats(NamedTuple):
     last_ms: int = 0
     names: int = 0
     lag_max: int = 0
+    consumer_lag_max: int = 0
 
     @classmethod
     def of(cls, row: Sequence[int] | None) -> "StreamStats":
@@ -41,12 +49,29 @@ class ReaderStats(NamedTuple):
     updated_at_ms: int
 
 
+class Cursor(NamedTuple):
+    """An attached reader, by its node and its id there. See `ReaderStats` for the rest."""
+
+    node: int
+    consumer_id: int
+    is_standby: bool
+    offset: int
+    lag: int
+    missed: int
+
+
 def read_stream(machine: QueueMachine, uid: int) -> StreamStats | None:
     if (stream := machine.stream(uid)) is None:
         return None
     history = stream.history
     return StreamStats(
-        history.start, history.end, history.first_ts, history.last_ts, len(stream.offsets), lag_max(stream)
+        history.start,
+        history.end,
+        history.first_ts,
+        history.last_ts,
+        len(stream.offsets),
+        lag_max(stream),
+        consumer_lag_max(machine, uid),
     )
 
 
@@ -54,13 +79,33 @@ def read_readers(machine: QueueMachine, uid: int, names: list[bytes] | None = No
     """All, or those of `names` that exist. The stream may change between two of them."""
     if (stream := machine.stream(uid)) is None:
         return
-    attached = machine.attached_names(uid)
+    attached = Counter([each.name for each in machine.attached(uid)])
     for name in list(stream.offsets) if names is None else names:
         if (stored := stream.offsets.get(name)) is not None:
             text, missed = name.decode(errors="surrogateescape"), max(stream.history.start - stored.offset, 0)
             yield ReaderStats(
                 text, stored.offset, _lag(stream, stored.offset), missed, attached[name], stored.ts
             )
+
+
+def read_cursors(machine: QueueMachine, uid: int) -> Iterator[Cursor]:
+    """The stream may change between two of them."""
+    if (stream := machine.stream(uid)) is not None:
+        for reader in machine.attached(uid):
+            offset = _offset_of(stream, reader)
+            missed = max(stream.history.start - offset, 0)
+            yield Cursor(*reader.key, reader.is_standby, offset, _lag(stream, offset), missed)
+
+
+def consumer_lag_max(machine: QueueMachine, uid: int) -> int:
+    stream, readers = machine.stream(uid), machine.attached(uid)
+    return _lag(stream, min([_offset_of(stream, each) for each in readers])) if stream and readers else 0
+
+
+def _offset_of(stream: Stream, reader: Consumer) -> int:
+    """Of the first message that it has not settled."""
+    stored = stream.offsets.get(reader.name)
+    return stored.offset if stored is not None else (reader.first_held(1) or reader.next_id) - 1
 
 
 def lag_max(stream: Stream) -> int:

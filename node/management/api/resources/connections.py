@@ -12,7 +12,9 @@ from node.management.api.responses.pagination import Listing, rows_needed
 from node.management.stats.local import Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import QueueReader
+from node.management.stats.replicas import ShardCursors
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
+from node.management.stats.streams import Cursor
 from node.session.client import Kind, Row
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
@@ -183,21 +185,44 @@ async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
 async def _consumers(request: ApiRequest, rows: list[Row], matches: Callable[[Row], bool]) -> Listing[Row]:
     rows = await filter_cooperatively(matches, rows)
     single_active: dict[int, QueueRecord] = {}
+    streams: dict[int, QueueRecord] = {}
 
     def note(row: Row) -> None:
         if (queue := _queue_of(request, row)) is not None and queue.settings.single_active:
             single_active[queue.uid] = queue
+        elif queue is not None and queue.settings.is_stream:
+            streams[queue.uid] = queue
 
     await map_cooperatively(note, rows)
     reader = QueueReader(request.node.stats)
     await reader.load(single_active.values())
     clients = await find_sole_clients(request.node.queries, reader, single_active.values())
+    cursors = await _cursors(request, streams)
     return Listing(
-        rows, partial(_show_consumer, request, clients), lambda row: (_vhost_of(row), row["consumer_tag"])
+        rows,
+        partial(_show_consumer, request, clients, cursors),
+        lambda row: (_vhost_of(row), row["consumer_tag"]),
     )
 
 
-def _show_consumer(request: ApiRequest, clients: dict[int, SoleClients], row: Row) -> Row:
+async def _cursors(
+    request: ApiRequest, streams: dict[int, QueueRecord]
+) -> dict[tuple[str | None, int], Cursor]:
+    """Of the readers of these streams, by `_key_of`. Those of a shard that is out of reach are missing."""
+    found = await request.node.stats.query_shards(
+        {each.group for each in streams.values()},
+        lambda gids: ShardCursors(gids, [uid for uid, each in streams.items() if each.group in gids]),
+    )
+    cursors = await map_cooperatively(lambda row: Cursor(*row[: len(Cursor._fields)]), found.rows)
+    return {(request.node.names.get(each.node), each.consumer_id): each for each in cursors}
+
+
+def _show_consumer(
+    request: ApiRequest,
+    clients: dict[int, SoleClients],
+    cursors: dict[tuple[str | None, int], Cursor],
+    row: Row,
+) -> Row:
     """Add what depends on its queue. Its own timeout comes before the queue's; 0: none."""
     queue = _queue_of(request, row)
     if queue is None:
@@ -208,6 +233,10 @@ def _show_consumer(request: ApiRequest, clients: dict[int, SoleClients], row: Ro
     if active is not None and "consumer_id" in row:
         is_active = (request.node.names.get(active[0]), active[1]) == _key_of(row)
         shown |= {"active": is_active, "activity_status": "single_active" if is_active else "waiting"}
+    if "consumer_id" in row and (cursor := cursors.get(_key_of(row))) is not None:
+        shown["stream"] = {"offset": cursor.offset, "lag": cursor.lag, "missed": cursor.missed}
+        if cursor.is_standby:
+            shown |= {"active": False, "activity_status": "waiting"}
     return shown
 
 

@@ -264,6 +264,7 @@ def _show_stream(record: QueueRecord, queue_stats: QueueStats | None) -> dict[st
         "last_at_ms": None if is_empty else stream.last_ms,
         "named_readers": stream.names,
         "max_lag": stream.lag_max,
+        "max_consumer_lag": stream.consumer_lag_max,
     }
     return {"stream": shown}
 

@@ -232,3 +232,21 @@ def test_series_of_readers_are_bounded_but_no_lag_is_hidden(
         'warren_stream_max_lag_messages{vhost="/",queue="log"} 9',
         r'warren_stream_reader_lag_messages{vhost="/",queue="log",reader="a\"\n\\xff"} 3',
     ]
+
+
+def test_consumers_show_their_lag_and_a_standby_is_not_active(api: ApiDriver) -> None:
+    _attach(api, "ann").send(1, methods.BasicAck(7, multiple=True))
+    _attach(api, "ann")
+    unnamed = api.connect()
+    unnamed.send(1, methods.BasicConsume(queue="log", arguments={"x-stream-offset": 1}))
+    unnamed.send(1, methods.BasicAck(2, multiple=True))
+    api.alone.wait(100)
+    api("POST", f"{LOG}/truncate", {"before_offset": 4})
+    consumers = sorted(api("GET", "consumers").json, key=lambda each: each["consumer_id"])
+    assert [(each["active"], each["activity_status"], each["stream"]) for each in consumers] == [
+        (True, "up", {"offset": 7, "lag": 3, "missed": 0}),
+        (False, "waiting", {"offset": 7, "lag": 3, "missed": 0}),
+        (True, "up", {"offset": 3, "lag": 6, "missed": 1}),
+    ]
+    stream = api("GET", LOG).json["stream"]
+    assert (stream["max_lag"], stream["max_consumer_lag"]) == (3, 6)
