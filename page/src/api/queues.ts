@@ -54,6 +54,9 @@ export interface Consumer {
   consumer_tag: string;
   queue: { name: string; vhost: string };
   prefetch_count: number;
+  active: boolean;
+  /** Of a stream's reader. */
+  stream?: { offset: number; lag: number; missed: number };
   ack_required: boolean;
   messages_unacknowledged?: number;
   /** When its oldest unacked message was delivered, in ms since 1970; absent if it has none. */

@@ -207,6 +207,8 @@ export const en = {
     onlyOwn: "Consumers of other users are listed only with the monitoring tag.",
     about: (user: string, prefetch: string) => `User ${user}, prefetch ${prefetch}, connection`,
     holds: (n: string, when: string) => `Unacked: ${n}. The oldest was delivered ${when}.`,
+    lag: (n: string) => `Lag: ${n}.`,
+    standby: "On standby for another reader of its name.",
   },
   messages: {
     title: "Messages",

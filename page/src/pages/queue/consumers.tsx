@@ -24,6 +24,7 @@ export function Consumers({ queue, children }: { queue: Queue; children?: Compon
               {texts.about(consumer.channel_details.user, count(consumer.prefetch_count))}{" "}
               <a href={linkTo(["connections", consumer.channel_details.connection_name])}>{consumer.channel_details.connection_name}</a>
             </p>
+            {consumer.stream && <p>{consumer.active ? texts.lag(count(consumer.stream.lag)) : texts.standby}</p>}
             {consumer.held_since_ms !== undefined && (
               <p>{texts.holds(count(consumer.messages_unacknowledged ?? 0), timestamp(consumer.held_since_ms))}</p>
             )}
