@@ -111,9 +111,9 @@ class PendingRequests:
         """Start a script, which runs until it needs a reply. `session` is closed if a group never gives one."""
         next(Runner(self, script, args, session, user).script, None)
 
-    def issue(self, waiter: Waiter, group: int, *, has_deadline: bool) -> int:
-        """Open a request to `group`, and return its id."""
-        request_id = self._node.next_id()
+    def issue(self, waiter: Waiter, group: int, *, has_deadline: bool, mark: int = 0) -> int:
+        """Open a request to `group`, and return its id. It has the bits of `mark`."""
+        request_id = self._node.next_id() | mark
         self._open[request_id] = (waiter, group)
         if has_deadline:
             self._deadlines.append((self._node.now_ms() + self._timeout_ms, request_id))

@@ -44,6 +44,7 @@ test("a truncation says what it deletes, and a reader then shows what it missed"
 
 test("only the offset of a detached reader can be set and deleted", async () => {
   await row("billing").getByText("1 on standby").waitFor();
+  await page.getByText("On standby for another reader of its name.").waitFor();
   assert.equal(await row("billing").getByRole("button").count(), 0);
   await row(ODD).getByRole("button", { name: "Delete offset" }).click();
   await submit("Delete offset");
@@ -82,6 +83,9 @@ test("retained messages are browsed, counted and replayed", async () => {
   await button("Stop replay").click();
   await submit("Stop replay");
   await page.getByText("stopped", { exact: true }).waitFor();
+  await button("Delete retained messages").click();
+  await submit("Delete retained messages");
+  await page.getByText("None at present.").waitFor();
 });
 
 test("a stuck key shows what waits for it, and leads to its message", async () => {

@@ -5,6 +5,7 @@ import random
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
+from node.broker.queues.commands.publishing import UNWARNED
 from node.broker.queues.commands.replay import Period, cancel_replay, drop_retained, start_replay
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
@@ -15,6 +16,7 @@ KINDS: tuple[Table, ...] = (
     {"x-max-priority": 2},
     {"x-max-length-bytes": 9},
     {"x-retain-acked-bytes": 4},
+    {"x-max-length": 3, "x-overflow": "reject-publish"},
     {"x-order-by": "routing-key"},
 )
 
@@ -25,7 +27,9 @@ def make_replay_commands(rng: random.Random, ts: int) -> Parts:
     config = QueueConfig(arguments=encode_table({"x-retain-acked": "2s"} | rng.choice(KINDS)))
     records = [pack_record("", key, BasicProperties(), b"x") for key in "aabca"]
     older, newer = [
-        commands.enqueue_with(1, commands.targets([uid]), len(records), records, options)
+        commands.enqueue_with(
+            rng.choice((1, UNWARNED, UNWARNED + 1)), commands.targets([uid]), len(records), records, options
+        )
         for options in (MessageOptions(priority=1, ttl_ms=500), MessageOptions(priority=rng.randrange(3)))
     ]
     ack = commands.settle(uid, [(1, 99)])

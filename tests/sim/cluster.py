@@ -14,6 +14,7 @@ from cluster.replication.version import FIRST
 from cluster.roster import Profile, Roster
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Reply
+from node.broker.queues.commands.publishing import UNWARNED
 from node.broker.version import NEWEST
 from node.control.usage_reports import DiskGauges
 from node.core import NodeCore
@@ -122,7 +123,7 @@ class WatchedFrontend(Frontend):
         core: Any = self._node
         for effect in effects:
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
-            if number > core._ids:
+            if number & ~UNWARNED > core._ids:
                 raise Violation("effect of an earlier process", f"n{core.node_id} g{group} {effect}")
             if group == METADATA_GROUP and type(effect) is Reply:
                 core.metadata_checks.on_reply(core, effect)

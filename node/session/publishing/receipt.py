@@ -4,6 +4,7 @@ from collections import deque
 from typing import Final
 
 from node.broker.effects import Overflowed
+from node.broker.version import Behaviour
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message import codec
 from node.session.publishing.bundle import Bundle
@@ -75,14 +76,16 @@ class Receipt:
         submit, last = session.node.submit, bundles[-1]
         for position, group in enumerate(self.groups):
             # A group applies in order, so the reply to the last command covers all.
-            request_id = session.requests.issue(self, group, has_deadline=False)
+            request_id = session.requests.issue(self, group, has_deadline=False, mark=last.plan.mark)
+            is_marked = bundles[0] is not last and session.node.has_version(group, Behaviour.RELEASE_1_0)
             parts: list[bytes] = []
             parts_bytes = 0
             for bundle in bundles:
                 if parts and parts_bytes + bundle.packed_bytes > RUN_BYTES_MAX_DEFAULT:
                     submit(group, tuple(parts), is_deferred=is_deferred)
                     parts, parts_bytes = [], 0
-                parts += bundle.command(request_id if bundle is last else 0, position)
+                mark = bundle.plan.mark if is_marked else 0
+                parts += bundle.command(request_id if bundle is last else mark, position)
                 parts_bytes += bundle.packed_bytes
             submit(group, tuple(parts), is_deferred=is_deferred)
 
@@ -122,7 +125,7 @@ class Receipt:
         self.publisher.answer_received()
 
     def _on_rejected(self, _refused: Overflowed) -> None:
-        """A queue has rejected messages before this node knew that it may, so their positions are unknown.
+        """A queue has moved away, or its group does not know `UNWARNED` yet. The rejected positions are unknown.
 
         All of them are nacked. Some may be stored twice when the publisher resends them, but none is lost.
         """

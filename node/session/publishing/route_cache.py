@@ -11,6 +11,7 @@ from copy import copy
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
+from node.broker.queues.commands.publishing import UNWARNED
 from node.broker.version import Behaviour
 from node.session.interfaces import NodeInterface
 
@@ -40,13 +41,14 @@ class RoutePlan:
         records: of those that the metadata has.
         only: the uid of the queue, if there is just one and the messages have no options. Otherwise 0.
         may_refuse: one of them refuses messages when it is full.
+        mark: for the request ids of its commands: `UNWARNED` unless `may_refuse`, else 0.
         priority_max: the highest priority that one of them distinguishes.
         is_by_priority: all of them distinguish the same priorities, so no order need be kept between those.
         options: the BCC keys or the numbers of the messages; None: they have none. `Bundle.divide` adds the others.
     """
 
     __slots__ = (
-        "_if_consumed", "_variants", "groups", "is_by_priority", "may_refuse", "only", "options",
+        "_if_consumed", "_variants", "groups", "is_by_priority", "mark", "may_refuse", "only", "options",
         "priority_max", "records", "targets", "uids",
     )  # fmt: skip
 
@@ -58,6 +60,7 @@ class RoutePlan:
         self.records = records
         settings = [record.settings for record in records]
         self.may_refuse = any(queue.can_refuse for queue in settings)
+        self.mark = 0 if self.may_refuse else UNWARNED
         priorities = [queue.priority_max for queue in settings]
         self.priority_max = max(priorities, default=0)
         self.is_by_priority = 0 < min(priorities, default=0) == self.priority_max

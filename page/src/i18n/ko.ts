@@ -204,8 +204,8 @@ export const ko: Texts = {
     onlyOwn: "다른 사용자의 소비자는 monitoring 태그가 있어야 표시됩니다.",
     about: (user, prefetch) => `사용자 ${user}, 프리페치 ${prefetch}, 연결`,
     holds: (n, when) => `미확인(Unacked) 메시지: ${n}개. 가장 오래된 메시지는 ${when}에 전달되었습니다.`,
-    lag: (n) => `지연: ${n}개.`,
-    standby: "같은 이름의 다른 리더를 대신하기 위해 대기 중입니다.",
+    lag: (n) => `밀린 메시지: ${n}개.`,
+    standby: "같은 이름의 다른 소비자를 이어받기 위해 대기 중입니다.",
   },
   messages: {
     title: "메시지",

@@ -1,11 +1,15 @@
 """Messages of a burst become runs, and the answers to the runs become confirms and nacks."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.broker.argument_tables import encode_table
 from node.broker.effects import Overflowed, Reply
+from node.broker.queues import commands
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.publishing import decode_enqueue
+from node.broker.version import Behaviour
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.publishing.receipt import _split_confirms
@@ -90,11 +94,30 @@ def test_message_that_one_of_its_queues_refused_is_nacked_once_all_have_answered
     assert client.take_methods() == [m.BasicNack(3, multiple=True), m.BasicAck(5, multiple=True)]
 
 
-def test_all_are_nacked_where_nobody_knew_that_a_queue_refuses() -> None:
-    """x-overflow changed a moment ago: one reply covers several commands, and does not show which messages it means."""
+@pytest.mark.parametrize("keys", [("small",) * 3, ("q", "small", "small"), ("small", "small", "q")])
+@pytest.mark.parametrize("properties", [BasicProperties(), BasicProperties(expiration="60000")])
+def test_all_are_stored_and_confirmed_where_the_node_did_not_know_that_a_queue_refuses(
+    keys: tuple[str, ...], properties: BasicProperties
+) -> None:
+    """x-overflow has changed in the shard, after the node has routed these messages."""
     broker = Loopback()
     client = publisher(broker)
     declare(broker, "small", {})
+    small = broker.metadata.topology.queue("/", "small")
+    assert small is not None
+    broker.submit(small.group, commands.change_queue(0, small.uid, 1, encode_table(LIMITED)))
+    client.write(b"".join(content(1, key, b"x", properties=properties) for key in keys))
+    assert client.take_methods() == [m.BasicAck(4, multiple=True)]
+    declared = client.call(m.QueueDeclare(queue="small", passive=True), m.QueueDeclareOk)
+    assert declared.message_count == keys.count("small")
+
+
+def test_all_are_nacked_where_an_older_group_does_not_say_which_were_refused() -> None:
+    """One reply covers several commands."""
+    broker = Loopback()
+    client = publisher(broker)
+    declare(broker, "small", {})
+    broker.metadata.version = Behaviour.RELEASE_0_5
     request_ids = _held_up(broker, client, b"".join(content(1, key, b"x") for key in ("q", "small")))
     ((group, (first, last)),) = request_ids.items()
     assert first == 0

@@ -43,6 +43,12 @@ IF_CONSUMED = 1 << 61
 
 It is new in `Behaviour.RELEASE_0_5`.
 """
+UNWARNED = 1 << 62
+"""In the request id of an enqueue command: its node knew of no queue among the targets that refuses messages.
+
+So it could not tell a publisher which were refused. From `Behaviour.RELEASE_1_0` on, a full queue takes them, as if
+they had come just before the change that made it refuse. Alone, the mark then stands for the request id 0.
+"""
 
 
 class TimeColumns(NamedTuple):

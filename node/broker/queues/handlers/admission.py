@@ -43,6 +43,8 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     now: int,
     engine: Engine,
     data: bytes,
+    *,
+    is_warned: bool = True,
 ) -> list[Range]:
     """Put a new run into a queue, as far as the rules allow.
 
@@ -52,6 +54,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         options: None for plain messages.
         sizes: bytes of the body of each message of the command. Empty if no queue counts them.
         data: of the entry.
+        is_warned: False: nothing is rejected for a limit; see `UNWARNED`.
 
     Returns:
         The rejected messages: ranges of their numbers within the command.
@@ -94,8 +97,9 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
             runs, read_hashes(settings.order_by, data, run[OFFSET], run[FIRST], run[COUNT]), run[FIRST]
         )
     rejected: list[Range] = []
-    if last_due > now or settings.can_refuse:
-        rejected = _place_each(queue, runs, dues, last_due, options, engine)
+    can_refuse = settings.can_refuse and is_warned
+    if last_due > now or can_refuse:
+        rejected = _place_each(queue, runs, dues, last_due, options, engine, can_refuse=can_refuse)
     elif runs and not (len(runs) == 1 and queue.order is None and engine.try_hand_over(queue, runs[0])):
         queue.put_all(runs)
     if dedup_ids:
@@ -107,7 +111,14 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
 
 
 def _place_each(  # noqa: PLR0917 - as `admit`
-    queue: Queue, runs: list[Run], dues: Sequence[int], last_due: int, options: MessageOptions, engine: Engine
+    queue: Queue,
+    runs: list[Run],
+    dues: Sequence[int],
+    last_due: int,
+    options: MessageOptions,
+    engine: Engine,
+    *,
+    can_refuse: bool,
 ) -> list[Range]:
     """Delay, enqueue or reject each run. Without `dues`, all are due at `last_due`."""
     now = engine.effects.now
@@ -116,7 +127,7 @@ def _place_each(  # noqa: PLR0917 - as `admit`
         due = dues[part[FIRST]] if dues else last_due
         if due > now:
             queue.delay(part, due)
-        elif queue.settings.can_refuse:
+        elif can_refuse:
             is_kept = is_linked(options, engine)
             if rest := (part if is_kept and rejected else _put_within_limits(queue, part, engine.follow_up)):
                 rejected.append(_reject(queue, rest, now, is_kept_by_sender=is_kept))

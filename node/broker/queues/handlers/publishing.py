@@ -5,6 +5,7 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, MessageOptions, Range
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
+    UNWARNED,
     body_sizes,
     decode_enqueue,
     decode_enqueue_with,
@@ -21,6 +22,9 @@ from node.broker.version import Behaviour
 
 def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, count, uids = decode_enqueue(data, body, end)
+    is_warned = request_id < UNWARNED or engine.version < Behaviour.RELEASE_1_0
+    if request_id == UNWARNED and not is_warned:
+        request_id = 0
     if len(uids) > 1:
         uids = tuple(dict.fromkeys(uids))
     index, command_offset, live = meta.index, body - HEAD.size, engine.refcounts.recent
@@ -32,7 +36,7 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.enqueued += count
         engine.dirty.touched[queue.uid] = None
         if not queue.skips_admission:
-            rejected += admit(queue, run, None, sizes, meta.ts, engine, data)
+            rejected += admit(queue, run, None, sizes, meta.ts, engine, data, is_warned=is_warned)
         elif not engine.try_hand_over(queue, run):
             queue.put(run)
             if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
@@ -49,6 +53,9 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
 
 def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, count, uids, options = decode_enqueue_with(data, body, end)
+    is_warned = request_id < UNWARNED or engine.version < Behaviour.RELEASE_1_0
+    if request_id == UNWARNED and not is_warned:
+        request_id = 0
     if options.bcc and engine.version < Behaviour.RELEASE_0_4:
         raise MalformedCommand
     if options.columns is not None and engine.version < Behaviour.RELEASE_0_5:
@@ -69,7 +76,7 @@ def enqueue_with(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
             rejected += admit_numbered(queue, run, options, sizes, meta, engine, data)
         else:
             live[index] = live.get(index, 0) + count
-            rejected += admit(queue, run, options, sizes, meta.ts, engine, data)
+            rejected += admit(queue, run, options, sizes, meta.ts, engine, data, is_warned=is_warned)
     if missing:
         missing -= _pass_to_inbox(engine, uids, data, body, options)
     if missing and not engine.departed.isdisjoint(uids):

@@ -230,6 +230,7 @@ def test_series_of_readers_are_bounded_but_no_lag_is_hidden(
     lines = asyncio.run(api.read("/metrics/queues")).splitlines()
     assert [line for line in lines if "lag_messages{" in line] == [
         'warren_stream_max_lag_messages{vhost="/",queue="log"} 9',
+        'warren_stream_max_consumer_lag_messages{vhost="/",queue="log"} 0',
         r'warren_stream_reader_lag_messages{vhost="/",queue="log",reader="a\"\n\\xff"} 3',
     ]
 
