@@ -58,7 +58,7 @@ class PolicySection(Section):
         return [_set_policy_command(entity["vhost"], entity["name"], entity, is_operator=False)]
 
     def min_version(self, entity: Entity) -> Behaviour:
-        return version_of_definition(entity["definition"], is_operator=False)
+        return version_of_definition(entity["definition"])
 
 
 class ParameterSection(Section):

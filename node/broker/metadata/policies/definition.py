@@ -93,7 +93,7 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
             raise PreconditionFailed(f"Validation failed\n\n{term(value)} {error}\n")
 
 
-def version_of_definition(definition: Arguments, *, is_operator: bool) -> Behaviour:
+def version_of_definition(definition: Arguments, *, is_operator: bool = False) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
     if is_operator and "retain-acked" in definition:
         return Behaviour.RELEASE_1_0

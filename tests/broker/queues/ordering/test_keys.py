@@ -77,10 +77,5 @@ def test_wrong_argument_is_refused_from_the_version_that_knows_it(arguments):
 
 
 def test_policy_needs_the_version_of_its_newest_key():
-    assert (
-        version_of_definition({"max-length": 5, "ha-mode": "all"}, is_operator=False) is Behaviour.RELEASE_0_3
-    )
-    assert (
-        version_of_definition({"max-length": 5, "order-by": "routing-key"}, is_operator=False)
-        is Behaviour.RELEASE_0_5
-    )
+    assert version_of_definition({"max-length": 5, "ha-mode": "all"}) is Behaviour.RELEASE_0_3
+    assert version_of_definition({"max-length": 5, "order-by": "routing-key"}) is Behaviour.RELEASE_0_5
