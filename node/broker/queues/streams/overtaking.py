@@ -23,6 +23,7 @@ def advance(queue: Queue, stream: Stream, effects: EffectBuffer) -> None:
         stream.overtaken_ts = 0
     if not stream.overtaken_ts and queue.unacked_count and stream.history.start > stream.overtaken_end:
         stream.overtaken_end, stream.overtaken_ts = stream.history.start, effects.now + GRACE_MS
+        queue.is_timed = True
 
 
 def _release(queue: Queue, last_id: int, effects: EffectBuffer) -> bool:
