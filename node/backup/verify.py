@@ -57,7 +57,8 @@ def _verify_group(reader: PartReader, number: int, group: Group) -> Contents:
     if isinstance(machine, MetadataMachine):
         return Contents(0, 0)
     uids = machine.queue_uids()
-    return Contents(len(uids), sum(sum(machine.counts(uid)[:2]) + sum(machine.waiting(uid)) for uid in uids))
+    counts = [sum(machine.counts(uid)[:2] + machine.waiting(uid)) for uid in (*uids, *machine.ended_uids())]
+    return Contents(len(uids), sum(counts))
 
 
 def verify_files(target: Target, manifest: Manifest, progress: Progress, intact: Set[str]) -> None:

@@ -5,6 +5,7 @@ A node counts in its own replicas. For the other shards it has what their leader
 
 from collections import Counter, defaultdict
 from collections.abc import Mapping
+from itertools import chain
 
 from cluster.directory import GroupDirectory
 from cluster.raft.membership import is_voter
@@ -45,7 +46,9 @@ class StorageQuotas:
         counted: defaultdict[int, Counter[str]] = defaultdict(Counter)  # by group and vhost
         full = {}
         for vhost, limits in limited.items():
-            for record in self._metadata.topology.queues(vhost):
+            for record in chain(
+                self._metadata.topology.queues(vhost), self._metadata.tombstones.records(vhost)
+            ):
                 machine = self._queues.get(record.group)
                 if machine is not None and (size_bytes := machine.stored_bytes(record.uid)) > 0:
                     counted[record.group][vhost] += size_bytes

@@ -14,6 +14,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import OUTSIDE_METADATA, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
+from node.control.ended_queues import EndedQueues
 from node.control.recovery import adopt_command
 from node.session.queue_creation import arguments_command, create_command
 
@@ -40,6 +41,7 @@ class Reconciler:
         self._metadata = metadata
         self._topology = metadata.topology
         self._queues = queues
+        self._ended = EndedQueues(directory, metadata, queues)
         self._passes = 0
         self._to_sync: list[int] = []  # uids that `sync_queues` has yet to check
         # By group: what the metadata and the group had applied when its last sweep began.
@@ -50,13 +52,13 @@ class Reconciler:
 
     def start_pass(self) -> None:
         """Delete orphans and, if the last sweep has ended, give `sync_queues` all queues of the groups led here."""
+        self._ended.start_pass()
         self._deleting.clear()
         self._passes += 1
         budget = DELETIONS_MAX
         is_sweep_done, is_due = not self._to_sync, self._passes % UNCHANGED_PASSES == 0
         for group, machine in self._queues.items():
             if self._directory[group].leads:
-                self._prune_sequence_window(group, machine)
                 applied = (self._applied(METADATA_GROUP), self._applied(group))
                 if self._is_caught_up(group) and (self._swept.get(group) != applied or is_due):
                     budget -= self._delete_orphans(group, machine, budget)
@@ -128,16 +130,6 @@ class Reconciler:
             else:
                 self._submit(group, _delete_command(uid))
         return len(orphans)
-
-    def _prune_sequence_window(self, group: int, machine: QueueMachine) -> None:
-        """A deleted queue is the source of no more numbered messages: forget its numbers."""
-        sources = machine.source_uids()
-        start = self._passes * DELETIONS_MAX % len(sources) if len(sources) > DELETIONS_MAX else 0
-        for source in sources[start : start + DELETIONS_MAX]:
-            uid = source & ~commands.NUMBERED
-            is_gone = self._is_creation_applied(uid) and self._topology.queue_by_uid(uid) is None
-            if is_gone and uid not in self._metadata.uid_gaps:
-                self._directory[group].submit(commands.drop_source(source))
 
     def _is_creation_applied(self, uid: int) -> bool:
         return uid <= self._metadata.revision

@@ -1,7 +1,8 @@
 """Forwards dead letters from a queue's outbox to their targets. Moved messages go this way too, and are never dropped.
 
 The leader of the source queue's group reads the dead letters from the queue machine, and routes them by its own
-metadata. An `OutboxSender` for each queue sees that they arrive once.
+metadata. An `OutboxSender` for each queue sees that they arrive once. An outbox outlives its queue, and then goes by
+the queue's tombstone.
 """
 
 from collections.abc import Iterable, Mapping
@@ -127,23 +128,36 @@ class DeadLetterForwarder:
             return
         if not sender.sent:
             self._cache.clear()  # the creation of a target may be lost with a batch, and only `_prepare` repeats it
-        record = self._context.node.metadata.topology.queue_by_uid(self._uid)
+        record = self._record()
+        if record is None or record.group != self._group:
+            return  # the queue, or its move to this group, will soon be in this node's metadata. Or its vhost is gone
         low = 0
         for first, dead_letter in outbox:
             low = low or first
             last = first + dead_letter.run[3] - 1
             if last <= sender.sent:
                 continue
-            if (
-                record is None
-                or record.group != self._group
-                or not (dead_letter.target or record.settings.dead_letters)
-            ):
-                # Either the queue or its dead letter exchange is gone, and the group will soon drop the messages.
-                # Or the exchange, or the queue's move to this group, will soon be in this node's metadata.
+            if dead_letter.target or record.settings.dead_letters:
+                if not self._send(record, dead_letter, max(first, sender.sent + 1), first, low):
+                    return
+            elif self._is_deleted() and first - low < IN_FLIGHT_MAX:
+                self._skip(last)
+            else:
+                # Either the dead letter exchange is gone, and the group will soon drop the messages. Or it will soon
+                # be in this node's metadata.
                 return
-            if not self._send(record, dead_letter, max(first, sender.sent + 1), first, low):
-                return
+
+    def _record(self) -> QueueRecord | None:
+        metadata = self._context.node.metadata
+        return metadata.topology.queue_by_uid(self._uid) or metadata.tombstones.get(self._uid)
+
+    def _is_deleted(self) -> bool:
+        return self._context.node.metadata.topology.queue_by_uid(self._uid) is None
+
+    def _skip(self, last: int) -> None:
+        """Send the messages up to number `last` nowhere."""
+        nothing = DeadLetterBatch(last, RoutePlan(()), (0, -1, b""), is_moved=False)
+        self.sender.send(partial(self._enqueue, nothing, last), last=last)
 
     def _send(self, record: QueueRecord, dead_letter: DeadLetter, number: int, first: int, low: int) -> bool:
         """Send the messages of a run, from sequence number `number` on. Returns whether more can be sent now."""
@@ -158,8 +172,7 @@ class DeadLetterForwarder:
             found = Found(b"", 0, 0, left)
         end, is_whole = number + found.messages, found.messages == left
         if not found.data:
-            lost = DeadLetterBatch(number, RoutePlan(()), (0, -1, b""), is_moved=False)
-            self.sender.send(partial(self._enqueue, lost, low), last=end - 1)
+            self._skip(end - 1)
             return is_whole
         data, command_offset, offset = found.data, found.command_offset, found.offset
         arrival = Arrival(
@@ -176,7 +189,7 @@ class DeadLetterForwarder:
             if not plan.groups and not self._may_drop(record, dead_letter, number, first + count - 1):
                 more = False
                 break
-            if dead_letter.target and not plan.groups:
+            if dead_letter.target and not plan.groups and not self._is_deleted():
                 plan = self._plans.to([record])  # its target is gone, so it goes back to its queue
             if self._context.moves.is_any_moving(plan.uids):
                 more = False
@@ -198,8 +211,11 @@ class DeadLetterForwarder:
         )
 
     def _may_drop(self, record: QueueRecord, dead_letter: DeadLetter, number: int, last: int) -> bool:
-        """Whether to give up on the unroutable dead letter `number` now. If not, it is retried later."""
-        if record.settings.keeps_dead_letters and not dead_letter.target:
+        """Whether to give up on the unroutable dead letter `number` now. If not, it is retried later.
+
+        Those of a deleted queue wait for no binding: nobody could see them, or give them up.
+        """
+        if record.settings.keeps_dead_letters and not (dead_letter.target or self._is_deleted()):
             self.sender.pause()
             return False
         if number > self._current and not self._awaits_barrier:
@@ -331,7 +347,7 @@ class DeadLetterForwarder:
         self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
 
     def _is_at_least_once(self) -> bool:
-        record = self._context.node.metadata.topology.queue_by_uid(self._uid)
+        record = self._record()
         return record is not None and record.settings.keeps_dead_letters
 
 

@@ -148,6 +148,17 @@ def _link_destination(rng: random.Random) -> Parts:
     return commands.enqueue_with(1, commands.targets([1, 3, 8]), 4, [_records(rng, 4)], options)
 
 
+def _end_with_outbox(rng: random.Random) -> Parts:
+    """A new queue is deleted with dead letters. Some of them arrive, and then it may come back, or go for good."""
+    uid = rng.randrange(50_000, 60_000)
+    create = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(QUEUES[2])).encode())
+    made = create + commands.enqueue(1, commands.targets([uid]), 8, [_records(rng, 8)])
+    made += commands.delete_queue(1, uid, if_unused=False, if_empty=False) + commands.dead_letters_done(
+        uid, 1
+    )
+    return made + rng.choice(((), create, commands.drop_outbox(uid)))
+
+
 def _move_out(rng: random.Random) -> Parts:
     """A new queue with a consumer leaves, unless its move is aborted first. A late message follows."""
     uid = rng.randrange(101, 10_000, 2)
@@ -268,6 +279,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, _single_active_handover),
     (3, _link_source),
     (6, _link_destination),
+    (3, _end_with_outbox),
     (2, _move_out),
     (2, _move_in),
     (6, _change_queue),
@@ -413,6 +425,7 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, lambda rng: changes.delete_exchange(1, "/", _name(rng), **_flags(rng, "if_unused"))),
     (4, _change_arguments),
     (2, lambda rng: changes.delete_queue(1, rng.randint(1, 200) << 16)),
+    (1, lambda rng: changes.drop_tombstones(range(rng.randint(1, 99) << 16, 200 << 16, 1 << 16))),
     (1, lambda rng: changes.close_session(1, rng.randint(1, 3))),
     (1, lambda rng: changes.add_vhost(1, _name(rng))),
     (1, lambda rng: changes.delete_vhost(1, _name(rng))),

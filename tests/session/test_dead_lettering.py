@@ -276,8 +276,7 @@ def test_new_leader_sends_again_and_nothing_comes_twice() -> None:
     assert not any(machine.live() for machine in broker.machines.values())
 
 
-def test_deleted_queue_takes_its_dead_letters_along() -> None:
-    """They wait for a binding that nobody makes."""
+def test_dead_letters_of_a_deleted_queue_wait_for_no_binding() -> None:
     broker = Loopback()
     client = _open(
         broker,

@@ -591,7 +591,7 @@ class Run:
         for core in cores:
             if core.frontend.open_requests or core.frontend.connection_count or core.frontend.pending_bytes:
                 return False
-            if any(machine._engine.consumers.by_key for machine in core.queues.values()):
+            if any(each._engine.consumers.by_key or each.ended_uids() for each in core.queues.values()):
                 return False
             wanted = sorted(
                 record.uid for record in core.metadata.topology.queues() if record.group not in core.relayed

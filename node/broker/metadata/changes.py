@@ -10,7 +10,7 @@ checks whatever depends on the state. Like RabbitMQ, the builders strip CR and L
 # ruff: noqa: PLR0917 - a command has as many arguments as the method of the protocol, in its order
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import Any
 
@@ -65,6 +65,7 @@ class ChangeKind(IntEnum):
     BEGIN_MOVE = 24
     SWITCH_MOVE = 25
     END_MOVE = 26
+    DROP_TOMBSTONES = 27
     SET_POLICY = 32
     CLEAR_POLICY = 33
     SET_PARAMETER = 34
@@ -106,6 +107,7 @@ FIELDS: dict[int, str] = {
     ChangeKind.BEGIN_MOVE: "QQQQ",
     ChangeKind.SWITCH_MOVE: "QQQQQ",
     ChangeKind.END_MOVE: "QQQ",
+    ChangeKind.DROP_TOMBSTONES: "Qx",
     ChangeKind.SET_POLICY: "QBsssxsQx",
     ChangeKind.CLEAR_POLICY: "QBss",
     ChangeKind.SET_PARAMETER: "Qssss",
@@ -232,6 +234,15 @@ def declare_queue(
 def delete_queue(request_id: int, uid: int) -> Parts:
     """Reply: None (also if there is no such queue). Delete the queue in its shard first, which checks if-unused."""
     return command(ChangeKind.DELETE_QUEUE, request_id, uid)
+
+
+def drop_tombstones(uids: Iterable[int]) -> Parts:
+    """These deleted queues have nothing more to send. Only `Behaviour.RELEASE_1_0` has tombstones."""
+    return command(ChangeKind.DROP_TOMBSTONES, 0, b"".join(map(_LONG.pack, uids)))
+
+
+def unpack_uids(data: bytes) -> list[int]:
+    return [uid for (uid,) in _LONG.iter_unpack(data[: len(data) - len(data) % _LONG.size])]
 
 
 def close_session(request_id: int, session: int) -> Parts:

@@ -238,6 +238,7 @@ class MetadataMachine(MetadataParts):
         host = self._context.require_vhost(name)
         for queue in self.topology.queues(name):
             self.topology.drop_queue(queue.uid, QueueEnd.VHOST_DELETED)
+        self.tombstones.drop_all_in(name)
         self.policies.drop_all_in(name)
         self.parameters.drop_all_in(name)
         host.clear()

@@ -9,6 +9,7 @@ from node.broker.metadata.state.links import Links
 from node.broker.metadata.state.moves import Moves
 from node.broker.metadata.state.parameters import Parameters
 from node.broker.metadata.state.policies import Policies
+from node.broker.metadata.state.tombstones import Tombstones
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.state.topology_commands import TopologyCommands
 from node.broker.metadata.state.uid_gaps import UidGaps
@@ -24,7 +25,8 @@ class MetadataParts:
     def __init__(self) -> None:
         self._context = context = MetadataContext()
         self.vhosts = Vhosts(context)
-        self.topology = Topology(context)
+        self.tombstones = Tombstones(context)
+        self.topology = Topology(context, self.tombstones)
         self.accounts = Accounts(context)
         self.limits = ResourceLimits(context, self.accounts)
         self.policies = Policies(context)
@@ -36,6 +38,7 @@ class MetadataParts:
         self._parts: tuple[MetadataPart, ...] = (
             self.vhosts,
             self.topology,
+            self.tombstones,
             self.accounts,
             self.limits,
             self.policies,

@@ -46,6 +46,7 @@ class RowKind(IntEnum):
     CONNECTION = 12
     UID_GAP = 13
     MOVE = 14
+    TOMBSTONE = 15
     POLICY = 32
     PARAMETER = 33
     HOME_SHARDS = 40
@@ -137,6 +138,7 @@ FIELDS: dict[int, str] = {
     RowKind.CONNECTION: "QQss",
     RowKind.UID_GAP: "Q",
     RowKind.MOVE: "QQQQ",
+    RowKind.TOMBSTONE: "QssQxx",
     RowKind.POLICY: "BsssxsQx",
     RowKind.PARAMETER: "ssss",
     RowKind.HOME_SHARDS: "Q",

@@ -28,7 +28,7 @@ def checksums(
     queues: Mapping[int, Queue], expired: Mapping[int, None], start: int, size: int
 ) -> tuple[dict[int, int], int]:
     """Make checksums of at most `size` queues, from the uid `start` on; see `StateMachine.checksums`."""
-    uids = sorted([*queues, *expired] if expired else queues)
+    uids = sorted({*queues, *expired} if expired else queues)
     first = bisect_left(uids, start)
     by_uid = {
         uid: _checksum(queues[uid]) if uid in queues else _EXPIRED for uid in uids[first : first + size]

@@ -4,12 +4,14 @@ A handler changes a queue and then calls `follow_up`: messages expire, consumers
 and entries that no message needs any more are released.
 """
 
-from collections.abc import Iterable
+from collections import ChainMap
+from collections.abc import Iterable, Mapping
 from itertools import chain
 
 from node.broker.queues import basic_get, read_ahead, retention
 from node.broker.queues.assignment import assign, hand_over
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
+from node.broker.queues.commands import QueueConfig
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.ordering import dispatch
 from node.broker.queues.replay import feeding
@@ -35,10 +37,11 @@ RETRIED_RUNS_MAX = 100_000
 
 
 class Engine:
-    """What the handlers work on. The indexes follow from `queues` and `expired`.
+    """What the handlers work on. The indexes follow from `queues`, `ended` and `expired`.
 
     Attributes:
         expired: uids of queues that ended by themselves, and are still in the metadata.
+        ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
         departed: uids of queues that have moved to another shard.
         timers: by uid. Between entries, a queue whose `next_due()` is not 0 has `0 < due_ts <= next_due()`. In a busy
             queue the next deadline moves later all the time, and the queue keeps its old timer, which then fires early.
@@ -69,20 +72,21 @@ class Engine:
         self._slices_left = 0
         self.load({}, ())
 
-    def load(self, queues: dict[int, Queue], expired: Iterable[int]) -> None:
+    def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> None:
         """Replace the queues, and build their indexes."""
-        self.queues = queues
+        queues = self.queues = {uid: queue for uid, queue in stored.items() if not queue.has_ended}
+        self.ended = {uid: queue for uid, queue in stored.items() if queue.has_ended}
         self.expired = dict.fromkeys(expired)
         self.consumers = ConsumerRegistry(self.effects.local_node, queues.values())
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
         self.rearm()
-        self.refcounts = EntryRefCounts(queues.values())
+        self.refcounts = EntryRefCounts(stored.values())
         self.unfinished = {uid: None for uid, queue in queues.items() if _is_unfinished(queue)}
         self.to_merge = {
             uid: None for uid, queue in queues.items() if queue.stream and queue.stream.is_merge_due
         }
-        self.with_dead_letters = {uid: None for uid, queue in queues.items() if queue.outbox.run_count}
+        self.with_dead_letters = {uid: None for uid, queue in stored.items() if queue.outbox.run_count}
         self.backfill_pending = {
             uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
         }
@@ -94,6 +98,11 @@ class Engine:
         self.starved: dict[int, None] = {}
         self.unsaved_runs = 0
         self.enqueued = self.overflowed = 0
+
+    @property
+    def stored(self) -> Mapping[int, Queue]:
+        """All that has rows, and may refer to entries."""
+        return ChainMap(self.queues, self.ended) if self.ended else self.queues
 
     def begin(self, now: int, version: int) -> None:
         """Start an entry: resume unfinished assignments, and fire the timers that are due."""
@@ -310,6 +319,8 @@ class Engine:
         self.dirty.touch(queue.uid)
         unused_ms = queue.settings.expires_ms
         if unused_ms and not queue.consumers.attached_count and queue.used_ts + unused_ms <= now:
+            if self.version >= Behaviour.RELEASE_1_0:  # the timer may be late, and messages were due before
+                queue.expire(queue.used_ts + unused_ms, is_served=True)
             self.expire_queue(queue)
             return
         if queue.history is not None and queue.stream is None:
@@ -354,9 +365,25 @@ class Engine:
 
     def expire_queue(self, queue: Queue) -> None:
         """End a queue without a command. It appears empty until it is deleted from the metadata."""
-        self.drop(queue)
+        self.end(queue)
         self.expired[queue.uid] = None
         self.dirty.expire(queue.uid)
+
+    def end(self, queue: Queue) -> None:
+        """Like `drop`, but an outbox that was ever used stays, with its numbers, until the command `drop_outbox`."""
+        if self.version < Behaviour.RELEASE_1_0 or queue.outbox.next_number == 1:
+            self.drop(queue)
+        else:
+            self.replace(queue, Queue(queue.uid, QueueConfig(), is_in_blocks=True, has_ended=True))
+
+    def replace(self, old: Queue, new: Queue) -> None:
+        """Drop a queue, and give its outbox to an empty one with the same uid."""
+        new.take_outbox(old)
+        self.drop(old)
+        (self.ended if new.has_ended else self.queues)[new.uid] = new
+        self.dirty.touch(new.uid)
+        if new.outbox.run_count:
+            self.with_dead_letters[new.uid] = None
 
     def drop(self, queue: Queue) -> None:
         """Remove a queue with its messages and consumers."""
@@ -372,7 +399,7 @@ class Engine:
             del self.targets[uid][queue.uid]
             if not self.targets[uid]:
                 del self.targets[uid]
-        del self.queues[queue.uid]
+        del (self.ended if queue.has_ended else self.queues)[queue.uid]
         for index in (
             self.unfinished,
             self.with_dead_letters,

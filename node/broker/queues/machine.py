@@ -224,7 +224,7 @@ class QueueMachine:
         return LiveSnapshot(self._engine.refcounts, being_read)
 
     def census(self, uses: Mapping[int, int]) -> Census:
-        return Census(self._queues.values(), uses)
+        return Census(self._engine.stored.values(), uses)
 
     def count_more(self) -> None:
         refcounts = self._engine.refcounts
@@ -288,6 +288,13 @@ class QueueMachine:
         """Return the uids of all queues but the expired ones, as a live view in no order."""
         return self._queues.keys()
 
+    def ended_uids(self) -> KeysView[int]:
+        """Like `queue_uids`, for the ended queues whose outboxes are still here."""
+        return self._engine.ended.keys()
+
+    def has_dead_letters(self, uid: int) -> bool:
+        return uid in self._engine.with_dead_letters
+
     def counts(self, uid: int) -> tuple[int, int, int]:
         """Return (ready, unacked, attached consumers); zeros for a queue that is not here."""
         queue = self._queues.get(uid)
@@ -310,14 +317,14 @@ class QueueMachine:
 
     def waiting(self, uid: int) -> tuple[int, int]:
         """Return the numbers of (delayed messages, dead letters that are not forwarded yet) of a queue."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0, 0
         return queue.delayed.count, queue.outbox.message_count
 
     def stored_bytes(self, uid: int) -> int:
         """Return the bytes of all messages of a queue, wherever they wait. 0: the queue does not count them."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0
         return queue.stored_bytes + (queue.stream.history.size_bytes if queue.stream is not None else 0)
@@ -341,7 +348,7 @@ class QueueMachine:
         """Return uid -> number of messages in these log entries. This is slow, as it scans all messages."""
         log_indexes = set(indexes)
         counts = {}
-        for uid, queue in self._queues.items():
+        for uid, queue in self._engine.stored.items():
             live = EntryRefCounts([queue])
             count = sum([live.get(index, 0) for index in log_indexes])
             for reader in queue.consumers.by_key.values() if queue.stream is not None else ():
@@ -416,7 +423,7 @@ class QueueMachine:
 
     def dead_letters(self, uid: int) -> Iterable[tuple[int, DeadLetter]]:
         """The dead letters of a queue that wait to be forwarded, each with the number of its first message."""
-        queue = self._queues.get(uid)
+        queue = self._queues.get(uid) or self._engine.ended.get(uid)
         return queue.outbox if queue is not None else ()
 
     def to_backfill(self, uid: int, entries_max: int) -> Backfill:

@@ -44,6 +44,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], None]] = {
     CommandKind.TICK: internal.tick,
     CommandKind.SYNC_POINT: internal.sync_point,
     CommandKind.DEAD_LETTERS_DONE: internal.dead_letters_done,
+    CommandKind.DROP_OUTBOX: internal.drop_outbox,
     CommandKind.DROP_SOURCE: internal.drop_source,
     CommandKind.PROBE: admin.probe,
     CommandKind.ANSWER: internal.tick,  # only transient groups act on it
@@ -75,7 +76,7 @@ class QueuePart(ShardPart):
     def take_rows(self, version: int, *, full: bool) -> list[Row]:
         engine, is_new_format = self._engine, version >= Behaviour.RELEASE_0_4
         take = engine.dirty.all_rows if full else engine.dirty.changed_rows
-        rows: list[Row] = [*take(engine.queues, engine.expired, in_blocks=is_new_format)]
+        rows: list[Row] = [*take(engine.stored, engine.expired, in_blocks=is_new_format)]
         if is_new_format:
             origins = engine.effects.unreported_overflows
             nodes = sorted(origins if full else origins ^ self._saved_overflows)
@@ -93,7 +94,7 @@ class QueuePart(ShardPart):
         engine.effects.unreported_overflows = set(self._saved_overflows)
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        return checksums.checksums(self._engine.queues, self._engine.expired, start, size)
+        return checksums.checksums(self._engine.stored, self._engine.expired, start, size)
 
     def origin_gone(self, node: int, now: int) -> None:
         engine = self._engine

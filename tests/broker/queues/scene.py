@@ -231,7 +231,8 @@ class Scene:
         """Where the messages of a queue are, and which consumer is the active one if others wait."""
         machine = self._replicas.machine
         if not machine.has_queue(uid):
-            return "expired" if uid in machine.leader_tasks().expired else "deleted"
+            end = "expired" if uid in machine.leader_tasks().expired else "deleted"
+            return " | ".join([end, *self._dead_letters(uid)])
         queue = machine._queues[uid]
         ready = [run for lane in queue.in_order for run in (*lane.returned[::-1], *lane.runs())]
         places = {"ready": self._listed(ready)}
@@ -242,11 +243,7 @@ class Scene:
             places[f"ahead of {self._name_of(*key)}"] = held[sent:]
         places["delayed"] = self._listed([run for _, run in sorted(queue.delayed)])
         parts = [f"{place} {' '.join(names)}" for place, names in places.items() if names]
-        dead_letters = groupby(queue.outbox, lambda numbered: numbered[1].reason.name.lower())
-        parts += [
-            f"dead letters {' '.join(self._listed(one.run for _, one in same))} ({why})"
-            for why, same in dead_letters
-        ]
+        parts += self._dead_letters(uid)
         if queue.consumers.pause is not None:
             parts.append("paused")
         attached = {key: each for key, each in queue.consumers.by_key.items() if each.attached}
@@ -254,6 +251,11 @@ class Scene:
         if queue.settings.single_active and len(active) < len(attached):
             parts.append(f"{' '.join(active) or 'nobody'} is active")
         return " | ".join(parts) or "empty"
+
+    def _dead_letters(self, uid: int) -> Iterator[str]:
+        outbox = self._replicas.machine.dead_letters(uid)
+        for why, same in groupby(outbox, lambda numbered: numbered[1].reason.name.lower()):
+            yield f"dead letters {' '.join(self._listed(one.run for _, one in same))} ({why})"
 
     def _name_of(self, node: int, number: int) -> str:
         return next(name for name, key in self._consumers.items() if key == (node, number))

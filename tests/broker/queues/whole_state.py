@@ -11,4 +11,4 @@ def state_bytes(machine: QueueMachine) -> bytes:
     """They are equal on all replicas that applied the same log."""
     marks = repr(sorted(machine.state_of(MoveMarks).by_uid.items())).encode()
     mqtt = b"".join([key + value for key, value in rows.all_rows(machine.state_of(MqttState))])
-    return machine_rows.state_bytes(machine._queues, machine._engine.expired) + marks + mqtt
+    return machine_rows.state_bytes(machine._engine.stored, machine._engine.expired) + marks + mqtt

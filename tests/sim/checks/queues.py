@@ -135,7 +135,7 @@ def state_of(machine: Any) -> int:
 def audit(who: str, machine: QueueMachine) -> None:
     """Recount everything: each message is in one place, and every number is the sum of its parts."""
     references: Counter[int] = Counter()
-    for uid, queue in machine._queues.items():
+    for uid, queue in machine._engine.stored.items():
         seen: set[tuple[int, int, int]] = set()
         ready = _place(who, uid, _ready(queue), seen)
         delayed = _place(who, uid, [run for _, run in queue.delayed], seen)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from tests.sim.features.base import Feature
 from tests.sim.features.dedup import Dedup
 from tests.sim.features.delays import Delays
+from tests.sim.features.ending import EndingQueues
 from tests.sim.features.lengths import DropHead, RejectPublish
 from tests.sim.features.message_ops import MessageOps
 from tests.sim.features.online import ArgumentChanges
@@ -45,7 +46,7 @@ ONLINE_EVERY = 16
 """Of every so many seeds one has a queue whose arguments change, and no other feature. Another one has a queue of which
 messages are deleted or moved."""
 PAUSING_EVERY = 32
-"""Of every so many seeds one has a queue that is paused, and no other feature."""
+"""Of every so many seeds one has a queue that is paused, and no other feature. Another one has queues that end."""
 
 
 def chosen(run: "Run") -> list[Feature]:
@@ -57,6 +58,8 @@ def chosen(run: "Run") -> list[Feature]:
         return [MessageOps(run, rng)]
     if run.seed % PAUSING_EVERY == PAUSING_EVERY - 9:
         return [Pausing(run, rng)]
+    if run.seed % PAUSING_EVERY == PAUSING_EVERY - 11:
+        return [EndingQueues(run, rng)]
     if run.seed % FEATURES_EVERY:
         return []
     return [kind(run, rng) for kind in rng.sample(FEATURES, FEATURES_A_RUN)]

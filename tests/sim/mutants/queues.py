@@ -389,7 +389,13 @@ def consumers_stay_paused(patch: Patch) -> None:
     patch.setattr(ConsumerSet, "resume", lambda consumers: setattr(consumers, "pause", None))
 
 
+@needs(features.EndingQueues)
+def an_outbox_ends_with_its_queue(patch: Patch) -> None:
+    patch.setattr(Engine, "end", Engine.drop)
+
+
 MUTANTS: list[tuple[Any, int]] = [
+    (an_outbox_ends_with_its_queue, 21),
     (dead_letters_of_another_leader_are_dropped, 16),
     (dead_letters_are_not_deduplicated, 76),
     (a_queue_keeps_one_too_many, 26),

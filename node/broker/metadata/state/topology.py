@@ -19,6 +19,7 @@ from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
 from node.broker.metadata.rows import OnlineRow, RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
+from node.broker.metadata.state.tombstones import Tombstones
 from node.broker.queue_arguments import settings_of
 from node.errors import NotFound, SoftError
 
@@ -28,8 +29,9 @@ class Topology(MetadataPart):
 
     ROW_KINDS = (RowKind.EXCHANGE, RowKind.QUEUE, RowKind.BINDING, RowKind.ONLINE)
 
-    def __init__(self, context: MetadataContext) -> None:
+    def __init__(self, context: MetadataContext, tombstones: Tombstones) -> None:
         self._context = context
+        self._tombstones = tombstones
         self._vhosts = context.vhosts
         self._queues: dict[int, QueueNode] = {}
         self._by_group: dict[int, dict[int, None]] = {}  # by group, uid
@@ -264,6 +266,8 @@ class Topology(MetadataPart):
                 del sessions[record.owner.session]
             if not sessions:
                 del self._owned[record.owner.node]
+        if reason is not QueueEnd.VHOST_DELETED:
+            self._tombstones.add(record)
         self._context.effects.append(QueueDeleted(record, reason))
 
     def drop_node(self, node: int) -> None:

@@ -22,6 +22,7 @@ Keys, all big-endian:
     Q uid 15 position u64                    a block of the history
     Q uid 16 name                            the stored offset of a stream's reader
     Q uid 20 part u8 number u64              its order by key: the head, times of keys, parked runs, their slots
+    Q uid 30                                 it has ended, and only its outbox is left
     Z origin u16                             the next reply to this node must report rejected messages
 
 Version 18 has sections 10 to 13 in place of 1, 5 and 6. A queue converts at its first checkpoint in that version.
@@ -56,6 +57,7 @@ HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PA
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 HISTORY, HISTORY_BLOCK, STORED_OFFSET = range(14, 17)
 ORDER = 20
+ENDED = 30
 EXPIRED_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")

@@ -158,6 +158,8 @@ def _read_section(queue: Queue, section: int, key: bytes, value: bytes, decoder:
             consumers.read_held(queue, key, value, decoder)
         case layout.PAUSE:
             consumers.read_pause(queue, value)
+        case layout.ENDED:
+            queue.has_ended = True
         case layout.DEDUP:
             duplicates.read_dedup(queue, key, value)
         case layout.SOURCE:
@@ -178,15 +180,21 @@ def _all_rows(
     rows = [(VERSION_KEY, bytes((ROW_VERSION,)))]
     rows += [(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]
     for queue in queues.values():
-        rows.append((QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue)))
+        rows += _head_rows(queue)
         for part in (returned, blocks if in_blocks else unpacked, consumers, duplicates, histories):
             rows += part.all_rows(queue)
     rows.sort()
     return rows
 
 
+def _head_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
+    yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue)
+    if queue.has_ended:
+        yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED), b""
+
+
 def _add_changes(queue: Queue, rows: Rows) -> None:
-    rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
+    rows.update(_head_rows(queue))
     for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
         part.add_changes(queue, rows)
     _mark_saved_parts(queue)
@@ -195,6 +203,8 @@ def _add_changes(queue: Queue, rows: Rows) -> None:
 def _saved_keys(queue: Queue) -> Iterator[bytes]:
     """Yield the keys of all rows that the store may have of a queue."""
     yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
+    if queue.has_ended:
+        yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED)
     for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
         yield from part.saved_keys(queue)
 

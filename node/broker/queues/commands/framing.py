@@ -92,6 +92,7 @@ class CommandKind(IntEnum):
     START_REPLAY = 63
     CANCEL_REPLAY = 64
     DROP_RETAINED = 65
+    DROP_OUTBOX = 66
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -106,6 +107,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.RESIZE,
         CommandKind.TICK,
         CommandKind.DEAD_LETTERS_DONE,
+        CommandKind.DROP_OUTBOX,
         CommandKind.DROP_SOURCE,
         CommandKind.DROP_ALL_SOURCES,
         CommandKind.BACKFILL,
@@ -187,7 +189,7 @@ def decode_head(layout: struct.Struct, data: bytes, body: int, end: int) -> tupl
 
 
 def decode_one(data: bytes, body: int, end: int) -> int:
-    """Return the number that is the body of sync_point, drop_source, wills_done, drop_vhost and expire_queue."""
+    """Return the number that is the body of some commands: a request id, a uid or the number of a will."""
     if end - body != U64.size:
         raise MalformedCommand
     (value,) = U64.unpack_from(data, body)

@@ -34,6 +34,11 @@ def dead_letters_done(uid: int, last: int) -> Parts:
     return frame(CommandKind.DEAD_LETTERS_DONE, U64_PAIR.pack(uid, last))
 
 
+def drop_outbox(uid: int) -> Parts:
+    """Drop the outbox of an ended queue, with all that is in it. Only `Behaviour.RELEASE_1_0` keeps one."""
+    return frame(CommandKind.DROP_OUTBOX, U64.pack(uid))
+
+
 def drop_source(uid: int) -> Parts:
     """Drop the deduplication state for a deleted source queue, none of whose dead letters is in flight."""
     return frame(CommandKind.DROP_SOURCE, U64.pack(uid))

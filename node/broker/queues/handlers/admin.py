@@ -25,7 +25,11 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
     if uid not in engine.queues and uid not in engine.expired and uid not in engine.departed:
         config = config.with_arguments(config.arguments, engine.version)
-        engine.queues[uid] = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.RELEASE_0_4)
+        created = Queue(uid, config, is_in_blocks=engine.version >= Behaviour.RELEASE_0_4)
+        if uid in engine.ended:  # its deletion has not reached the metadata
+            engine.replace(engine.ended[uid], created)
+        else:
+            engine.queues[uid] = created
     queue = engine.queues.get(uid)
     if queue is not None:
         # For x-expires, a declaration counts as use.
@@ -104,7 +108,7 @@ def delete_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.effects.reply(meta, request_id, Rejection.NOT_EMPTY)
     else:
         waiting = queue.waiting_count
-        engine.drop(queue)
+        engine.end(queue)
         engine.effects.reply(meta, request_id, waiting)
 
 

@@ -10,15 +10,21 @@ from node.broker.version import Behaviour
 
 def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
     uid, last = decode_pair(data, body, end)
-    queue = engine.queues.get(uid)
+    queue = engine.stored.get(uid)
     if queue is None:
         return
     queue.dead_letters_done(last)
-    queue.drop_dead_letters()
+    if not queue.has_ended:  # otherwise it has no settings any more
+        queue.drop_dead_letters()
     if not queue.outbox.run_count:
         engine.with_dead_letters.pop(uid, None)
     engine.dirty.touch(uid)
     engine.follow_up(queue)
+
+
+def drop_outbox(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+    if (queue := engine.ended.get(decode_one(data, body, end))) is not None:
+        engine.drop(queue)
 
 
 def drop_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:

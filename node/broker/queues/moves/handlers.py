@@ -70,8 +70,8 @@ def import_queue(marks: MoveMarks, _origin: int, uid: int, move: int, rest: byte
         marks.put(uid, MoveMark(move, Stage.STAYING))
         return
     queue = export.import_queue(uid, rest)
-    if uid in engine.queues:  # after a recovery: a copy that the metadata had ceased to name
-        engine.drop(engine.queues[uid])
+    if uid in engine.stored:  # after a recovery: a copy that the metadata had ceased to name
+        engine.drop(engine.stored[uid])
     if uid in engine.expired:
         del engine.expired[uid]
         engine.dirty.expire(uid)

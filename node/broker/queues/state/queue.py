@@ -86,6 +86,7 @@ class Queue:
     replay: Replay | None = None  # `last_replay`, while it runs
     sources: dict[int, SequenceWindow] = field(default_factory=dict)  # by the uid of the sending queue
     dedup_window: DedupWindow = field(default_factory=DedupWindow)
+    has_ended: bool = False  # only its outbox is left; see `Engine.ended`
     used_ts: int = 0  # the last use of the queue; x-expires counts from here
     due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue
@@ -448,6 +449,12 @@ class Queue:
             number = self.outbox.append(dead_letter)
             if not self.is_in_blocks:
                 self.dirty_dead_letters[number] = dead_letter
+
+    def take_outbox(self, other: "Queue") -> None:
+        """Begin with the outbox of another object of this queue, and go on with its numbers."""
+        self.outbox, other.outbox = other.outbox, DeadLetterOutbox()
+        if other.stored_bytes:
+            self.stored_bytes = size_of(self.loose_runs()) + sum(map(packed.size_of, self.blocks()))
 
     def dead_letters_done(self, last: int) -> None:
         """Remove the dead letters up to number `last`: they have reached their queues, or are unroutable."""
