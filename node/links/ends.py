@@ -74,6 +74,9 @@ class Source(End, Protocol):
     def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         """`is_oldest`: all that was delivered before the last of them is now acknowledged."""
 
+    def is_repeat(self, message: Message, earlier: Message) -> bool:
+        """Whether a message equals one from an earlier connection, but for what each delivery changes."""
+
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:
         """Give messages back, clean up, and log out. It ends in `source_failed`."""
 

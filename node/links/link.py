@@ -8,6 +8,11 @@ allows one more (slow start), so a destination that takes nothing gets one messa
 
 The source stays connected while the destination is down. So the messages keep their numbers, and use up no delivery
 limit.
+
+But another broker may close a consumer that holds messages for long, and drop a message that has come back too often.
+So a stalled link whose source fails does not consume again. It keeps a copy of its first message as a probe, and sends
+that until it arrives. Then its prefetch begins at one, and stays within the number of messages that have arrived since.
+So however often it stalls, a message goes back again only if its distance from the first has halved since.
 """
 
 from collections import deque
@@ -28,6 +33,10 @@ REFUSAL_BACKOFF_MS: Final = (100, 5_000)
 RECONNECT_MS_MAX: Final = 10_000
 STOP_MS: Final = 10_000
 """Half of it is for the messages that are under way, and half for the source's clean-up."""
+STALLED_MS: Final = 30_000
+"""A link has stalled if it is blocked, or if its messages have waited for so long."""
+SLOW_START_MAX: Final = 1 << 16
+"""After so many messages, the prefetch is the source's own again. AMQP has no higher one."""
 EMPTY_MS: Final = 5_000
 """A link that `ends_with_backlog` also ends when its source has been empty for so long: others took the rest."""
 
@@ -84,9 +93,12 @@ class Link:
         self._in_flight: set[Message] = set()
         self._window = 1  # most messages in flight
         self._must_rewind = False
-        self._is_probing = (
-            False  # it takes one message: a source that fails counts a delivery for each that is held
+        self._probe: Message | None = (
+            None  # if there is one, it is all that is held, and its source has it back
         )
+        self._arrived_probe: Message | None = None  # until its source delivers it again
+        self._recovered = SLOW_START_MAX  # messages that have arrived since the source failed in a stall
+        self._prefetch = SLOW_START_MAX
         self._refusal = ""  # until a message arrives again
         self._refusals = Backoff(*REFUSAL_BACKOFF_MS)
         self._stop: Stop | None = None
@@ -108,6 +120,8 @@ class Link:
         if self._destination is not None:
             self._destination.tick()
         source = self._source
+        if self._probe is not None and source is not None and source.backlog == 0 and not self._in_flight:
+            self._hold_only(None)  # somebody else has taken the message
         if self._held or source is None or not source.is_open or (source.backlog and self._wants_more()):
             self._waited_ms = now_ms
         else:
@@ -170,6 +184,8 @@ class Link:
                 self._source.ack(list(skipped), is_oldest=False)
                 self._content_ms = self._content_ms if self._held else self._context.now_ms()
                 messages = [message for message in messages if message not in skipped]
+        if self._arrived_probe is not None:
+            messages = self._without_arrived(messages, self._arrived_probe)
         for message in messages:
             message.size_bytes = MESSAGE_BYTES + len(message.header) + len(message.body)
         self._charge(sum([message.size_bytes for message in messages]))
@@ -177,30 +193,27 @@ class Link:
         self._unsent += messages
         self.changed()
 
-    def confirmed(self, messages: list[Message]) -> None:
+    def _without_arrived(self, messages: list[Message], probe: Message) -> list[Message]:
+        """Acknowledge the message of which the probe was a copy. It comes before all that were never delivered."""
         assert self._source is not None
-        assert self._destination is not None
-        status, held = self._status, self._held
+        for at, message in enumerate(messages):
+            if self._source.is_repeat(message, probe):
+                self._arrived_probe = None
+                self._source.ack([message], is_oldest=False)
+                self._count_forwarded([probe])
+                return messages[:at] + messages[at + 1 :]
+            if not message.is_redelivered:
+                self._arrived_probe = None
+                break
+        return messages
+
+    def confirmed(self, messages: list[Message]) -> None:
         self._in_flight.difference_update(messages)
-        left, overtaken = set(messages), []
-        while left:
-            if (oldest := held.popleft()) in left:
-                left.remove(oldest)
-            else:
-                overtaken.append(oldest)
-        held.extendleft(reversed(overtaken))
-        if self._is_probing and self._source.is_consuming:
-            self._source.cancel()
-        self._is_probing = False
-        self._source.ack(messages, is_oldest=not overtaken)
-        self._charge(-sum([message.size_bytes for message in messages]))
-        may_repeat = not self._destination.is_numbered
-        status.doubtful += sum(
-            [each.is_redelivered or (may_repeat and each.is_in_doubt) for each in messages]
-        )
-        status.forwarded += len(messages)
-        if status.remaining is not None:
-            status.remaining -= len(messages)
+        if self._probe is not None:
+            self._arrived_probe = self._probe
+            self._hold_only(None)
+        else:
+            self._acknowledge(messages)
         self._window += len(messages)
         self._content_ms = self._waited_ms = self._context.now_ms()
         if not self._must_rewind:
@@ -209,6 +222,32 @@ class Link:
         self._to_source.backoff.reset()
         self._to_destination.backoff.reset()
         self.changed()
+
+    def _acknowledge(self, messages: list[Message]) -> None:
+        assert self._source is not None
+        held = self._held
+        left, overtaken = set(messages), []
+        while left:
+            if (oldest := held.popleft()) in left:
+                left.remove(oldest)
+            else:
+                overtaken.append(oldest)
+        held.extendleft(reversed(overtaken))
+        self._recovered += len(messages)
+        if 2 * self._prefetch <= min(self._recovered, SLOW_START_MAX) and self._source.is_consuming:
+            self._source.cancel()  # AMQP cannot change the prefetch of a consumer
+        self._source.ack(messages, is_oldest=not overtaken)
+        self._charge(-sum([message.size_bytes for message in messages]))
+        self._count_forwarded(messages)
+
+    def _count_forwarded(self, messages: list[Message]) -> None:
+        status, may_repeat = self._status, self._destination is None or not self._destination.is_numbered
+        status.doubtful += sum(
+            [each.is_redelivered or (may_repeat and each.is_in_doubt) for each in messages]
+        )
+        status.forwarded += len(messages)
+        if status.remaining is not None:
+            status.remaining -= len(messages)
 
     def refused(self, messages: list[Message], reason: str) -> None:
         self._in_flight.difference_update(messages)
@@ -221,8 +260,13 @@ class Link:
         if self._stop is not None:
             self._end("" if is_clean else f"source: {reason}")
             return
-        self._is_probing |= self._status.state is State.BLOCKED
-        self._drop_source()
+        is_overdue = self._held and self._waited_ms - self._content_ms >= STALLED_MS
+        probe = self._probe
+        if self._status.state is State.BLOCKED or is_overdue:
+            self._recovered = 0
+            if self._held and self._source is not None and not self._source.is_numbered:
+                probe = self._held[0]
+        self._drop_source(probe)
         if self._in_flight:  # its answers would be for messages that the next source does not know
             self._drop_destination()
         self._failed(self._to_source, f"source: {reason}")
@@ -250,13 +294,11 @@ class Link:
         attempts.backoff.start(now_ms)
         self.changed()
 
-    def _drop_source(self) -> None:
+    def _drop_source(self, probe: Message | None = None) -> None:
         if self._source is not None:
             self._source.close()
-        self._source, self._refusal = None, ""
-        self._held.clear()
-        self._unsent.clear()
-        self._charge(-self._held_bytes)
+        self._source = None
+        self._hold_only(probe)
 
     def _drop_destination(self) -> None:
         if self._destination is not None:
@@ -267,6 +309,13 @@ class Link:
         self._destination, self._must_rewind = None, True
 
     # -- the messages
+
+    def _hold_only(self, probe: Message | None) -> None:
+        kept = [] if probe is None else [probe]
+        self._probe, self._held, self._unsent = probe, deque(kept), deque(kept)
+        self._charge(sum([message.size_bytes for message in kept]) - self._held_bytes)
+        if probe is None:
+            self._refusal = ""
 
     def _charge(self, size_bytes: int) -> None:
         self._held_bytes += size_bytes
@@ -282,10 +331,20 @@ class Link:
             if source.is_consuming:
                 source.cancel()
         elif not (source.is_consuming or self._held) and self._destination and self._destination.is_open:
-            source.consume(1 if self._is_probing else self._status.remaining)
+            source.consume(self._next_prefetch())
         budget = self._context.budget
         has_room = self._held_bytes < HELD_BYTES_MAX and budget.held_bytes < budget.bytes_max
         source.set_reading(is_reading=has_room or not self._held)
+
+    def _next_prefetch(self) -> int | None:
+        """None: as many as the source likes."""
+        remaining = self._status.remaining
+        self._prefetch = min(1 << max(self._recovered.bit_length() - 1, 0), SLOW_START_MAX)
+        return (
+            remaining
+            if self._prefetch == SLOW_START_MAX
+            else min(self._prefetch, remaining or self._prefetch)
+        )
 
     def _send(self) -> None:
         destination = self._destination
@@ -335,7 +394,7 @@ class Link:
         """
         returned: list[Message] = []
         for message in reversed(self._held) if self._stop is not Stop.HANDED_OVER else ():
-            if message.is_in_doubt:
+            if message.is_in_doubt or message is self._probe:
                 break
             returned.append(message)
         return returned

@@ -226,17 +226,80 @@ def test_oversized_message_blocks_the_link_and_uses_up_no_deliveries():
     assert scene.a.core.frontend.counters.vhost("/").redeliver == 0
 
 
-@pytest.mark.usefixtures("foreign")
-def test_blocked_link_takes_one_message_after_its_source_has_failed():
-    scene = Scene()
-    link = scene.link(routing_key="later")
-    scene.wait(1)
-    scene.wire_to("a").cut()
+def impatient(bodies=BODIES):
+    """The source drops a message that has failed too often."""
+    scene = Scene(())
+    scene.publisher.send(1, methods.QueueDelete(queue="in"))
+    scene.a.queue("in", *bodies, queue_type="quorum", delivery_limit=2)
+    return scene
+
+
+def close_holders(scene, times):
+    """As RabbitMQ's acknowledgement timeout does: each message that a consumer holds counts as failed."""
+    for _ in range(times):
+        scene.wait(1)
+        if scene.a.counts("in")[1]:
+            scene.wire_to("a").cut()
     scene.wait(3)
-    assert link.status().pending == 1
-    scene.b.queue("later", max_length=10, overflow="reject-publish")
+
+
+@pytest.mark.usefixtures("foreign")
+@pytest.mark.parametrize("count_max", [None, 1])
+def test_blocked_link_uses_up_one_delivery_and_then_probes_with_a_copy(count_max):
+    scene = impatient()
+    link = scene.link(LinkOptions(count_max=count_max), routing_key="later")
+    close_holders(scene, 15)
+    assert (link.status().state, scene.a.counts("in")) == (State.BLOCKED, (60, 0, 0))
+    scene.b.queue("later")
     scene.wait(6)
-    assert (link.status().forwarded, link.status().pending) == (10, 20)
+    moved = count_max or len(BODIES)
+    assert (scene.b.bodies("later"), scene.a.bodies("in")) == (BODIES[:moved], BODIES[moved:])
+    assert link.status().forwarded == moved
+
+
+@pytest.mark.usefixtures("foreign")
+def test_link_that_is_blocked_again_after_each_message_loses_none():
+    scene = impatient(BODIES[:9])
+    scene.b.queue("narrow", max_length=1, overflow="reject-publish")
+    scene.link(routing_key="narrow")
+    taken = []
+    for _ in range(9):
+        close_holders(scene, 4)
+        taken += scene.b.bodies("narrow", 1)
+    assert taken == BODIES[:9]
+
+
+@pytest.mark.usefixtures("foreign")
+def test_message_that_cannot_be_sent_outlasts_the_timeouts_of_its_source():
+    scene = impatient([bytes(2_001), b"last"])
+    link = scene.link()
+    close_holders(scene, 15)
+    assert (link.status().state, scene.a.counts("in")) == (State.BLOCKED, (2, 0, 0))
+
+
+@pytest.mark.usefixtures("foreign")
+def test_probe_is_given_up_when_its_source_is_emptied():
+    scene = impatient()
+    link = scene.link(routing_key="later")
+    close_holders(scene, 1)
+    assert scene.a.bodies("in") == BODIES
+    scene.wait(3)
+    scene.b.queue("later")
+    scene.wait(6)
+    assert (link.status().state, scene.b.bodies("later")) == (State.RUNNING, [])
+
+
+@pytest.mark.usefixtures("foreign")
+def test_message_with_the_body_of_the_probe_is_not_taken_for_it():
+    scene = impatient(())
+    for name in ("first", "second"):
+        scene.publisher.publish("in", b"same", headers={"x-name": name})
+    scene.link(routing_key="later")
+    close_holders(scene, 1)
+    scene.a.take("in", 1)
+    scene.b.queue("later")
+    scene.wait(6)
+    assert [got.properties.headers["x-name"] for got in scene.b.take("later")] == ["first", "second"]
 
 
 @pytest.mark.parametrize("is_down", [False, True])

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from node.errors import AmqpError
 from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, nothing
 from node.links.amqp.stream_cursor import StreamCursor, StreamError, rename_offset_header
@@ -22,6 +23,7 @@ from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 from node.message.content_header import ORIGINAL, without_original
 from node.message.field_types import Long, Table
+from node.message.properties import decode_header
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT, LinkDeliveries, LinkRelease
 
@@ -29,6 +31,8 @@ STREAM_REFUSALS: Final = tuple(
     f"PRECONDITION_FAILED - invalid arg '{name}' for queue " for name in ("x-priority", LINK_ARGUMENT)
 )
 """Both values are valid, so only a stream refuses them. A long name cuts off the end of the text, which says that."""
+DELIVERY_HEADERS: Final = ("x-delivery-count", "x-acquired-count", "x-shovelled-timestamp", "x-received-from")
+"""The broker or the link's rewrite sets these anew for each delivery of a message."""
 BUSY_POLL_MS: Final = 2_000
 IDLE_POLL_MS: Final = 30_000
 """How often the backlog is asked for: while there are messages, and while there are none."""
@@ -148,6 +152,9 @@ class AmqpSource(AmqpClient):
         acks = [methods.BasicAck(max(tags), True)] if is_oldest else [methods.BasicAck(tag) for tag in tags]
         self.write(b"".join([methods.method_frame(DATA, each) for each in acks]))
 
+    def is_repeat(self, message: Message, earlier: Message) -> bool:
+        return message.body == earlier.body and _lasting_part(message) == _lasting_part(earlier)
+
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:
         """Other brokers take back all messages when the channel closes.
 
@@ -233,3 +240,14 @@ class AmqpSource(AmqpClient):
 
     def on_failure(self, reason: str) -> None:
         self._link.source_failed(reason, is_clean=self.close_code in (REPLY_SUCCESS, NOT_FOUND))
+
+
+def _lasting_part(message: Message) -> object:
+    """What is the same in each delivery of a message, beside its body."""
+    try:
+        properties = decode_header(message.header)[1]
+    except AmqpError:
+        return message.exchange, message.routing_key, message.header
+    headers = properties.headers or {}
+    properties.headers = {name: value for name, value in headers.items() if name not in DELIVERY_HEADERS}
+    return message.exchange, message.routing_key, properties

@@ -81,6 +81,10 @@ class MqttSource:
             if (receipt := self._receipts.get(message.tag)) is not None and receipt.message is message:
                 receipt.message = None
 
+    def is_repeat(self, message: Message, earlier: Message) -> bool:
+        """A repeat never reaches the link; see `receive`."""
+        return message is earlier
+
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:
         """The bridge logs out when both of its links have stopped."""
         del returned, is_deleted
