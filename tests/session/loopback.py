@@ -11,6 +11,7 @@ from cluster.interfaces import LostEntry
 from cluster.replication.state_machine import Meta
 from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
 from node.broker.effects import Probed, Reply
+from node.broker.metadata import changes
 from node.broker.metadata.effects import QueueDeleted, QueueEnd
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
@@ -215,6 +216,13 @@ class Loopback:
         for group, machine in self.machines.items():
             if 0 < machine.due_ts <= self._now_ms:
                 self.submit(group, commands.tick())
+        self.run()
+
+    def drop_tombstones(self) -> None:
+        """As the leaders do each second, if no deleted queue has dead letters."""
+        tombstones, revision = self.metadata.tombstones, self.metadata.revision
+        uids = [uid for group in tombstones.groups for uid in tombstones.uids_in(group, revision)]
+        self.submit(METADATA_GROUP, changes.drop_tombstones(uids))
         self.run()
 
     def pass_time(self, time_ms: int) -> None:

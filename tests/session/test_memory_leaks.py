@@ -39,6 +39,7 @@ def test_names_that_never_come_again_take_no_memory() -> None:
     held, kept = [], []
     for first in range(0, 3 * ROUNDS, ROUNDS):
         play(broker, first)
+        broker.drop_tombstones()
         broker.tick(LATER_MS)
         for machine in broker.machines.values():
             machine.checkpoint(full=False)  # a shard that is used is saved every few minutes

@@ -115,5 +115,5 @@ def test_changed_arguments_are_saved_and_go_with_their_queue() -> None:
     copy.restore(rows)
     assert copy.topology.queue("/", "q") == record
     assert copy.checksums(0, 100) == driver.machine.checksums(0, 100)
-    driver.run(changes.delete_queue(REQUEST_ID, record.uid))
+    driver.run(changes.delete_queue(REQUEST_ID, record.uid) + changes.drop_tombstones([record.uid]))
     assert len(driver.machine.checkpoint(full=True)) == before - 1
