@@ -104,7 +104,7 @@ class Members:
     def copied(self) -> CopyProgress:
         groups = self._directory.groups
         caught_up = sum([not group.raft.recovering for group in groups.values()])
-        # Each is a lower bound: entries of a snapshot leave the log when they move into LMDB, and the counter misses
-        # what came as a log or before a restart.
+        # Each is a lower bound: the logs lack what is consumed already, and the counter misses what came as a log or
+        # before a restart.
         size_bytes = max(sum(map(self._log_bytes, groups)), self._receivers.received_bytes)
         return CopyProgress(caught_up, size_bytes)

@@ -10,6 +10,7 @@ from node.storage.checksum import Buffer
 from node.storage.delta import Delta, GroupDelta, UnflushedDeltas
 from node.storage.errors import lacks_space
 from node.storage.journal.record import RowLocation
+from node.storage.live_sizes import LiveSizes
 from node.storage.lmdb import schema
 from node.storage.trims import Trims, batched
 
@@ -29,6 +30,7 @@ class FlushTarget(Protocol):
 
     lmdb: Any
     tables: dict[bytes, Any]
+    live_sizes: LiveSizes
     deleted: frozenset[int]
     """Groups whose entries in LMDB are all of a deleted replica. They count no more, and go a few at a time."""
 
@@ -69,6 +71,7 @@ class DeltaWriter:
         self._is_retry = False  # LMDB has a part of the delta already
         self._read = read
         self._tables = environment.tables
+        self._live_sizes = environment.live_sizes
         self._trims: deque[Trims] = deque()
         self._deleted = environment.deleted  # as of the open transaction
 
@@ -138,6 +141,7 @@ class DeltaWriter:
             # These trims would hit the rows of the next replica.
             self._trims = deque([trim for trim in self._trims if trim.group not in deleted])
         waiting = len(self._trims)
+        self._live_sizes.begin()
         self._txn = self._environment.lmdb.begin(write=True)
         try:
             if delta is not None:
@@ -163,8 +167,9 @@ class DeltaWriter:
             if rows >= TRIMS_MAX:
                 break
             table = self._tables[b"live"] if each.is_live else self._environment.log(each.group)
-            for index in each.indexes:
-                rows += self._delete_entry(table, each.group, index, live=each.is_live) or 1
+            with self._live_sizes.changing(self._txn, each.group):
+                for index in each.indexes:
+                    rows += self._delete_entry(table, each.group, index, live=each.is_live) or 1
             done += 1
         return done
 
@@ -177,7 +182,8 @@ class DeltaWriter:
     def _commit(self) -> None:
         if self._deleted != self._environment.deleted:
             self._environment.put_deleted(self._txn, self._deleted)
-        self._txn.commit()
+        with self._live_sizes.committing(self._txn):
+            self._txn.commit()
         self._environment.deleted = self._deleted
 
     def _count_bytes(self, size: int) -> None:
@@ -228,7 +234,7 @@ class DeltaWriter:
         """Delete some entries of a deleted replica."""
         tables = ((self._environment.log(group), b""), (self._tables[b"live"], schema.group_prefix(group)))
         for table, prefix in tables:
-            with self._txn.cursor(table) as cursor:
+            with self._live_sizes.changing(self._txn, group), self._txn.cursor(table) as cursor:
                 more = cursor.set_range(prefix)
                 for _ in range(TRIMS_MAX):
                     if not (more and cursor.key() and cursor.key().startswith(prefix)):
@@ -243,9 +249,10 @@ class DeltaWriter:
 
     def _put_live_entry(self, group: int, index: int, row: Buffer) -> None:
         live = self._tables[b"live"]
-        self._delete_entry(live, group, index, live=True)
-        for number, piece in enumerate(schema.split(row)):
-            self._txn.put(schema.live_key(group, index, number), piece, db=live)
+        with self._live_sizes.changing(self._txn, group):
+            self._delete_entry(live, group, index, live=True)
+            for number, piece in enumerate(schema.split(row)):
+                self._txn.put(schema.live_key(group, index, number), piece, db=live)
 
     def _delete_entry(self, table: Any, group: int, index: int, *, live: bool) -> int:
         """Returns its number of pieces. It goes on until there is none: a damaged row may have a wrong length."""

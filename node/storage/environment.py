@@ -9,7 +9,7 @@ import os
 import secrets
 import struct
 import uuid
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from node.storage.crash_marker import CrashMarker
 from node.storage.disk_space import DiskSpace, check_space_to_open
 from node.storage.errors import StoreError, damaged, described, lacks_space, unknown_version
 from node.storage.journal.journal import SEGMENT_BYTES, Journal
+from node.storage.live_sizes import LiveSizes, page_bytes
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.meta_table import JournalProgress, MetaTable
 from node.storage.migration import migrate
@@ -204,14 +205,14 @@ class Environment:
         # First: a transaction does not know a table that another thread forms after its beginning.
         tables = list(self.tables.values())
         with self.lmdb.begin() as txn:
-            return sum(_pages(txn.stat(table)) for table in tables)
+            return sum(page_bytes(txn.stat(table)) for table in tables)
 
     def log_bytes(self, group: int) -> int:
-        """Bytes on LMDB's pages for a group's log, with the rows below the snapshot."""
+        """Bytes on LMDB's pages for a group's entries: in its log, also below the snapshot, and beside it."""
         if not self.has_log(group):
             return 0
         with self.lmdb.begin() as txn:
-            return _pages(txn.stat(self.log(group)))
+            return page_bytes(txn.stat(self.log(group))) + self.live_sizes.size_bytes(txn, group)
 
     def free_bytes(self) -> int:
         """Measure the bytes that the store can still take (disk_space.py)."""
@@ -250,6 +251,7 @@ class Environment:
         integrity.check_size(self.path, file_bytes, self._progress.file_bytes)
         self.tables: dict[bytes, Any] = {}
         self._open_tables()
+        self.live_sizes = LiveSizes(self.lmdb, self.tables[b"live"])
         self.deleted = frozenset(map(int, (self.meta.get(b"deleted") or "").split()))  # see `FlushTarget`
         self.boot = _boot_after(int(self.meta.require(b"boot")))
         self.meta.put({b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"}))
@@ -294,10 +296,6 @@ class Environment:
 
 def _boot_after(boot: int) -> int:
     return boot + 1 + secrets.randbelow(BOOT_STEP_MAX)
-
-
-def _pages(stat: Mapping[str, int]) -> int:
-    return (stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]) * stat["psize"]
 
 
 def _lock(path: Path) -> int:

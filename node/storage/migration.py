@@ -21,6 +21,7 @@ from node.storage.journal.blocks import BLOCK_BYTES
 from node.storage.journal.journal import SEGMENTS
 from node.storage.journal.record import Journaled, RowLocation
 from node.storage.journal.replay import ReplayedRecord
+from node.storage.live_sizes import LiveSizes
 from node.storage.lmdb import schema
 from node.storage.lmdb.meta_table import FORMAT, MetaTable
 
@@ -56,6 +57,7 @@ class LegacyDirectory:
         }
         with environment.begin() as txn, txn.cursor(self.tables[b"groups"]) as cursor:
             split = [schema.split_group_key(key) for key in cursor.iternext(values=False)]
+        self.live_sizes = LiveSizes(environment, self.tables[b"live"])
         self.deleted: frozenset[int] = frozenset()
         self.groups = [group for group, kind in split if kind == schema.SNAPSHOT]
         self.tables |= {name: self._table(name) for name in map(schema.log_table, self.groups)}

@@ -85,6 +85,11 @@ def group_prefix(group: int) -> bytes:
     return _GROUP.pack(group)
 
 
+def group_of(key: Buffer) -> int:
+    """The group of a key in the shared tables."""
+    return int.from_bytes(key[: _GROUP.size], "big")
+
+
 def row_key(group: int, key: bytes) -> bytes:
     """Key of a row of the snapshot. Raises ValueError if the machine's key is too long."""
     if len(key) > ROW_KEY_BYTES_MAX:
