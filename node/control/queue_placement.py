@@ -1,4 +1,4 @@
-"""Chooses the shard of a new queue, and of one that leaves a crowded shard.
+"""Chooses the shard of a new queue, of one that leaves a crowded shard, and of one that is packed later.
 
 A new queue gets a shard that its client's node leads, until that node has clearly more than its share. How busy a
 queue is does not count here: that is for cluster/membership/trades.py.
@@ -54,11 +54,10 @@ class QueuePlacement:
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
         membership = self._membership
         usable, stored = current or led or list(counts), membership.lifecycle.usage.stored
-        large = {shard for shard, size in stored.items() if size >= PACKED_BYTES_MAX}
         if is_stream:  # it may grow large, and never moves
             least = min([stored.get(shard, 0) for shard in usable])
             usable = [shard for shard in usable if stored.get(shard, 0) < least + PACKED_BYTES_MAX]
-        chosen = choose(membership.roster, membership.node, counts, usable, large)
+        chosen = choose(membership.roster, membership.node, counts, usable, large_shards(stored))
         counts[chosen] += 1
         return chosen
 
@@ -121,6 +120,28 @@ def choose_moves(
         counts[source] -= 1
         counts[target] += 1
     return chosen
+
+
+def packing_target(roster: Roster, source: int, counts: dict[int, int], large: Container[int]) -> int:
+    """The shard that should get all queues of `source`, where each member has every shard. 0: there is none.
+
+    It is the fullest of the same leader that has room for them all, so the leaders keep their shares. The moves come
+    to rest, because each widens the gap between two shards.
+    """
+    own, placements = counts[source], roster.placements
+    fuller = [
+        (count, -shard)
+        for shard, count in counts.items()
+        if (count, -shard) > (own, -source)
+        and count + own <= PACKED_QUEUES_MAX
+        and shard not in large
+        and placements[shard].leader == placements[source].leader
+    ]
+    return -max(fuller)[1] if own and fuller else 0
+
+
+def large_shards(stored: Mapping[int, int]) -> set[int]:
+    return {shard for shard, size in stored.items() if size >= PACKED_BYTES_MAX}
 
 
 def _by_leader(roster: Roster, counts: dict[int, int]) -> Counter[int]:

@@ -14,6 +14,7 @@ from node.control.queue_placement import (
     QueuePlacement,
     choose,
     choose_moves,
+    packing_target,
 )
 from tests.cluster.membership.test_planner import refined
 from tests.rosters import roster_of
@@ -77,6 +78,39 @@ def test_packed_queues_spread_evenly_over_the_leaders_of_a_grown_cluster() -> No
     homes = [1, 2, 3] * 6
     settle(homes)
     assert Counter(NINE.placements[home].leader for home in homes) == dict.fromkeys(NINE.members, 2)
+
+
+def pack(roster: Roster, counts: dict[int, int], large: frozenset[int] = frozenset()) -> int:
+    """Move one queue at a time until no shard wants to. Returns the number of moves."""
+    for moves in range(10_000):
+        wanted = [(source, target) for source in counts if (target := packing_target(roster, source, counts, large))]
+        if not wanted:
+            return moves
+        counts[wanted[-1][0]] -= 1
+        counts[wanted[-1][1]] += 1
+    raise AssertionError("no rest")
+
+
+@pytest.mark.parametrize(("each", "shards"), [(1, 3), (80, 3), (200, 7), (251, 16)])
+def test_spread_queues_are_packed_and_keep_their_leaders(each: int, shards: int) -> None:
+    roster = roster_of(3, 16)
+    counts = dict.fromkeys(range(1, 17), each)
+    shares = Counter(roster.placements[shard].leader for shard in Counter(counts).elements())
+    assert pack(roster, counts) == each * (16 - shards)
+    assert len([count for count in counts.values() if count]) == shards
+    assert Counter(roster.placements[shard].leader for shard in Counter(counts).elements()) == shares
+
+
+@pytest.mark.parametrize("queues", [5, 200, 2_000])
+def test_packing_leaves_new_queues_where_they_were_placed(queues: int) -> None:
+    roster = roster_of(3, 16)
+    assert pack(roster, dict.fromkeys(range(1, 17), 0) | Counter(shards_of(roster, [2] * queues))) == 0
+
+
+def test_no_queue_is_packed_into_a_large_shard() -> None:
+    counts = {1: 9, 2: 2, 3: 1}
+    pack(roster_of(1, 3), counts, frozenset((1,)))
+    assert counts == {1: 9, 2: 3, 3: 0}
 
 
 def test_shard_with_a_large_backlog_gets_no_new_queue() -> None:

@@ -1,10 +1,11 @@
 """Decides when the shards that this node leads give queues away. queue_placement.py says how many, and where to.
 
-The leader of a shard decides, because only a replica knows which queues are short.
+The leader of a shard decides, because only a replica knows which queues are short. A larger cluster evens
+out its shards. One in which each member has every shard packs the queues of each leader.
 """
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from itertools import islice
 
 from cluster.backoff import Backoff
@@ -17,9 +18,10 @@ from node.broker.metadata.records import Move
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.queue_moves.coordinator import MoveCoordinator
-from node.control.queue_placement import choose_moves
+from node.control.queue_placement import MOVES_MAX, choose_moves, is_fully_replicated, large_shards, packing_target
 
 MEMBERS_MIN = 4
+"""With fewer, the shards are not evened out."""
 STEADY_PASSES = 10
 """Passes for which all members must have been well. A queue must be as old, and its rate is measured over them."""
 WAITING_MAX = 1000
@@ -99,18 +101,23 @@ class MovePolicy:
             self._rates.clear()
             return
         self._revisions.append(self._metadata.revision)
+        counts = {gid: len(self._metadata.topology.uids_in(gid)) for gid in self._handles if gid}
         led = {gid: machine for gid, machine in self._shards.items() if self._handles[gid].leads}
+        if is_packing := is_fully_replicated(self._membership.roster):
+            led = {gid: machine for gid, machine in led.items() if self._packing_target(gid, counts)}
         self._rates = {gid: self._rates.get(gid) or _Rates(machine, now_ms) for gid, machine in led.items()}
         for gid, machine in led.items():
             self._rates[gid].update(machine, now_ms)
         if self._metadata.moves.active or now_ms < self._paused_until_ms:
             return
-        counts = {gid: len(self._metadata.topology.uids_in(gid)) for gid in self._handles if gid}
+        choose = self._choose_packed if is_packing else self._choose_spread
         for gid in sorted(led, key=lambda gid: -counts[gid]):
-            if chosen := self._choose(gid, counts):
+            if chosen := choose(gid, counts):
                 for uid, target in chosen.items():
                     self._mover.begin(uid, source=gid, target=target)
                 return
+        if is_packing:  # what is left may never move, such as streams and the queues of MQTT's sessions
+            self._paused_until_ms = now_ms + PAUSE_MS
 
     def _note_outcomes(self, now_ms: int) -> None:
         topology = self._metadata.topology
@@ -125,25 +132,37 @@ class MovePolicy:
         }
 
     def _is_steady(self) -> bool:
-        """A move needs every member. And where each has a replica of every shard, it would gain little."""
+        """A move needs every member. Packing also waits until an upgrade is complete."""
         roster, detector = self._membership.roster, self._health.detector
-        members = len(roster.members)
-        if members < MEMBERS_MIN or members <= roster.voter_count or len(roster.ids(State.ACTIVE)) < members:
+        members, is_packing = len(roster.members), is_fully_replicated(roster)
+        if len(roster.ids(State.ACTIVE)) < members or (members < MEMBERS_MIN and not is_packing):
             return False
+        version = Behaviour.RELEASE_1_0 if is_packing else Behaviour.RELEASE_0_4
         return (
             detector.peers.keys() <= set(detector.contacts)
             and not (self._health.shortage or detector.shortages())
-            and all(each.leader and each.version >= Behaviour.RELEASE_0_4 for each in self._handles.values())
+            and all(each.leader and each.version >= version for each in self._handles.values())
         )
 
-    def _choose(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
+    def _packing_target(self, gid: int, counts: dict[int, int]) -> int:
+        membership = self._membership
+        return counts[gid] and packing_target(
+            membership.roster, gid, counts, large_shards(membership.lifecycle.usage.stored)
+        )
+
+    def _choose_packed(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
+        return dict.fromkeys(islice(self._movable(gid), MOVES_MAX), self._packing_target(gid, counts))
+
+    def _choose_spread(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
+        return choose_moves(self._membership.roster, gid, counts, self._movable(gid)) if counts[gid] > 1 else {}
+
+    def _movable(self, gid: int) -> Iterator[int]:
         rates, own = self._rates[gid].by_uid, self._metadata.topology.uids_in(gid)
-        if rates is None or len(own) < 2:
-            return {}
+        if rates is None:
+            return iter(())
         start = self._passes * EXAMINED_MAX % len(own) if len(own) > EXAMINED_MAX else 0
         examined = islice(own, start, start + EXAMINED_MAX)
-        movable = (uid for uid in examined if self._is_movable(self._shards[gid], uid, rates.get(uid, 0)))
-        return choose_moves(self._membership.roster, gid, counts, movable)
+        return (uid for uid in examined if self._is_movable(self._shards[gid], uid, rates.get(uid, 0)))
 
     def _is_movable(self, machine: QueueMachine, uid: int, rate: float) -> bool:
         record = self._metadata.topology.queue_by_uid(uid)

@@ -5,6 +5,8 @@ from itertools import product
 
 import pytest
 
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
 from node.broker.metadata.records import Phase, QueueRecord
 from node.broker.queues.moves.marks import MoveMarks, Stage
 from node.control.queue_moves.coordinator import CLAIM_MS_MAX, STANDBY_MS
@@ -299,3 +301,28 @@ def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
     assert record_of(cluster, "q0").group == home and not any(
         core.mover.aborted for core in cluster.cores.values()
     )
+
+
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_small_cluster_packs_spread_queues_under_traffic_and_then_rests(nodes):
+    cluster = started(nodes, 2 * nodes)
+    until(cluster, cluster.is_placed)
+    core, flags = cluster.cores[1], {"durable": True, "exclusive": False, "auto_delete": False}
+    for shard, letter in product(core.shards, "ab"):
+        declaration = changes.declare_queue(0, "/", f"{letter}{shard}", arguments={}, group=shard, session=0, **flags)
+        core.submit(METADATA_GROUP, declaration)
+    client = client_of(cluster, 1)
+    client.events.clear()
+    stream = Stream(client, client, f"a{cluster.shards}", period_ms=100)
+    for each in cluster.cores.values():
+        each.move_policy.is_enabled = True
+
+    def homes() -> list[int]:
+        return sorted({record.group for record in core.metadata.topology.queues()})
+
+    until(cluster, lambda: len(homes()) == nodes, limit_ms=60_000)
+    stream.check()
+    wait(cluster, 13_000)
+    assert {cluster.roster.placements[shard].leader for shard in homes()} == set(cluster.cores)
+    assert record_of(cluster, stream.queue).group != cluster.shards
+    assert sum(each.mover.moved + each.mover.aborted for each in cluster.cores.values()) == 2 * nodes
