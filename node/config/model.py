@@ -242,7 +242,8 @@ class Config(BaseSettings):
         description="rate limit of the snapshots that this node sends, and of those that it receives",
     )
     move_queues: bool = Field(
-        True, description="move short queues between shards, to even out a larger cluster or to pack a small one"
+        True,
+        description="move short queues between shards, to even out a larger cluster or to pack a small one",
     )
 
     default_user: str = Field("guest", min_length=1, description="first user of a new cluster")

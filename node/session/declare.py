@@ -157,6 +157,8 @@ def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Que
         record = yield from find_queue(script, name)
         session.context.queue_creator.renew(record)
         state = yield from query_state(script, record.group, record.uid)
+        if state is None:  # it has ended in its group. After the 404, no message may be routed to it
+            yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
     elif name != direct_reply.QUEUE:
         target = direct_reply.target(session.node, name)
         if target is None or (yield from query_state(script, *target)) is None:
@@ -186,13 +188,6 @@ def delete_queue(
         raise rejection_error(session, value, name)
     yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
     return value if isinstance(value, int) else 0
-
-
-def forget_if_ended(script: Sequencer[Any], name: str) -> Script:
-    """If an auto-delete queue has ended in its group, delete it from the metadata now, ahead of the reconciler."""
-    record = script.session.node.metadata.topology.queue(script.session.vhost, name)
-    if record and record.auto_delete and (yield from query_state(script, record.group, record.uid)) is None:
-        yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
 
 
 def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:

@@ -6,11 +6,14 @@ from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import QueueState, Rejection
+from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import Owner, QueueRecord
 from node.broker.queues.streams.readers import NAMES_MAX
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
 from node.session.client import ClientSession
+from node.session.interfaces import NodeInterface
+from node.session.pending_requests import Runner, Script
 from node.session.sequencer import Sequencer
 
 RANDOM_BYTES = 17
@@ -51,6 +54,23 @@ def query_state(script: Sequencer[Any], group: int, uid: int) -> Generator[None,
         node.query_queue(group, uid, script.request(group))
         value = yield
     return value if isinstance(value, QueueState) else None
+
+
+def auto_delete_record(session: ClientSession, uid: int) -> QueueRecord | None:
+    """The record of a queue that ends with its last consumer."""
+    record = session.node.metadata.topology.queue_by_uid(uid)
+    return record if record is not None and record.auto_delete else None
+
+
+def forget_if_ended(script: Sequencer[Any] | Runner, node: NodeInterface, record: QueueRecord) -> Script:
+    """If a consumer has just ended its auto-delete queue, wait until no node routes to that any more.
+
+    Otherwise a client could know that the queue is gone, and still lose a message to it that should be unroutable.
+    """
+    node.query_queue(record.group, record.uid, script.request(record.group))
+    if (yield) is Rejection.NO_QUEUE:
+        node.submit(METADATA_GROUP, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+        yield
 
 
 def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:

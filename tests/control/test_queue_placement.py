@@ -83,7 +83,9 @@ def test_packed_queues_spread_evenly_over_the_leaders_of_a_grown_cluster() -> No
 def pack(roster: Roster, counts: dict[int, int], large: frozenset[int] = frozenset()) -> int:
     """Move one queue at a time until no shard wants to. Returns the number of moves."""
     for moves in range(10_000):
-        wanted = [(source, target) for source in counts if (target := packing_target(roster, source, counts, large))]
+        wanted = [
+            (source, target) for source in counts if (target := packing_target(roster, source, counts, large))
+        ]
         if not wanted:
             return moves
         counts[wanted[-1][0]] -= 1

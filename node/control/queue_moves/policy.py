@@ -18,7 +18,13 @@ from node.broker.metadata.records import Move
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.queue_moves.coordinator import MoveCoordinator
-from node.control.queue_placement import MOVES_MAX, choose_moves, is_fully_replicated, large_shards, packing_target
+from node.control.queue_placement import (
+    MOVES_MAX,
+    choose_moves,
+    is_fully_replicated,
+    large_shards,
+    packing_target,
+)
 
 MEMBERS_MIN = 4
 """With fewer, the shards are not evened out."""
@@ -154,7 +160,9 @@ class MovePolicy:
         return dict.fromkeys(islice(self._movable(gid), MOVES_MAX), self._packing_target(gid, counts))
 
     def _choose_spread(self, gid: int, counts: dict[int, int]) -> dict[int, int]:
-        return choose_moves(self._membership.roster, gid, counts, self._movable(gid)) if counts[gid] > 1 else {}
+        return (
+            choose_moves(self._membership.roster, gid, counts, self._movable(gid)) if counts[gid] > 1 else {}
+        )
 
     def _movable(self, gid: int) -> Iterator[int]:
         rates, own = self._rates[gid].by_uid, self._metadata.topology.uids_in(gid)

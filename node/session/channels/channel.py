@@ -12,6 +12,7 @@ from typing import Any, Final
 from cluster.token_bucket import TokenBucket
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Slice
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.errors import AmqpError, HardError, InternalError, NotFound
 from node.message.channel_events import (
@@ -41,6 +42,7 @@ from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
+from node.session.lookup import auto_delete_record, forget_if_ended
 from node.session.pending_requests import Runner, Script
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
@@ -437,9 +439,18 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     def _finish_when_done(self) -> Script:
         """End the channel once its publishes and requeues are applied: after the answer, they are in their queues."""
+        session, uids = self.session, dict.fromkeys([consumer.uid for consumer in self.consumers.values()])
         self.free(is_awaited=True)
+        for uid in uids:
+            if (record := auto_delete_record(session, uid)) is not None:
+                session.requests.run(self._await_end, record, session=session)
         yield from self._await_in_flight()
         self._finish()
+
+    def _await_end(self, runner: Runner, record: QueueRecord) -> Script:
+        self.in_flight += 1
+        yield from forget_if_ended(runner, self.session.node, record)
+        self.answer_received()
 
     def _await_in_flight(self) -> Script:
         """The channel must end next."""

@@ -39,7 +39,7 @@ from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
-from node.session.lookup import find_queue, rejection_error
+from node.session.lookup import auto_delete_record, find_queue, forget_if_ended, rejection_error
 from node.session.pending_requests import Script
 from node.session.remote_checks import decided
 from node.session.remote_grant import RemoteGrant
@@ -260,8 +260,11 @@ def cancel(channel: ClientChannel, tag: str) -> Script:
         yield
         channel.remove_consumer(consumer)
         group = consumer.group  # the queue may have moved
+        record = auto_delete_record(channel.session, consumer.uid)
         submit(group, consumer.detaching(channel.request(group)))
         yield
+        if record is not None:
+            yield from forget_if_ended(channel, channel.session.node, record)
         channel.evict_holders()
 
 

@@ -11,6 +11,7 @@ from node.broker.queues import commands
 from node.broker.queues.browse import START, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
 from node.control import ended_queues
+from node.control.reconciler import Reconciler
 from node.protocols.amqp091.wire import methods as m
 from node.session.dead_lettering import DeadLetterForwarder
 from tests.amqp_client import Received
@@ -203,3 +204,35 @@ def test_message_that_was_due_before_its_queue_expired_is_a_dead_letter_after_an
     reader = read_dead(cluster)
     until(cluster, lambda: is_gone(cluster) and is_clean(cluster))
     assert bodies_of(reader) == [b"delayed"]
+
+
+@pytest.mark.parametrize("node", [1, 2])
+@pytest.mark.parametrize("is_exclusive", [False, True])
+@pytest.mark.parametrize("leave", ["cancel", "channel", "connection", "socket"])
+def test_mandatory_message_is_returned_once_a_client_knows_that_its_queue_has_ended(
+    monkeypatch: pytest.MonkeyPatch, leave: str, node: int, *, is_exclusive: bool
+) -> None:
+    """The shard's leader is slow to delete the name. Of a lost socket, the publisher learns by a passive declare."""
+    monkeypatch.setattr(Reconciler, "delete_expired", lambda *_: None)
+    cluster = started(3, 2)
+    client, publisher = client_of(cluster, 1), client_of(cluster, node)
+    client.amqp.declare(1, "q", auto_delete=True, exclusive=is_exclusive)
+    client.amqp.consume(1, "q", "c")
+    step(cluster, client, 200)
+    publisher.amqp.open_channel(2)
+    publisher.amqp.publish(1, "", "q", b"routed", mandatory=True)
+    step(cluster, publisher, 200)
+    assert bodies_of(client) == [b"routed"]
+    informed = publisher if leave == "socket" else client
+    informed.events.clear()
+    if leave == "socket":
+        client.drop()
+        wait(cluster, 200)
+        publisher.amqp.declare(2, "q", passive=True)
+    else:
+        (ENDS["exclusive" if leave == "connection" else leave][2])(client.amqp)
+    informed.flush()
+    until(cluster, lambda: informed.events)
+    publisher.amqp.publish(1, "", "q", b"late", mandatory=True)
+    step(cluster, publisher, 200)
+    assert bodies_of(publisher) == [b"late"]

@@ -309,7 +309,9 @@ def test_small_cluster_packs_spread_queues_under_traffic_and_then_rests(nodes):
     until(cluster, cluster.is_placed)
     core, flags = cluster.cores[1], {"durable": True, "exclusive": False, "auto_delete": False}
     for shard, letter in product(core.shards, "ab"):
-        declaration = changes.declare_queue(0, "/", f"{letter}{shard}", arguments={}, group=shard, session=0, **flags)
+        declaration = changes.declare_queue(
+            0, "/", f"{letter}{shard}", arguments={}, group=shard, session=0, **flags
+        )
         core.submit(METADATA_GROUP, declaration)
     client = client_of(cluster, 1)
     client.events.clear()

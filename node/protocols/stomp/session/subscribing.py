@@ -69,9 +69,7 @@ def unsubscribe(channel: StompChannel, frame: Frame) -> Script:
     channel.bound_tags.discard(tag)
     channel.sent_at.pop(consumer.head, None)
     channel.subscriptions.end(consumer.head)
-    if not is_bound:
-        yield from declare.forget_if_ended(channel, queue)  # so that the next frame declares it again
-    elif is_durable(frame.headers):
+    if is_bound and is_durable(frame.headers):
         yield from declare.delete_queue(channel, queue, if_unused=False, if_empty=False)
 
 
