@@ -58,7 +58,14 @@ class RowKind(IntEnum):
 
 
 BOOKKEEPING = frozenset(
-    (RowKind.HEADER, RowKind.CONNECTION, RowKind.UID_GAP, RowKind.MOVE, RowKind.LINK_PROGRESS)
+    (
+        RowKind.HEADER,
+        RowKind.CONNECTION,
+        RowKind.UID_GAP,
+        RowKind.MOVE,
+        RowKind.TOMBSTONE,
+        RowKind.LINK_PROGRESS,
+    )
 )
 """No node routes or checks a right by these rows."""
 
