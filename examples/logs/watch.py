@@ -1,11 +1,12 @@
 """Show log lines as they come: watch.py SEVERITY..."""
 
 import os
-import queue
 import sys
+import warnings
 
 import pika
 
+warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -13,8 +14,7 @@ def show(_channel, method, _properties, body):
     print(f"{method.routing_key}: {body.decode()}", flush=True)
 
 
-ended = queue.SimpleQueue()
-connection = pika.Connection(pika.URLParameters(URL), on_close_callback=lambda _, reason: ended.put(reason))
+connection = pika.BlockingConnection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.exchange_declare("logs", exchange_type="direct")
 own = channel.queue_declare("", exclusive=True).method.queue  # named by the broker, gone with this program
@@ -22,4 +22,4 @@ for severity in sys.argv[1:]:
     channel.queue_bind(own, "logs", routing_key=severity)
 print("watching", *sys.argv[1:], flush=True)
 channel.basic_consume(own, show, auto_ack=True)
-raise ended.get()  # pika hands messages to `show` in a thread of its own, until the connection ends
+channel.start_consuming()

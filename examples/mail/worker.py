@@ -1,11 +1,12 @@
 """Write mails whose template matches: worker.py PATTERN, like "*.en" or "invoice.#"."""
 
 import os
-import queue
 import sys
+import warnings
 
 import pika
 
+warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 TEMPLATES = {
     "welcome.en": "Welcome, {}!",
@@ -25,8 +26,7 @@ def write(channel, method, _properties, body):
     channel.basic_ack(method.delivery_tag)
 
 
-ended = queue.SimpleQueue()
-connection = pika.Connection(pika.URLParameters(URL), on_close_callback=lambda _, reason: ended.put(reason))
+connection = pika.BlockingConnection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.exchange_declare("mail", exchange_type="topic", durable=True)
 channel.queue_declare(f"mail {pattern}", durable=True)  # workers with one pattern share a queue, and the work
@@ -34,4 +34,4 @@ channel.queue_bind(f"mail {pattern}", "mail", routing_key=pattern)
 channel.basic_qos(prefetch_count=1)
 print(f"waiting for {pattern}", flush=True)
 channel.basic_consume(f"mail {pattern}", write)
-raise ended.get()  # pika hands messages to `write` in a thread of its own, until the connection ends
+channel.start_consuming()

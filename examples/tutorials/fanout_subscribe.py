@@ -1,10 +1,11 @@
 """3. Receive every message that is published while this runs: fanout_subscribe.py"""
 
 import os
-import queue
+import warnings
 
 import pika
 
+warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -12,12 +13,11 @@ def on_message(_channel, _method, _properties, body):
     print(f"received {body.decode()}", flush=True)
 
 
-ended = queue.SimpleQueue()
-connection = pika.Connection(pika.URLParameters(URL), on_close_callback=lambda _, reason: ended.put(reason))
+connection = pika.BlockingConnection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.exchange_declare("news", exchange_type="fanout")
 own = channel.queue_declare("", exclusive=True).method.queue  # a copy of everything for this program alone
 channel.queue_bind(own, "news")
 print("listening", flush=True)
 channel.basic_consume(own, on_message, auto_ack=True)
-raise ended.get()  # pika hands messages to `on_message` in a thread of its own, until the connection ends
+channel.start_consuming()

@@ -1,10 +1,11 @@
 """1. Print what comes through a queue: hello_receive.py"""
 
 import os
-import queue
+import warnings
 
 import pika
 
+warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -12,10 +13,9 @@ def receive(_channel, _method, _properties, body):
     print(f"received {body.decode()}", flush=True)
 
 
-ended = queue.SimpleQueue()
-connection = pika.Connection(pika.URLParameters(URL), on_close_callback=lambda _, reason: ended.put(reason))
+connection = pika.BlockingConnection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.queue_declare("hello", durable=True)
 print("waiting", flush=True)
 channel.basic_consume("hello", receive, auto_ack=True)
-raise ended.get()  # pika hands messages to `receive` in a thread of its own, until the connection ends
+channel.start_consuming()

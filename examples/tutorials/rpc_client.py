@@ -1,24 +1,26 @@
 """6. Send requests, wait for replies: rpc_client.py [--direct] NUMBER...; --direct uses direct reply-to"""
 
 import os
-import queue
 import sys
+import time
 import uuid
+import warnings
 
 import pika
 
+warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 is_direct = sys.argv[1] == "--direct"
 numbers = sys.argv[2:] if is_direct else sys.argv[1:]
 
-replies = queue.SimpleQueue()
+results = {}
 
 
 def on_reply(_channel, _method, properties, body):
-    replies.put((properties.correlation_id, body.decode()))
+    results[properties.correlation_id] = body.decode()
 
 
-with pika.Connection(pika.URLParameters(URL)) as connection:
+with pika.BlockingConnection(pika.URLParameters(URL)) as connection:
     channel = connection.channel()
     if is_direct:
         reply_queue = "amq.rabbitmq.reply-to"  # the broker delivers replies straight to this channel
@@ -29,6 +31,10 @@ with pika.Connection(pika.URLParameters(URL)) as connection:
     for name, number in requests.items():
         properties = pika.BasicProperties(reply_to=reply_queue, correlation_id=name)
         channel.basic_publish("", "steps", number.encode(), properties)
-    results = dict(replies.get(timeout=30) for _ in requests)
+    deadline = time.monotonic() + 30
+    while len(results) < len(requests):
+        if time.monotonic() > deadline:
+            sys.exit("no reply: is rpc_server.py running?")
+        connection.process_data_events(time_limit=1)  # calls `on_reply`
 for name, number in requests.items():
     print(f"{number} takes {results[name]} steps")

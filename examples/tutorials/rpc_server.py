@@ -1,10 +1,11 @@
 """6. Reply to each number with the count of its Collatz steps: rpc_server.py"""
 
 import os
-import queue
+import warnings
 
 import pika
 
+warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -22,11 +23,10 @@ def on_request(channel, method, request, body):
     channel.basic_ack(method.delivery_tag)
 
 
-ended = queue.SimpleQueue()
-connection = pika.Connection(pika.URLParameters(URL), on_close_callback=lambda _, reason: ended.put(reason))
+connection = pika.BlockingConnection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.queue_declare("steps", durable=True)
 channel.basic_qos(prefetch_count=1)  # several of these share the requests
 print("answering", flush=True)
 channel.basic_consume("steps", on_request)
-raise ended.get()  # pika hands messages to `on_request` in a thread of its own, until the connection ends
+channel.start_consuming()

@@ -1,11 +1,12 @@
 """2. Process tasks one at a time; each dot in a task takes a tenth of a second: work_worker.py"""
 
 import os
-import queue
 import time
+import warnings
 
 import pika
 
+warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -17,11 +18,10 @@ def on_task(channel, method, _properties, body):
     channel.basic_ack(method.delivery_tag)  # only now: if this worker dies before, another gets the task
 
 
-ended = queue.SimpleQueue()
-connection = pika.Connection(pika.URLParameters(URL), on_close_callback=lambda _, reason: ended.put(reason))
+connection = pika.BlockingConnection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.queue_declare("work", durable=True)
 channel.basic_qos(prefetch_count=1)  # the next task comes after the ack of this one
 print("ready", flush=True)
 channel.basic_consume("work", on_task)
-raise ended.get()  # pika hands messages to `on_task` in a thread of its own, until the connection ends
+channel.start_consuming()

@@ -1,13 +1,15 @@
-"""The examples of the documentation, each taken from its page and run as it stands there, on one cluster for all."""
+"""The examples of the documentation, each taken from its page and run as it stands there, with each pika."""
 
 import os
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from integration.examples.pikas import OLDER, PIKAS, using
 from integration.harness import HOST, Cluster
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -19,6 +21,13 @@ PAGES = [
 WITHOUT_EXAMPLE = ("README", "replication")
 CONNECT = re.compile(r'(ConnectionParameters\(|connect\(host=)"localhost"')
 RUN_S_MAX = 30
+
+
+@pytest.fixture(scope="module", params=PIKAS)
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """The examples leave their queues behind."""
+    with using(request.param), Cluster(tmp_path_factory.mktemp("cluster")) as running:
+        yield running
 
 
 def examples(page: Path) -> list[str]:
@@ -46,3 +55,32 @@ def test_example_runs(cluster: Cluster, page: Path) -> None:
     env = os.environ | {"PATH": path, "WARREN_URL": f"http://{HOST}:{nodes[0].http}"}
     done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=RUN_S_MAX, check=False)
     assert done.returncode == 0, done.stderr
+
+
+def test_example_of_failover_sends_again_after_a_nack(cluster: Cluster) -> None:
+    node, (example,) = cluster.nodes[0], examples(DOCS / "concepts/failover.md")
+    program = CONNECT.sub(rf'\1"{HOST}", port={node.amqp}', example).replace("invoices.out", "full")
+    definition = {"max-length": 0, "overflow": "reject-publish"}
+    node.api("PUT", "policies/%2F/full", {"pattern": "^full$", "definition": definition})
+    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE, text=True) as sender:
+        try:
+            assert sender.stdout is not None
+            assert "NackError" in sender.stdout.readline()
+            node.api("DELETE", "policies/%2F/full")
+            assert sender.wait(RUN_S_MAX) == 0
+        finally:
+            sender.kill()
+
+
+def test_no_sample_names_what_the_older_pika_lacks() -> None:
+    """This also covers the samples that other tests run, with the locked pika alone."""
+    root = DOCS.parent
+    samples = [each for page in (root / "README.md", *DOCS.rglob("*.md")) for each in examples(page)]
+    samples += [each.read_text() for each in root.glob("examples/*/*.py")]
+    names = {name for each in samples for name in re.findall(r"\bpika(?:\.\w+)+", each)}
+    assert "pika.URLParameters" in names
+    program = f"import pika\nassert pika.__version__ == {OLDER.partition('==')[2]!r}\n" + "\n".join(
+        sorted(names)
+    )
+    with using(OLDER):
+        subprocess.run([sys.executable, "-c", program], check=True, timeout=RUN_S_MAX)

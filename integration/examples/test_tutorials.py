@@ -9,6 +9,7 @@ import pytest
 
 from bench.rabbitmq import Missing
 from integration.differential.brokers import rabbitmq
+from integration.examples.pikas import OLDER, using
 from integration.examples.programs import LANGUAGES, Watched, delete_queues, install_modules, run
 from integration.harness import Cluster, temporary_directory
 
@@ -16,11 +17,11 @@ crossed = pytest.mark.parametrize(("source", "target"), [("py", "js"), ("js", "p
 """Every program runs, and each language talks to the other."""
 
 
-@pytest.fixture(scope="module", params=["warren", "rabbitmq"])
+@pytest.fixture(scope="module", params=["warren", OLDER, "rabbitmq"])
 def urls(request: pytest.FixtureRequest) -> Iterator[tuple[str, str]]:
-    """Where the two programs of a tutorial connect."""
-    if request.param == "warren":
-        with temporary_directory() as directory, Cluster(directory) as cluster:
+    """Where the two programs of a tutorial connect. The older pika connects to Warren."""
+    if request.param != "rabbitmq":
+        with using(request.param), temporary_directory() as directory, Cluster(directory) as cluster:
             yield cluster.nodes[0].url, cluster.nodes[-1].url
         return
     try:
