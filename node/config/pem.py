@@ -1,5 +1,6 @@
 """Reads certificates and keys in PEM as people save them, and gives them to OpenSSL as clean files."""
 
+import ctypes
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,6 +11,7 @@ from node.config.textfile import TextError, decode, encoding_of, read_bytes
 
 _DER: Final = (b"\x30\x81", b"\x30\x82")
 """How a certificate, a key or a PKCS #12 archive begins: an ASN.1 sequence of more than 127 bytes."""
+_MFD_CLOEXEC: Final = 1
 
 
 def read_pem(path: Path) -> bytes:
@@ -29,7 +31,15 @@ def clean_pem(raw: bytes, name: str) -> bytes:
 @contextmanager
 def as_file(content: bytes) -> Iterator[str]:
     """A path with this content, for the functions of `ssl` that take no bytes. A private key never reaches a disk."""
-    with open(os.memfd_create("pem"), "wb") as stream:
+    with open(_create_in_memory(), "wb") as stream:
         stream.write(content)
         stream.flush()
         yield f"/proc/self/fd/{stream.fileno()}"
+
+
+def _create_in_memory() -> int:
+    """`os.memfd_create` is missing in a Python that was built for an old glibc, as that of conda-forge is."""
+    descriptor: int = ctypes.CDLL(None, use_errno=True).memfd_create(b"pem", _MFD_CLOEXEC)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor

@@ -1,6 +1,7 @@
 """Each client of ours takes a CA from plain `openssl req -x509`, on every Python, and still verifies the server."""
 
 import datetime as dt
+import os
 import re
 import ssl
 from collections.abc import Callable
@@ -30,8 +31,9 @@ CLIENTS: dict[str, Callable[[Path], ssl.SSLContext]] = {
 
 
 @pytest.fixture(autouse=True)
-def _strict_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As from Python 3.13 on."""
+def _newer_python(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As in conda-forge's Python 3.13."""
+    monkeypatch.delattr(os, "memfd_create", raising=False)
     create = ssl.create_default_context
 
     def create_strict(*args: Any, **fields: Any) -> ssl.SSLContext:
