@@ -568,8 +568,10 @@ class Node:
         self._driver.wake()
         await asyncio.sleep(TICK_MS / 1000)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(LEADERSHIP_TRANSFER_S):
+            async with asyncio.timeout(LEADERSHIP_TRANSFER_S) as timeout:
                 while self._core.host.balancer.transfer_leadership() or self._core.frontend.connection_count:
+                    if self._core.frontend.context.closes.waiting and self._failure is None:
+                        timeout.reschedule(asyncio.get_running_loop().time() + LEADERSHIP_TRANSFER_S)
                     self._driver.wake()
                     await asyncio.sleep(TICK_MS / 1000)
         if self._participant is not None:

@@ -230,7 +230,7 @@ class ClientSession(ClientConnection):
     def set_unread(self, size_bytes: int) -> None:
         """Record how many bytes of output wait in the socket."""
         self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms())
-        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX
+        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not self.is_ending
         if self.writable and self.stalled:
             self.context.stalled[self.conn] = self
         if size_bytes <= UNREAD_BYTES_MAX and self._reply_bytes:
@@ -242,6 +242,7 @@ class ClientSession(ClientConnection):
         if not self.ended and self.vhost:
             self.context.counters.churn.connection_closed += 1
         self.ended = True
+        self.context.closes.work += 1
         self.context.evict_plans(self)
         self.stalled.clear()
         self.held_bytes = 0

@@ -86,6 +86,7 @@ class ClientConnection(ABC):
     Attributes:
         id: the id of this session in the groups. It owns the exclusive queues of the client.
         ended: all further events of the client are ignored.
+        is_ending: it has had to wait in `Closes`, and is not `writable` any more.
         submitted_bytes: all bytes that the client has ever submitted.
         pending_bytes: those of them that the groups have not applied yet.
         transaction_bytes: bytes in its open transactions.
@@ -103,9 +104,9 @@ class ClientConnection(ABC):
     """
 
     __slots__ = (
-        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "node", "partial_bytes",
-        "pause_count", "peer", "pending_bytes", "read_ms", "received_bytes", "slowed_until_ms", "stalled",
-        "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
+        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "is_ending", "node",
+        "partial_bytes", "pause_count", "peer", "pending_bytes", "read_ms", "received_bytes", "slowed_until_ms",
+        "stalled", "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
     )  # fmt: skip
 
     publishes_by_credit = False
@@ -125,7 +126,7 @@ class ClientConnection(ABC):
         self.core = core
         self.id = node.next_id()
         self.user = self.vhost = ""
-        self.ended = False
+        self.ended = self.is_ending = False
         self.submitted_bytes = self.pending_bytes = self.transaction_bytes = 0
         self.partial_bytes = self.received_bytes = 0
         self.unread_bytes = self.read_ms = 0

@@ -8,6 +8,7 @@ from cluster.replication.envelope import FREEZE_MS_MAX
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import transient_group_of
 from node.limits import REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
+from node.session.closes import Closes
 from node.session.connection import ClientConnection
 from node.session.counters import NodeCounters
 from node.session.delivery.consumer import Consumers
@@ -73,10 +74,10 @@ class SessionContext:
     """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "_plans", "_token_plans", "channel_counts", "consumers", "counters", "dirty", "events", "input_budget",
-        "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node", "options",
-        "output_budget", "outputs", "pressure", "queue_creator", "readers", "repair_waits", "requests", "stalled",
-        "successions", "taps", "throttles", "tickets", "timers", "topics", "windows",
+        "_plans", "_token_plans", "channel_counts", "closes", "consumers", "counters", "dirty", "events",
+        "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves", "node",
+        "options", "output_budget", "outputs", "pressure", "queue_creator", "readers", "repair_waits", "requests",
+        "stalled", "successions", "taps", "throttles", "tickets", "timers", "topics", "windows",
     )  # fmt: skip
 
     def __init__(
@@ -86,7 +87,8 @@ class SessionContext:
         self.node = node
         # The `RoutePlan.groups` of this node's transient queues.
         self.local_transient = (transient_group_of(node.node_id),)
-        self.timers = Timers(node)
+        self.closes = Closes()
+        self.timers = Timers(node, self.closes)
         self.tickets = LoginTickets(node)
         self.taps = Taps(node, self.timers)
         self.readers = Readers()

@@ -9,6 +9,7 @@ turn depends on its runs and effects, and not on the number of connections.
 
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from cluster.types import METADATA_GROUP, transient_group_of
@@ -66,14 +67,15 @@ class Frontend:
     """
 
     __slots__ = (
-        "_context", "_held", "_is_cut_off", "_lease", "_node", "_pending_bytes_max", "_revocation", "_sessions",
-        "_undecided", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
+        "_condemned", "_context", "_held", "_is_cut_off", "_lease", "_node", "_pending_bytes_max", "_revocation",
+        "_sessions", "_undecided", "dead_lettering", "effect_handlers", "is_draining", "lag_control", "moves",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
         self._node = node
         self._sessions: dict[int, ClientSession] = {}  # by connection
         self._undecided: dict[int, UndecidedClient] = {}
+        self._condemned: dict[int, str] = {}  # why each is closed, while it waits in `Closes`
         self._context = SessionContext(options, node, self._sessions)
         self._revocation = Revocation(self._context, self._sessions)
         self._lease = node.lease
@@ -124,10 +126,13 @@ class Frontend:
     def hang_up(self, conn: int) -> bool:
         """The client sends no more. What it has sent counts, also if that is not handled yet.
 
-        True: the session stays for that, and ends with a Close. False: call `disconnect`.
+        True: the session stays for that or for its turn in `Closes`, and ends with a Close.
+        False: call `disconnect`.
         """
         session = self._sessions.get(conn)
-        if session is None or not (session.has_hung_up or session.has_input):
+        if session is None:
+            return False
+        if not (session.has_hung_up or session.has_input or self._context.closes.defer(session, self._drop)):
             return False
         session.has_hung_up = True
         return True
@@ -146,6 +151,8 @@ class Frontend:
         session = self._sessions.get(conn)
         if session is None:
             return
+        if session.is_ending:
+            self._fail_condemned(session)
         if session.held_input or not self._lease.is_valid:
             data = self._held.exchange(session, data, is_leased=self._lease.is_valid)
             if session.has_hung_up:
@@ -288,7 +295,8 @@ class Frontend:
         revoked = {
             each.conn: each for each in sessions if each is not None and each.consumes and not each.ended
         }
-        self._force_close(revoked.values(), GROUP_RESET)
+        for session in revoked.values():  # at once: nothing may follow the gap in their output
+            session.fail(ConnectionForced(GROUP_RESET))
         return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
 
     def set_full(self, limits: Mapping[str, int]) -> None:
@@ -312,23 +320,29 @@ class Frontend:
         """Close a connection with 320, once its messages are back in their queues. Confirms that wait go first."""
         self.lag_control.release_all()
         if conn in self._sessions:
-            self._sessions[conn].close(ConnectionForced(text), RELEASE_TIMEOUT_MS)
+            self._context.closes.run(self._sessions[conn], partial(self._close, text, RELEASE_TIMEOUT_MS))
 
     def close_all(self, text: str) -> None:
         """`close` every connection, because the node stops."""
         self.lag_control.release_all()  # without its confirm, a publisher would send a stored message again
         for session in self.sessions():
-            session.close(ConnectionForced(text), SHUTDOWN_RELEASE_TIMEOUT_MS)
+            self._context.closes.run(session, partial(self._close, text, SHUTDOWN_RELEASE_TIMEOUT_MS))
+
+    def _close(self, text: str, timeout_ms: int, session: ClientSession) -> None:
+        if session.conn in self._sessions:
+            self.lag_control.release_all()
+            session.close(ConnectionForced(text), timeout_ms)
 
     @property
     def has_work(self) -> bool:
-        """Whether deliveries are left over for the next turn. Then call `take_output` again soon."""
-        return bool(self._context.stalled)
+        """Whether deliveries or closes are left over for the next turn. Then call `take_output` again soon."""
+        return bool(self._context.stalled or self._context.closes.waiting)
 
     def has_pending_work(self) -> bool:
         """Whether `take_output` would do anything."""
         context = self._context
-        return bool(context.dirty or context.outputs or context.stalled or self._revocation.has_news)
+        has_output = context.dirty or context.outputs or context.stalled
+        return bool(has_output or context.closes.waiting or self._revocation.has_news)
 
     @property
     def connection_count(self) -> int:
@@ -452,10 +466,16 @@ class Frontend:
             waiter.abandoned()
             if waiter.session is not None:
                 affected[waiter.session.id] = waiter.session
+        idle = []  # only these can wait: they have nothing under way that would go on in the next epoch
         for session in self._sessions.values():
             if (group == METADATA_GROUP and session.may_own) or session.is_known_to(group):
-                affected[session.id] = session
-        self._force_close(affected.values(), GROUP_RESET)
+                if session.pending_bytes or session.id in affected:
+                    affected[session.id] = session
+                else:
+                    idle.append(session)
+        for connection in affected.values():
+            connection.fail(ConnectionForced(GROUP_RESET))
+        self._force_close(idle, GROUP_RESET)
 
     def on_group_lost(self, group: int) -> None:
         """Complete all requests to a transient group: its node has ended, and its queues are gone."""
@@ -472,6 +492,8 @@ class Frontend:
     def take_output(self) -> list[Output]:
         """Return everything that the shell has to do, in order. There is at most one Write for each connection."""
         context, revocation = self._context, self._revocation
+        if context.closes.work:
+            context.closes.begin_turn()
         if self._node.metadata.accounts.change_count != revocation.seen:  # not every change has an effect
             revocation.follow_accounts()
         if revocation.has_news:
@@ -499,12 +521,21 @@ class Frontend:
                 outputs.append(Write(conn, chunks))
                 if not session.writable:
                     session.sent_unread(chunks)
-            if core.closing or (session.has_hung_up and not session.has_input):
-                del self._sessions[conn]
-                context.stalled.pop(conn, None)
-                session.lose()
-                outputs.append(Close(conn, core.client_closes_first))
+            is_over = core.closing or (session.has_hung_up and not session.has_input)
+            if is_over and not context.closes.defer(session, self._drop):
+                outputs.append(self._remove(session))
         return outputs
+
+    def _drop(self, session: ClientSession) -> None:
+        if self._sessions.get(session.conn) is session:
+            self._context.outputs.append(self._remove(session))
+
+    def _remove(self, session: ClientSession) -> Close:
+        del self._sessions[session.conn]
+        self._undecided.pop(session.conn, None)
+        self._context.stalled.pop(session.conn, None)
+        session.lose()
+        return Close(session.conn, session.core.client_closes_first)
 
     def _flush_stalled(self) -> None:
         stalled = list(self._context.stalled.values())
@@ -534,6 +565,13 @@ class Frontend:
             count_open(session for session in self._sessions.values() if session.vhost)
             self._context.throttles.changed(effect.scope, effect.name)
 
-    def _force_close(self, sessions: Iterable[ClientConnection], text: str) -> None:
+    def _force_close(self, sessions: Iterable[ClientSession], text: str) -> None:
         for session in list(sessions):
+            self._condemned.setdefault(session.conn, text)
+            self._context.closes.run(session, self._fail_condemned)
+
+    def _fail_condemned(self, session: ClientSession) -> None:
+        """One that sends something does not wait for its turn: none of that may be executed."""
+        text = self._condemned.pop(session.conn, None)
+        if text is not None and session.conn in self._sessions:
             session.fail(ConnectionForced(text))

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 
 from cluster.cluster_time import TICK_MS
 from node.limits import NEVER_MS
+from node.session import closes
 from node.session.interfaces import NodeInterface
 
 BUCKET_MS: Final = TICK_MS
@@ -30,9 +31,10 @@ class TimerTarget(Protocol):
 
 
 class Timers:
-    __slots__ = ("_buckets", "_dropped", "_node", "_times")
+    __slots__ = ("_buckets", "_closes", "_dropped", "_node", "_times")
 
-    def __init__(self, node: NodeInterface) -> None:
+    def __init__(self, node: NodeInterface, paced: closes.Closes) -> None:
+        self._closes = paced
         self._node = node
         self._buckets: dict[int, dict[TimerTarget, None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times
@@ -75,5 +77,11 @@ class Timers:
             due += self._buckets.pop(heappop(times))
         for target in due:
             target.timer_due_ms = NEVER_MS
+        work_max = (
+            self._closes.work + closes.WORK_MAX
+        )  # after a network failure, all clients time out at once
         for target in due:
-            target.on_timer(now_ms)
+            if self._closes.work < work_max:
+                target.on_timer(now_ms)
+            else:
+                self.at(now_ms, target)

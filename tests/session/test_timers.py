@@ -4,6 +4,7 @@ import sys
 from types import FrameType
 
 from node.limits import HANDSHAKE_TIMEOUT_MS, NEVER_MS
+from node.session.closes import WORK_MAX, Closes
 from node.session.timers import BUCKET_MS, EMPTY_BUCKETS_MAX, Timers
 from tests.leftovers import held_by
 from tests.session.loopback import Loopback
@@ -29,7 +30,7 @@ def _pass(broker: Loopback, timers: Timers, until_ms: int) -> None:
 
 def test_timer_rings_once_and_never_early() -> None:
     broker, bell = Loopback(), Bell()
-    timers = Timers(broker)
+    timers = Timers(broker, Closes())
     timers.at(1501, bell)
     _pass(broker, timers, 3000)
     assert bell.fired_ms == [1550]
@@ -37,7 +38,7 @@ def test_timer_rings_once_and_never_early() -> None:
 
 def test_timer_keeps_the_earliest_of_its_times() -> None:
     broker, bell = Loopback(), Bell()
-    timers = Timers(broker)
+    timers = Timers(broker, Closes())
     for due_ms in (1800, 1300, 2500):
         timers.at(due_ms, bell)
     _pass(broker, timers, 3000)
@@ -46,7 +47,7 @@ def test_timer_keeps_the_earliest_of_its_times() -> None:
 
 def test_dropped_timers_of_a_far_future_take_no_memory() -> None:
     broker, bell, passing = Loopback(), Bell(), Bell()
-    timers = Timers(broker)
+    timers = Timers(broker, Closes())
     timers.at(1500, bell)
     for number in range(10 * EMPTY_BUCKETS_MAX):
         timers.at(60_000_000 + number * BUCKET_MS, passing)
@@ -58,7 +59,7 @@ def test_dropped_timers_of_a_far_future_take_no_memory() -> None:
 
 def test_dropped_timer_does_not_ring() -> None:
     broker, bell = Loopback(), Bell()
-    timers = Timers(broker)
+    timers = Timers(broker, Closes())
     timers.after(500, bell)
     timers.drop(bell)
     _pass(broker, timers, 3000)
@@ -91,3 +92,25 @@ def _calls_of_idle_seconds(connections: int) -> int:
 def test_idle_connections_cost_nothing_until_a_heartbeat_is_due() -> None:
     """No tick goes through all connections: a node may have 100,000 idle ones."""
     assert _calls_of_idle_seconds(50) == _calls_of_idle_seconds(1)
+
+
+def test_timers_that_end_connections_are_spread_over_ticks() -> None:
+    broker, paced = Loopback(), Closes()
+    timers, ended = Timers(broker, paced), []
+
+    class Timeout:
+        timer_due_ms = NEVER_MS
+
+        def on_timer(self, now_ms: int) -> None:
+            paced.work += WORK_MAX // 2
+            ended.append(now_ms)
+
+    for _ in range(5):
+        timers.at(broker.now_ms(), Timeout())
+    broker.tick(BUCKET_MS)
+    counts = []
+    for _ in range(3):
+        timers.tick()
+        counts.append(len(ended))
+        broker.tick(BUCKET_MS)
+    assert counts == [2, 4, 5]

@@ -198,6 +198,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         if self.limit is not None:
             session.context.timers.drop(self.limit)
             self.limit = None
+        session.context.closes.work += 1 + len(self.consumers)
         leaving: dict[int, list[bytes]] = {}  # by group
         for consumer in self.consumers.values():
             consumer.end()

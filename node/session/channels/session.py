@@ -6,6 +6,7 @@ the groups to release what the client held.
 
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Any, Generic, Protocol, TypeVar
 
 from cluster.types import METADATA_GROUP
@@ -264,6 +265,11 @@ class SessionWithChannels(ClientSession, Generic[Channel]):
 
         `is_clean`: the client has asked for that, and its answer waits until the groups have released what it held.
         """
+        self.context.closes.run(self, partial(SessionWithChannels._close_channels, is_clean=is_clean))
+
+    def _close_channels(self, *, is_clean: bool) -> None:
+        if self.ended:
+            return
         self._is_clean = is_clean
         channels = list(self.channels.values())
         for channel in channels:
