@@ -92,9 +92,7 @@ def link(queue: Queue, order: ConsumerOrder) -> None:
             by_key[key].has_read_ahead_credit = True
     if order.active is not None:
         consumers.active = by_key[order.active]
-    for consumer in sorted(by_key.values(), key=lambda each: each.number):
-        consumers.add_name(consumer)
-        consumers.update_reading_ahead(consumer)
+    consumers.index()
 
 
 def _encode_rotations(rotations: RoundRobin) -> Iterator[bytes]:

@@ -2,7 +2,7 @@
 
 from collections import deque
 from dataclasses import dataclass, field
-from heapq import heapify, heappop, heappush
+from heapq import heappop, heappush
 from typing import NamedTuple
 
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
@@ -87,13 +87,23 @@ class ConsumerSet:
         self.by_key[consumer.key] = consumer
         self.attached_count += 1
         self.dirty[consumer.key] = None
-        self.add_name(consumer)
+        self._add_name(consumer)
         if self._candidates is not None:
             heappush(self._candidates, (-consumer.priority, consumer.number, consumer))
         self.activate_next()
         self.serve(consumer)
 
-    def add_name(self, consumer: Consumer) -> None:
+    def index(self) -> None:
+        """Build what is not stored, after a restore."""
+        for consumer in sorted(self.by_key.values(), key=lambda each: each.number):
+            self._add_name(consumer)
+            self.update_reading_ahead(consumer)
+        self._candidates = self._rank() if self.is_single_active else None
+
+    def _rank(self) -> list[tuple[int, int, Consumer]]:
+        return sorted([(-each.priority, each.number, each) for each in self.by_key.values() if each.attached])
+
+    def _add_name(self, consumer: Consumer) -> None:
         if consumer.name:
             self.by_name.setdefault(consumer.name, []).append(consumer)
             self.changed_names[consumer.name] = None
@@ -161,10 +171,7 @@ class ConsumerSet:
         if not self.is_single_active or self.active is not None:
             return
         if self._candidates is None:
-            self._candidates = [
-                (-each.priority, each.number, each) for each in self.by_key.values() if each.attached
-            ]
-            heapify(self._candidates)
+            self._candidates = self._rank()
         while self._candidates and not self._candidates[0][2].attached:
             heappop(self._candidates)
         if self._candidates:
