@@ -107,6 +107,6 @@ def _forbidden(session: ClientSession, rights: Iterable[ReadRight]) -> list[Forb
 
 def _end(forbidden: Iterable[Forbidden]) -> None:
     for session, right, error in forbidden:
-        if not (session.ended or session.core.closing):
+        if not (session.ended or session.is_ending or session.core.closing):
             session.context.outputs.append(RequestRefused(session.conn, f"deliveries end: {error.text}"))
             right.end(error)
