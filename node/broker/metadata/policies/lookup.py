@@ -3,6 +3,7 @@
 There may be very many queues. If a policy change touched each of them, it would stall the clients of every node.
 """
 
+from bisect import insort
 from collections.abc import Collection
 
 from node.broker.metadata.policies.definition import ALTERNATE
@@ -35,6 +36,13 @@ class VhostPolicies:
         own = by_rank([policy for policy in policies if not policy.is_operator])
         self.ranked = own, by_rank([policy for policy in policies if policy.is_operator])
         self.has_alternates = any(ALTERNATE in policy.definition for policy in own)
+
+    def add(self, policy: Policy) -> None:
+        """Like `update` with one more policy, without ranking all anew."""
+        ranked = [list(each) for each in self.ranked]
+        insort(ranked[policy.is_operator], policy, key=lambda each: each.rank)
+        self.ranked = tuple(ranked[0]), tuple(ranked[1])
+        self.has_alternates |= not policy.is_operator and ALTERNATE in policy.definition
 
 
 class PolicyLookup:

@@ -78,12 +78,20 @@ class Policies(MetadataPart):
         return PolicyChanged(created=False, policies=(policy,))
 
     def drop_all_in(self, vhost: str) -> None:
-        for policy in list(self._policies.get(vhost, {}).values()):
-            self._drop(policy)
+        if policies := self._policies.get(vhost):
+            for policy in policies.values():
+                self._context.rows.drop(RowKind.POLICY, policy.uid)
+            policies.clear()
+            self._update_vhost(vhost)
+            del self._policies[vhost]
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         fields[6] -= PRIORITY_BIAS
-        self._put(Policy(uid, *fields))
+        policy = Policy(uid, *fields)
+        self._policies.setdefault(policy.vhost, {})[policy.is_operator, policy.name] = policy
+        self._context.vhosts[policy.vhost].vhost_policies.add(policy)
+        self._context.vhosts[policy.vhost].invalidate_routes()
+        self._context.rows.put(RowKind.POLICY, uid, policy)
 
     def clear(self) -> None:
         self._policies.clear()
