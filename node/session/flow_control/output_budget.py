@@ -106,7 +106,7 @@ class OutputBudget:
             holds_nothing: it has settled all that it got, which a client that reads nothing does not do. So it may
                 have one larger message.
         """
-        if session.unread_bytes:
+        if session.unread_bytes or session.is_ending:
             return 0
         count, left_bytes = 0, PORTION_BYTES
         for size_bytes in sizes:
