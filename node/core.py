@@ -109,6 +109,7 @@ class NodeCore:
             frames,
             read=self.host.directory.entry_data,
             on_records=self.frontend.on_records,
+            budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
         self.hollower = Hollower(self.host.groups, store, self.host.clock, write=self.host.open.write)
         self._open_control_loops(disk, moves_queues=moves_queues)

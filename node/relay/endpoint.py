@@ -24,13 +24,16 @@ from node.relay.payload import Span
 
 FETCH_SPANS_MAX = 1_024
 WAITING_MAX = 256
-"""Requests that wait for this node's disk. Their senders repeat any further ones."""
+"""Requests that wait for this node's disk, or for the next tick. Their senders repeat any further ones."""
 FETCH_RETRY_MS = 500
 """Doubles with each attempt that gets no answer: on a slow link, a repeated answer only delays the first."""
 
 
 class RelayEndpoint:
-    """Both ends of a fetch. `on_records` is called when fetched messages have arrived."""
+    """Both ends of a fetch. `on_records` is called when fetched messages have arrived.
+
+    `budget_bytes` bounds the cache, and half of it the answers of one tick: each reader of a stream may ask for others.
+    """
 
     def __init__(
         self,
@@ -41,12 +44,15 @@ class RelayEndpoint:
         *,
         read: ReadEntry,
         on_records: Callable[[], None],
+        budget_bytes: Callable[[], int],
     ) -> None:
         self._messenger = messenger
         self._replicas = replicas
         self._clock = clock
         self._read = read
         self._on_records = on_records
+        self._budget_bytes = budget_bytes
+        self._answered_bytes = 0  # since the last tick
         self.frames, self.cache = frames, frames.cache
         self.fetches = 0  # for the metrics
         messenger.on(RecordsRequest, self._receive_request)
@@ -57,7 +63,11 @@ class RelayEndpoint:
 
     def tick(self) -> None:
         now_ms = self._clock.now_ms
+        self.cache.budget_bytes = self._budget_bytes()
         self.cache.expire(now_ms)
+        was_spent, self._answered_bytes = self._is_spent, 0
+        if was_spent:
+            self.serve_waiting()
         if self._fetches:
             self._fetches = {
                 key: each for key, each in self._fetches.items() if now_ms < each[1].due_ms + each[1].delay_ms
@@ -69,6 +79,10 @@ class RelayEndpoint:
         for (node, _, _), request in waiting.items():
             with suppress(PeerProtocolError):  # its link ends when it repeats the request
                 self._receive_request(node, request)
+
+    @property
+    def _is_spent(self) -> bool:
+        return 2 * self._answered_bytes > self._budget_bytes()
 
     def _is_cold(self, group: int, index: int) -> bool:
         try:
@@ -83,7 +97,7 @@ class RelayEndpoint:
         # Only a replica that has applied an entry can tell that it is gone.
         if replica is None or max([span.index for span in spans]) > replica.applied:
             return
-        if self._is_cold(group, spans[0].index):
+        if self._is_spent or self._is_cold(group, spans[0].index):
             if len(self._waiting) < WAITING_MAX:
                 self._waiting[node, group, spans[0]] = request
             return
@@ -95,6 +109,7 @@ class RelayEndpoint:
             ) from error
         reply = RecordsReply(group, () if excerpts else spans[0], payload.pack((), excerpts))
         self.frames.sent_bytes += len(reply.payload)
+        self._answered_bytes += len(reply.payload)
         self._messenger.send(node, reply)
 
     def _receive_reply(self, node: int, reply: RecordsReply) -> None:

@@ -36,12 +36,13 @@ class RecordCache:
 
     def __init__(self) -> None:
         self.size_bytes = 0
+        self.budget_bytes = BYTES_MAX  # by the node's free memory
         self._runs: dict[RunKey, list[_Excerpt]] = {}
         self._payloads: deque[tuple[int, int, list[_Excerpt]]] = deque()  # arrival, bytes, excerpts
 
     def add(self, group: int, payload: bytes, spans: list[tuple[Span, int]], now_ms: int) -> None:
         size_bytes = len(payload) + EXCERPT_OVERHEAD_BYTES * len(spans)
-        while self._payloads and self.size_bytes + size_bytes > BYTES_MAX:
+        while self._payloads and self.size_bytes + size_bytes > min(self.budget_bytes, BYTES_MAX):
             self._evict()
         excerpts = []
         for (index, command_offset, first, count), offset in spans:

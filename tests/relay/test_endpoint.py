@@ -1,4 +1,4 @@
-"""What a node makes of frames and fetches that no correct peer sends."""
+"""What a node makes of frames and fetches that no correct peer sends, and of too many fetches."""
 
 import pytest
 
@@ -12,6 +12,7 @@ from cluster.replication.envelope import (
 from node.relay import effect_codec, payload
 from node.relay.frames import FrameCodec
 from node.relay.payload import Span
+from node.session.flow_control.memory_guard import Room
 from tests.relay.test_effect_codec import EFFECTS
 from tests.relay.test_record_cache import record
 from tests.sim.cluster import SimCluster
@@ -53,3 +54,22 @@ def test_malformed_fetch_is_a_protocol_error(message: PeerMessage) -> None:
     cores = SimCluster(1, nodes=2, shards=1).cores
     with pytest.raises(PeerProtocolError):
         cores[1].receive(Envelope(2, cores[2].host.options.boot, 0, peer_messages=[message]))
+
+
+def test_answers_beyond_the_budget_wait_for_the_next_ticks() -> None:
+    cluster = SimCluster(1, nodes=2, shards=1)
+    cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
+    core, sizes = cluster.cores[1], []
+    core.frontend.set_rooms(Room(0, 2), [])
+
+    def gone(_group: int, _index: int) -> bytes:
+        raise KeyError
+
+    core.relay._read = gone
+    requests = [RecordsRequest(1, (Span(1, 18, first, 1),)) for first in range(3)]
+    core.receive(Envelope(2, cluster.cores[2].host.options.boot, 0, peer_messages=requests))
+    for _ in range(4):
+        sizes.append(core.relay.frames.sent_bytes)
+        core.relay.tick()
+    assert sizes == [sizes[0] * count for count in (1, 2, 3, 3)] != [0] * 4
+    assert core.relay.cache.budget_bytes == 2
