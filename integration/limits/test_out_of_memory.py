@@ -1,0 +1,59 @@
+"""A process that runs out of memory says so, and the next one starts with its links held back."""
+
+import contextlib
+import resource
+from pathlib import Path
+
+from integration.harness import Cluster, Node, wait_for
+from integration.helpers.raw_client import Raw
+
+SHOVEL = {"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}
+
+
+def _alarms(node: Node) -> dict[str, str]:
+    return {alarm["name"]: alarm["text"] for alarm in node.status()["alarms"]}
+
+
+def _link_state(node: Node) -> tuple[str, str]:
+    (link,) = node.api("GET", "links")
+    return link["state"], link["reason"]
+
+
+def test_node_that_is_killed_during_its_alarm_holds_back_until_a_clean_restart(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1, is_relayed=False) as cluster:
+        (node,) = cluster.nodes
+        node.api("PUT", "parameters/shovel/%2F/s", {"value": SHOVEL})
+        assert wait_for(lambda: _link_state(node)[0] == "running", 60)
+        status = Path(f"/proc/{node.pid}/status").read_text()
+        data_bytes = int(status.split("VmData:")[1].split()[0]) << 10
+        resource.prlimit(node.pid, resource.RLIMIT_DATA, (data_bytes * 21 // 20, resource.RLIM_INFINITY))
+        assert wait_for(lambda: "memory alarm" in (node.home / "data" / "warren.memory").read_text(), 60)
+        node.kill()
+        node.start()
+        cluster.wait_ready()
+        assert "ended during a memory alarm" in _alarms(node)["out_of_memory"]
+        assert wait_for(lambda: "holds it back" in _link_state(node)[1], 20)
+        assert node.stop() == 0
+        node.start()
+        cluster.wait_ready()
+        assert wait_for(lambda: _link_state(node)[0] == "running", 60)
+        assert _alarms(node) == {}
+
+
+def test_failed_allocation_is_named_in_the_last_line_and_at_the_next_start(tmp_path: Path) -> None:
+    """The core fails as it does at a limit, but at a known place."""
+    script = (
+        "import sys; from unittest import mock; from node.__main__ import main;"
+        "mock.patch('node.session.frontend.Frontend.connect', autospec=True, side_effect=lambda self, *_, **__:"
+        " setattr(type(self), 'tick', lambda _: bytes(1 << 60))).start(); sys.exit(main())"
+    )
+    cluster = Cluster(tmp_path, nodes=1, is_relayed=False)
+    (node,) = cluster.nodes
+    usual, node.program = node.program, ("-c", script)
+    with cluster:
+        with contextlib.suppress(OSError), Raw(node):
+            assert wait_for(lambda: not node.is_running, 60)
+        assert "out of memory; most is held by" in node.log().splitlines()[-1]
+        node.program = usual
+        cluster.restart(node)
+        assert "ran out of memory" in _alarms(node)["out_of_memory"]
