@@ -126,3 +126,15 @@ def test_vhost_at_its_quota_blocks_its_own_publishers_until_it_has_room(broker: 
     broker.change(changes.delete_queue(0, broker.cores[1].metadata.topology.queue(VHOST, "store").uid))
     broker.wait(500)
     assert publisher.outcome is DONE
+
+
+def test_subscriber_that_settles_nothing_gets_only_its_share_when_no_room_is_left(broker: Broker) -> None:
+    """And the rest when there is room again. The messages of a clean session are in no queue."""
+    subscriber, publisher, frontend = broker.subscriber(), broker.client(), broker.cores[1].frontend
+    frontend.set_rooms(Room(0, 64 * charges.ASSIGNED_RUN.size_bytes), [])
+    broker.wait()
+    publisher.publish(count=90)
+    assert len(subscriber.messages) == (90 if broker.dialect.variant == "clean" else 64)
+    frontend.set_rooms(UNMEASURED, [])
+    broker.wait()
+    assert len(subscriber.messages) == 90

@@ -121,7 +121,6 @@ def _start_consumer(
             _attach_command, reading, exclusive=options.exclusive, priority=priority, timeout_ms=timeout_ms
         )
         value = yield from _attach_in_turn(channel, consumer, name, command)
-    group, uid = consumer.group, consumer.uid
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     if name != direct_reply.QUEUE:
@@ -129,7 +128,19 @@ def _start_consumer(
         _check_again(channel.session, name, options.bound)
         channel.attaching = None
         revocation.watch(session)
-    # The first delivery comes after the reply of the group. So none of them was missed.
+    _register(channel, consumer, name, options, is_single_active=is_single_active)
+
+
+def _register(
+    channel: ClientChannel,
+    consumer: ClientConsumer,
+    name: str,
+    options: ConsumerOptions,
+    *,
+    is_single_active: bool,
+) -> None:
+    """The first delivery comes after the reply of the group. So none of them was missed."""
+    session, tag, group, uid = channel.session, consumer.tag, consumer.group, consumer.uid
     channel.consumers[tag] = consumer
     of_queue = (
         Traffic(session.node.now_ms()) if name == direct_reply.QUEUE else session.context.counters.queue(uid)

@@ -408,11 +408,12 @@ class ClientConsumer:
             return True
         self._batched_acks += count
         left = self.read_ahead.count - count
-        if left > self._low_water or not self.window:
+        window = self.window if 0 < self.window < self.cap else self.cap
+        if left > self._low_water or window == UNLIMITED:
             return False
         held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
         # A client that has run dry has a right to the read-ahead of others, so its window alone counts.
-        if held * 2 >= self.window + (self._depth if left >= 0 else 0) or self.state is PARKED:
+        if held * 2 >= window + (self._depth if left >= 0 else 0) or self.state is PARKED:
             self._batched_acks, self._low_water = 0, max(left, 0) // 2
             return True
         return False

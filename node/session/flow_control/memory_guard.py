@@ -100,6 +100,11 @@ class _Account:
         """Whether the next charge must wait for a measurement. The last one may have overdrawn the account."""
         return not self.is_low and self.unmeasured_bytes * self.nodes * NEEDS > self.room.free_bytes
 
+    def spare_bytes(self, *, is_urgent: bool) -> int:
+        if is_urgent:
+            return self.room.free_bytes
+        return 0 if self.is_low else self.room.free_bytes - HEADROOM_RESERVES * self.room.reserve_bytes
+
     def spend(self, size_bytes: int) -> None:
         self.unmeasured_bytes += size_bytes
         self._ticks[-1] += size_bytes
@@ -256,13 +261,8 @@ class MemoryGuard:
     def spare(self, charge: Charge, *, is_urgent: bool = False) -> int:
         """How many of them there is room for now. What `is_urgent` frees memory later, and may use the whole room."""
         account = self._account(charge)
-        if account.is_low and not is_urgent:
-            return 0
-        free_bytes, reserve_bytes = account.room
-        if not is_urgent:
-            free_bytes -= HEADROOM_RESERVES * reserve_bytes
-        spare_bytes = free_bytes // (account.nodes * NEEDS) - max(account.unmeasured_bytes, 0)
-        return max(spare_bytes // charge.size_bytes, 0)
+        share_bytes = account.spare_bytes(is_urgent=is_urgent) // (account.nodes * NEEDS)
+        return max((share_bytes - max(account.unmeasured_bytes, 0)) // charge.size_bytes, 0)
 
     def reserved(self, charge: Charge) -> int:
         """How many of them there may be in all when there is no room, so that work goes on."""
@@ -277,8 +277,9 @@ class MemoryGuard:
     def own_room(self) -> Room:
         return self._accounts[False, Need.ELASTIC].room
 
-    def is_exhausted(self, charge: Charge) -> bool:
-        return not self._account(charge).room.free_bytes
+    def is_exhausted(self, charge: Charge, *, is_urgent: bool) -> bool:
+        """Whether the last measurement has found nothing `spare`, so that the next one will hardly help."""
+        return self._account(charge).spare_bytes(is_urgent=is_urgent) <= 0
 
     def is_measured(self, charge: Charge) -> bool:
         """Whether the last measurement covers all that was spent."""

@@ -2,8 +2,8 @@
 
 A message that waits in a queue is packed. Once it is assigned, its run takes some hundred bytes on every replica, and
 in a stream that much for each reader. So the growth of what consumers hold is charged. When the memory guard has
-nothing to spare, each consumer that still gets messages is given a cap on its window in the group. A cap rises while
-its consumer uses it and there is room, and ends when the consumer is idle.
+nothing to spare, each consumer that still gets messages is given a cap on its window in the group, and if that lasts,
+all others too. A cap rises while its consumer uses it and there is room, and ends when there is room and it is idle.
 
 A reader of a stream begins with a cap, because each one has the whole stream before it. A consumer of a queue with a
 usual prefetch gets one last, because its acks free memory.
@@ -11,6 +11,7 @@ usual prefetch gets one last, because its acks free memory.
 No cap is 0, so a client that settles its messages goes on. Nothing within a client's prefetch goes back.
 """
 
+from itertools import islice
 from typing import Final
 
 from node.broker.queues.read_ahead import READ_AHEAD_MAX
@@ -33,17 +34,18 @@ USUAL_PREFETCH_MAX: Final = 2_048
 FIRST_PARTS: Final = 16
 """A new reader may take one of so many parts of the spare room."""
 CHANGES_MAX: Final = 500
-"""Caps that rise or end in one tick."""
+"""Caps of each kind that change in one tick, unless they fall for consumers that get messages."""
 
 
 class Windows:
     """Sets `ClientConsumer.cap`. A cap counts messages, each of which may be a run."""
 
-    __slots__ = ("_capped", "_consumers", "_guard")
+    __slots__ = ("_busy", "_capped", "_consumers", "_guard")
 
     def __init__(self, consumers: Consumers, guard: MemoryGuard) -> None:
         self._consumers = consumers
         self._guard = guard
+        self._busy = 0  # those with a cap that hold or get messages
         self._capped: dict[ClientConsumer, int] = {}  # with the messages that they had sent at the last tick
 
     def begin(self, consumer: ClientConsumer) -> None:
@@ -55,12 +57,13 @@ class Windows:
         if self._guard.is_holding_back and consumer.reads_stream:
             cap = 1
         self._guard.spend(ASSIGNED_RUN.times(min(wanted, cap)))
-        if cap < wanted:
+        if cap < WINDOW_MAX:  # also if it wants less now: its window may grow
             consumer.cap = cap
 
     def add(self, consumer: ClientConsumer) -> None:
         if consumer.cap != UNLIMITED:
             self._capped[consumer] = 0
+            self._busy += 1
 
     def admit_get(self, getter: Getter) -> None:
         """Charge a basic.get with acks. It cannot wait for room: the client would not ack meanwhile.
@@ -70,7 +73,7 @@ class Windows:
         """
         if getter.unacked < getter.peak:
             return
-        if self._guard.is_exhausted(ASSIGNED_RUN) and getter.unacked >= self._share(1):
+        if self._guard.is_exhausted(ASSIGNED_RUN, is_urgent=True) and getter.unacked >= self._share(1):
             raise ResourceError("low on memory: acknowledge messages before you get more")
         getter.peak += 1
         self._guard.spend(ASSIGNED_RUN)
@@ -83,8 +86,26 @@ class Windows:
             self._guard.spend(ASSIGNED_RUN.times(sum([each.count_runs() for each in consumers.fed])))
             consumers.fed.clear()
             self._lower(fed)
-        if self._capped:
-            self._raise()
+        if len(self._capped) < len(consumers.by_id) and self._guard.is_exhausted(
+            ASSIGNED_RUN, is_urgent=False
+        ):
+            self._cap_all()
+        self._busy = self._raise() if self._capped else 0
+
+    def _cap_all(self) -> None:
+        """Else each idle one could still take its whole window, when its queue fills or its client gives credit."""
+        spares_usual = not self._guard.is_exhausted(ASSIGNED_RUN, is_urgent=True)
+        uncapped = (
+            each
+            for each in self._consumers.by_id.values()
+            if each.cap == UNLIMITED and not (spares_usual and _is_usual(each)) and self._can_cap(each)
+        )
+        for consumer in list(islice(uncapped, CHANGES_MAX)):
+            self._cap(consumer, self._share(len(self._consumers.by_id)))
+
+    def _cap(self, consumer: ClientConsumer, cap: int) -> None:
+        self._capped.setdefault(consumer, consumer.assigned_count - consumer.read_ahead.count)
+        consumer.set_cap(cap)
 
     def _lower(self, fed: list[ClientConsumer]) -> None:
         spare, share = self._spare(), self._share(len(fed))
@@ -93,45 +114,50 @@ class Windows:
             if consumer.read_ahead.slice_count > SLICES_MAX:
                 cap = min(cap, NARROW_WINDOW)
             # The share changes a little with each tick, which is not worth a command.
-            is_less = 2 * cap <= consumer.cap and cap < (consumer.window or UNLIMITED) + consumer.depth
-            if is_less and self._can_cap(consumer):
-                self._capped.setdefault(consumer, consumer.assigned_count - consumer.read_ahead.count)
-                consumer.set_cap(cap)
+            if 2 * cap <= consumer.cap and self._can_cap(consumer):
+                self._cap(consumer, cap)
 
-    def _raise(self) -> None:
-        spare, is_holding_back = self._spare(), self._guard.is_holding_back
-        hungry, idle = [], []
+    def _raise(self) -> int:
+        """Returns how many are busy."""
+        hungry: list[ClientConsumer] = []
+        idle: list[ClientConsumer] = []
+        busy = 0
         for consumer, before in list(self._capped.items()):
             if consumer.id not in self._consumers.by_id:
                 del self._capped[consumer]
                 continue
             buffer, cap = consumer.read_ahead, consumer.cap
             self._capped[consumer] = sent = consumer.assigned_count - buffer.count
-            must_wait = not spare[_is_usual(consumer)] or (is_holding_back and consumer.reads_stream)
-            if must_wait or 2 * buffer.slice_count > SLICES_MAX:
+            busy += sent > before or consumer.unacked + buffer.count > 0
+            if 2 * buffer.slice_count > SLICES_MAX or (self._guard.is_holding_back and consumer.reads_stream):
                 continue
             if 2 * (sent - before) >= cap:
                 hungry.append(consumer)
             elif 2 * buffer.count <= cap:
                 (hungry if 2 * consumer.unacked >= cap else idle).append(consumer)
-        for consumer in hungry[:CHANGES_MAX]:
-            self._feed(consumer, spare[_is_usual(consumer)] // (2 * min(len(hungry), CHANGES_MAX)))
+        spare, share, served = self._spare(), self._share(busy), hungry[:CHANGES_MAX]
+        for consumer in served:
+            self._capped[consumer] = self._capped.pop(consumer)  # the others go first in the next tick
+            self._feed(consumer, spare[_is_usual(consumer)] // (2 * len(served)), share)
         if not hungry and self._guard.is_measured(ASSIGNED_RUN):
-            for consumer in idle[:CHANGES_MAX]:
+            for consumer in list(islice((each for each in idle if spare[_is_usual(each)]), CHANGES_MAX)):
                 self._lift(consumer)
+        return busy
 
-    def _feed(self, consumer: ClientConsumer, part: int) -> None:
-        """The next ones in `_capped` go first in the next tick."""
+    def _feed(self, consumer: ClientConsumer, part: int, share: int) -> None:
+        """Some room stays spare, or the next tick would take the caps back."""
         if part < CAP_MIN:
-            part = min(CAP_MIN, self._guard.spare(ASSIGNED_RUN, is_urgent=_is_usual(consumer)))
+            part = CAP_MIN * (self._guard.spare(ASSIGNED_RUN, is_urgent=_is_usual(consumer)) >= 2 * CAP_MIN)
         held = consumer.unacked + consumer.read_ahead.count
         cap, enough = max(consumer.cap, held) + part, _wanted(consumer) + READ_AHEAD_MAX
-        if part >= WINDOW_MAX or cap >= enough:
+        if not part:
+            if share >= 2 * consumer.cap:
+                consumer.set_cap(share)
+        elif part >= WINDOW_MAX or cap >= enough:
             self._guard.spend(ASSIGNED_RUN.times(min(WINDOW_MAX, max(enough - consumer.cap, 0))))
             self._lift(consumer)
-        elif part:
+        else:
             self._guard.spend(ASSIGNED_RUN.times(part))
-            self._capped[consumer] = self._capped.pop(consumer)
             consumer.set_cap(cap)
 
     def _lift(self, consumer: ClientConsumer) -> None:
@@ -143,8 +169,8 @@ class Windows:
         return self._guard.spare(ASSIGNED_RUN), self._guard.spare(ASSIGNED_RUN, is_urgent=True)
 
     def _share(self, others: int) -> int:
-        """The cap while there is no room: all consumers together may hold what a reserve has."""
-        share = self._guard.reserved(ASSIGNED_RUN) // max(len(self._capped), others, 1)
+        """The cap while there is no room: all busy consumers together may hold what a reserve has."""
+        share = self._guard.reserved(ASSIGNED_RUN) // max(self._busy, others, 1)
         return min(max(share, CAP_MIN), NARROW_WINDOW)
 
     def _can_cap(self, consumer: ClientConsumer) -> bool:

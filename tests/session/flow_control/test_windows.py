@@ -211,3 +211,12 @@ def test_client_that_gets_without_acks_is_closed_when_no_room_is_left() -> None:
     client.send(1, *[m.BasicGet(queue="q")] * 99)
     *got, close = client.take_methods()
     assert (1 + len(got), close.reply_code) == (RESERVE_BYTES // ASSIGNED_RUN.size_bytes, 506)
+
+
+def test_idle_consumer_has_its_cap_before_its_queue_fills() -> None:
+    broker = Loopback()
+    consumer, other = _consumer(broker), watched(broker)
+    _room_for(broker, 0)
+    broker.tick(50)
+    other.publish("q", *[b"m"] * 500, channel=9)
+    assert len(consumer.take()) == RESERVE_BYTES // ASSIGNED_RUN.size_bytes

@@ -48,6 +48,8 @@ class QueueConsumer(ClientConsumer, ABC):
         self._on_cancel = on_cancel
         self.is_held = True
         consumers.by_id[number] = self
+        session.context.windows.begin(self)
+        session.context.windows.add(self)
 
     # As a consumer
 

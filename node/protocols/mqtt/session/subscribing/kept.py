@@ -226,7 +226,7 @@ class KeptSubscriptions(Subscriptions):
         session.context.queue_creator.ensure(record)
         request_id = session.request(session.home)
         command = mqtt_commands.attach_session(
-            request_id, session.id, session.uid, record.uid, consumer.id, window=consumer.window
+            request_id, session.id, session.uid, record.uid, consumer.id, window=consumer.capped_window
         )
         session.node.submit(session.home, command)
         reply = yield

@@ -47,7 +47,7 @@ class Shares:
             request_id = session.request(record.group)
             command = commands.attach(
                 request_id, session.id, consumer.id, record.uid,
-                prefetch=consumer.window, no_ack=False, exclusive=False, priority=0,
+                prefetch=consumer.capped_window, no_ack=False, exclusive=False, priority=0,
             )  # fmt: skip
             session.node.submit(record.group, command)
             if (rejection := (yield)) is not None:
