@@ -35,7 +35,6 @@ from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
 from node.broker.queues.replay.summary import Retained, summarize_retained
-from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.history import History
@@ -44,6 +43,7 @@ from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX
 from node.broker.queues.state.stream import Stream
 from node.broker.queues.streams.overtaking import reference_count
+from node.broker.queues.streams.summary import AttachedReader, attached_readers
 from node.broker.version import NEWEST
 
 UNSAVED_RUNS_MAX = 65_536
@@ -260,12 +260,9 @@ class QueueMachine:
         queue = self._queues.get(uid)
         return queue.history if queue is not None else None
 
-    def attached(self, uid: int) -> list[Consumer]:
-        """The attached consumers of a queue. Do not change them."""
+    def attached_readers(self, uid: int) -> list[AttachedReader]:
         queue = self._queues.get(uid)
-        return (
-            [each for each in queue.consumers.by_key.values() if each.attached] if queue is not None else []
-        )
+        return attached_readers(queue, queue.stream) if queue is not None and queue.stream is not None else []
 
     def retained(self, uid: int) -> Retained | None:
         queue = self._queues.get(uid)

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.stream import Stream
 
 
@@ -79,7 +78,7 @@ def read_readers(machine: QueueMachine, uid: int, names: list[bytes] | None = No
     """All, or those of `names` that exist. The stream may change between two of them."""
     if (stream := machine.stream(uid)) is None:
         return
-    attached = Counter([each.name for each in machine.attached(uid)])
+    attached = Counter([each.name for each in machine.attached_readers(uid)])
     for name in list(stream.offsets) if names is None else names:
         if (stored := stream.offsets.get(name)) is not None:
             text, missed = name.decode(errors="surrogateescape"), max(stream.history.start - stored.offset, 0)
@@ -91,21 +90,15 @@ def read_readers(machine: QueueMachine, uid: int, names: list[bytes] | None = No
 def read_cursors(machine: QueueMachine, uid: int) -> Iterator[Cursor]:
     """The stream may change between two of them."""
     if (stream := machine.stream(uid)) is not None:
-        for reader in machine.attached(uid):
-            offset = _offset_of(stream, reader)
+        for reader in machine.attached_readers(uid):
+            offset = reader.offset
             missed = max(stream.history.start - offset, 0)
             yield Cursor(*reader.key, reader.is_standby, offset, _lag(stream, offset), missed)
 
 
 def consumer_lag_max(machine: QueueMachine, uid: int) -> int:
-    stream, readers = machine.stream(uid), machine.attached(uid)
-    return _lag(stream, min([_offset_of(stream, each) for each in readers])) if stream and readers else 0
-
-
-def _offset_of(stream: Stream, reader: Consumer) -> int:
-    """Of the first message that it has not settled."""
-    stored = stream.offsets.get(reader.name)
-    return stored.offset if stored is not None else (reader.first_held(1) or reader.next_id) - 1
+    stream, readers = machine.stream(uid), machine.attached_readers(uid)
+    return _lag(stream, min([each.offset for each in readers])) if stream and readers else 0
 
 
 def lag_max(stream: Stream) -> int:
