@@ -11,7 +11,7 @@ A block has at least one record.
 
 import struct
 from collections.abc import Iterable, Sequence
-from functools import lru_cache
+from functools import cache, lru_cache
 from typing import NamedTuple
 
 _HEAD = struct.Struct(">IB")
@@ -66,8 +66,12 @@ def is_valid(block: bytes, columns: int) -> bool:
 
 def bounds(block: bytes, field: int) -> tuple[int, int]:
     """Return two values between which all of a column lie. They are exact unless `select` has made the block."""
-    at = _HEAD.size + block[4] + field * _VALUE.size
-    return _VALUE.unpack_from(block, at)[0], _VALUE.unpack_from(block, at + block[4] * _VALUE.size)[0]
+    return _bounds_layout(block[4], field).unpack_from(block)
+
+
+@cache
+def _bounds_layout(columns: int, field: int) -> struct.Struct:
+    return struct.Struct(f">{_HEAD.size + columns + field * _VALUE.size}xQ{(columns - 1) * _VALUE.size}xQ")
 
 
 def overlapping(blocks: Iterable[bytes], field: int, low: int, high: int) -> list[int]:
@@ -88,8 +92,8 @@ def column(block: bytes, field: int) -> list[int]:
 
 def total(block: bytes, field: int) -> int:
     """Return the sum of a column."""
-    low, distances = _distances(block, field)
-    return low * length(block) + sum(distances)
+    low, high = bounds(block, field)
+    return low * length(block) + (sum(_distances(block, field)[1]) if low < high else 0)
 
 
 def _distances(block: bytes, field: int) -> tuple[int, Sequence[int]]:

@@ -8,6 +8,7 @@ The first `FIELDS` columns of a block are those of the runs. Delayed runs and de
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from functools import lru_cache
 from operator import mul
 from typing import Final
 
@@ -54,17 +55,18 @@ def last_run(block: bytes) -> Run:
 
 def message_count(block: bytes) -> int:
     """Return the number of messages in all runs."""
-    low, high = columns.bounds(block, COUNT)
-    return low * columns.length(block) if low == high else columns.total(block, COUNT)
+    return columns.total(block, COUNT)
 
 
+@lru_cache(maxsize=1)  # a limit weighs a block, and then takes it
 def size_of(block: bytes) -> int:
     """Return the bytes of all bodies, as far as they were counted."""
+    low, high = columns.bounds(block, COUNT)
+    if low == high:
+        return low * columns.total(block, TRAITS + SIZE)
     low, high = columns.bounds(block, TRAITS + SIZE)
     if low == high:
         return low and low * message_count(block)
-    if columns.bounds(block, COUNT) == (1, 1):
-        return columns.total(block, TRAITS + SIZE)
     return sum(map(mul, columns.column(block, COUNT), columns.column(block, TRAITS + SIZE)))
 
 

@@ -218,7 +218,7 @@ class Queue:
     def _take_block(self, lane: Lane | ParkedRuns) -> bytes:
         block = lane.take_block()
         self.ready_count -= packed.message_count(block)
-        self.ready_bytes -= packed.size_of(block)
+        self.ready_bytes -= packed.size_of(block) if self.ready_bytes else 0
         return block
 
     def drop_ready(self) -> None:
