@@ -1,0 +1,347 @@
+"""A row for each command of the state machines: how to make one, and where its work may grow with the state."""
+
+from collections.abc import Callable, Mapping
+from contextlib import nullcontext
+from enum import Enum
+from typing import Any, NamedTuple
+
+from node.broker.argument_tables import decode_table, encode_table
+from node.broker.metadata import changes
+from node.broker.metadata.changes import ChangeKind
+from node.broker.metadata.mqtt import changes as mqtt_changes
+from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord, Scope, VhostMetadata
+from node.broker.queues import commands
+from node.broker.queues.checkpoint.export import export_queue
+from node.broker.queues.commands import (
+    ALL_IDS,
+    CommandKind,
+    MessageAction,
+    MessageRange,
+    Parts,
+    QueueConfig,
+    TimeColumns,
+    internal,
+    links,
+    replay,
+    streams,
+)
+from node.broker.queues.commands.internal import ask_outlook
+from node.broker.queues.commands.streams import Seek, Whence
+from node.broker.queues.moves import commands as moves
+from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.streams.merging import next_window
+from tests.broker.queues.driver import config, enqueue, enqueue_with, packed
+from tests.multiplying import work_scenes as scenes
+from tests.multiplying.work_scenes import (
+    CREATOR,
+    DEVICE,
+    DEVICE_QUEUE,
+    FIRST,
+    HOUR_MS,
+    LINK,
+    MANY,
+    MOVING,
+    NEW,
+    OTHER,
+    SOURCE,
+    VHOST,
+    Q,
+    Replica,
+    Shard,
+    attach,
+    records,
+)
+
+
+class Growth(float, Enum):
+    """Lines of Python that one turn may take for each further item."""
+
+    NONE = 0
+    BLOCKS = 0.5
+    """It handles blocks of 256 runs, and unpacks only a few. No backlog may cost a command more."""
+    SCAN = 15
+    """It looks at each item."""
+    EACH = 200
+    """It ends or moves each item."""
+    LOAD = 800
+    """It builds each item from its rows."""
+
+
+NONE, BLOCKS, SCAN, EACH, LOAD = Growth
+
+
+class Row(NamedTuple):
+    """`act` returns a command, or takes the turn by itself. `bounds` are by the name or the unit of a scene."""
+
+    kind: CommandKind | ChangeKind | None
+    act: Callable[[Any], Parts | None]
+    bounds: Mapping[str, Growth] = {}
+    variant: str = ""
+
+    @property
+    def name(self) -> str:
+        return f"{self.kind.name if self.kind else ''} {self.variant}".strip()
+
+    def bound(self, scene: scenes.Scene) -> Growth:
+        return self.bounds.get(scene.name, self.bounds.get(scene.unit, EVERY_COMMAND.get(scene.name, NONE)))
+
+
+EVERY_COMMAND = {"with timeouts": SCAN}
+"""An entry that changes a queue looks for the next deadline of its consumers."""
+
+
+def _change(**arguments: Any) -> Callable[[Shard], Parts]:
+    """As a policy does it: the other arguments stay. None removes one."""
+
+    def act(shard: Shard) -> Parts:
+        encoded, revision = shard.machine.arguments_of(Q) or (b"", 0)
+        table = {
+            **decode_table(encoded),
+            **{name.replace("_", "-"): value for name, value in arguments.items()},
+        }
+        kept = {name: value for name, value in table.items() if value is not None}
+        return commands.change_queue(1, Q, revision + 1, encode_table(kept))
+
+    return act
+
+
+def _message_op(action: MessageAction, value: int) -> Callable[[Shard], Parts]:
+    def act(shard: Shard) -> Parts:
+        entry = shard.log[-3]
+        return commands.message_op(
+            1, Q, action, value, [MessageRange(entry.index, 0, 0, 5, entry.ts + HOUR_MS)]
+        )
+
+    return act
+
+
+def _merge(shard: Shard) -> Parts:
+    stream = shard.machine.stream(Q)
+    window = next_window(stream)[0] if stream is not None else []
+    if not window:
+        return streams.skip_merge(Q, 0, 1)
+    start, stop = window[0].start, window[-1].end
+    return streams.merge(Q, start, stop, window[-1].log_index, [packed(stop - start)])
+
+
+def _wait(shard: Shard) -> Parts:
+    shard.ts += 2 * HOUR_MS
+    return commands.tick()
+
+
+def _save(shard: Shard) -> None:
+    meter, shard.meter = shard.meter, nullcontext
+    shard.run(enqueue([Q], 1), commands.settle(FIRST, [(1, 1)]))
+    shard.meter = meter
+    shard.save()
+
+
+K = CommandKind
+_ALL = [(1, ALL_IDS)]
+_ATTACH_LINK = links.attach_link(1, NEW, NEW, Q, prefetch=2, priority=0, link=LINK, sequence=1)
+_DELETE = commands.delete_queue(1, Q, if_unused=False, if_empty=False)
+_REPLAY = replay.start_replay(1, Q, replay.Period())
+_ENDING: Any = {"has_will": True, "expiry_s": 0, "first_unsent": 0}
+_IMPORT = moves.import_queue(1, 9, 1, export_queue(Queue(9, QueueConfig())))
+
+_PUBLISH = dict.fromkeys(("readers", "named readers", "standbys"), SCAN)  # it wakes those that wait
+_RELEASE = {"unacked": EACH}
+_FIND_LINK = {"consumers": SCAN}
+_DROP = {"backlog": BLOCKS, "deliveries": SCAN}
+_DISCARD = {"backlog": BLOCKS, "returned": EACH}
+_SEARCH = {"backlog": BLOCKS, "returned": SCAN}
+_BACKFILL = {"backlog": BLOCKS, "deliveries": SCAN, "consumers": SCAN}
+_ENDS_ALL = dict.fromkeys(("consumers", "queues", "sessions", "unacked"), EACH)
+
+SHARD_ROWS = (
+    Row(K.ENQUEUE, lambda _: enqueue([Q], 3, records(3)), _PUBLISH),
+    Row(K.ENQUEUE_WITH, lambda _: enqueue_with([Q], 1, records(1), priority=1, dedup_ids=(b"id",)), _PUBLISH),
+    Row(
+        K.ENQUEUE_COLUMNS,
+        lambda _: enqueue_with([Q], 2, records(2), columns=TimeColumns((9, 99), ())),
+        _PUBLISH,
+    ),
+    Row(K.ATTACH, lambda _: attach(NEW, in_turn=True)),
+    Row(K.ATTACH, lambda _: attach(NEW, prefetch=0), {}, "without a prefetch"),
+    Row(K.ATTACH_READER, lambda _: streams.attach_reader(attach(NEW), Seek(Whence.FIRST), b"new")),
+    Row(K.ATTACH_LINK, lambda _: _ATTACH_LINK, _FIND_LINK),
+    Row(K.RELEASE_LINK, lambda _: _ATTACH_LINK + links.release_link(Q, LINK), _FIND_LINK),
+    Row(K.VOUCH, lambda _: commands.vouch(1, NEW)),
+    Row(K.DETACH, lambda _: commands.detach(1, FIRST) + commands.detach(1, MANY)),
+    Row(
+        K.CLOSE_SESSION,
+        lambda _: commands.close_session(1, FIRST) + commands.close_session(1, MANY),
+        {**_RELEASE, "queues": EACH},
+    ),
+    Row(K.RESIZE, lambda _: commands.resize(FIRST, 5)),
+    Row(K.SET_READ_AHEAD, lambda _: commands.set_read_ahead(FIRST, 5)),
+    Row(K.SETTLE, lambda _: commands.settle(FIRST, [(1, 2)])),
+    Row(K.SETTLE, lambda _: commands.settle(FIRST, _ALL), _RELEASE, "all"),
+    Row(K.REQUEUE, lambda _: commands.requeue(FIRST, _ALL, failed=True), _RELEASE),
+    Row(K.DISCARD, lambda _: commands.discard(FIRST, _ALL), _RELEASE),
+    Row(K.GET, lambda _: commands.get_one(1, NEW, NEW, Q)),
+    Row(K.GET_SOME, lambda _: commands.get_some(1, NEW, NEW, Q, 5)),
+    Row(K.CREATE_QUEUE, lambda _: commands.create_queue(1, 9, config())),
+    Row(
+        K.DELETE_QUEUE,
+        lambda _: _DELETE,
+        {**_DROP, "consumers": EACH},
+    ),
+    Row(K.PURGE, lambda _: commands.purge(1, Q), _SEARCH),
+    Row(
+        K.PAUSE,
+        lambda _: sum([commands.pause_queue(1, Q, is_paused=on, by="") for on in (True, False)], ()),
+        {"consumers": EACH},
+    ),
+    Row(K.CHANGE_QUEUE, _change(x_max_length=1), _DISCARD, "length"),
+    Row(K.CHANGE_QUEUE, _change(x_delivery_limit=0), {"returned": SCAN}, "delivery limit"),
+    Row(
+        K.CHANGE_QUEUE,
+        _change(x_dead_letter_exchange=None, x_order_by=None, x_retain_acked=None),
+        {"backlog": BLOCKS},
+        "removes",
+    ),
+    Row(K.BACKFILL, _change(x_message_ttl=2 * HOUR_MS), _BACKFILL, "time to live"),
+    Row(K.BACKFILL, _change(x_message_ttl=1), _BACKFILL, "all expire"),
+    Row(K.BACKFILL, _change(x_max_length_bytes=10), _BACKFILL | _DISCARD, "bytes"),
+    Row(K.BACKFILL, _change(x_order_by="header:id"), _BACKFILL, "keys"),
+    Row(K.MESSAGE_OP, _message_op(MessageAction.DELETE, 0), _SEARCH, "delete"),
+    Row(K.MESSAGE_OP, _message_op(MessageAction.MOVE, OTHER), _SEARCH, "move"),
+    Row(K.TICK, lambda _: commands.tick()),
+    Row(K.TICK, _wait, {"backlog": BLOCKS, "with timeouts": EACH, "queues": EACH}, "when all is due"),
+    Row(K.SYNC_POINT, lambda _: commands.sync_point(1)),
+    Row(K.SYNC_POINT, lambda _: ask_outlook(1, FIRST), {}, "for a drain"),
+    Row(K.DEAD_LETTERS_DONE, lambda _: commands.dead_letters_done(Q, 300)),
+    Row(K.DROP_OUTBOX, lambda _: _DELETE + internal.drop_outbox(Q), {**_DROP, "consumers": EACH}),
+    Row(K.DROP_SOURCE, lambda _: commands.drop_source(SOURCE), {"queues": SCAN}),
+    Row(K.DROP_ALL_SOURCES, lambda _: commands.drop_all_sources(), {"queues": SCAN}),
+    Row(K.PROBE, lambda _: commands.probe(1, Q)),
+    Row(K.ANSWER, lambda _: commands.answer(1, 1)),
+    Row(K.ANNOUNCE, lambda _: internal.announce(1, b"")),
+    Row(K.TRUNCATE, lambda _: streams.truncate(1, Q, Seek(Whence.LAST)), {"stream": BLOCKS}),
+    Row(K.STORE_OFFSET, lambda _: streams.store_offset(1, Q, b"new", Seek(Whence.AGE, 5))),
+    Row(K.DELETE_OFFSET, lambda _: streams.delete_offset(1, Q, b"new")),
+    Row(K.MERGE, _merge),
+    Row(K.START_REPLAY, lambda _: _REPLAY),
+    Row(K.CANCEL_REPLAY, lambda _: _REPLAY + replay.cancel_replay(1, Q)),
+    Row(K.DROP_RETAINED, lambda _: replay.drop_retained(1, Q, replay.Period()), {"retaining": BLOCKS}),
+    Row(K.STOP_PUBLISHING, lambda _: moves.stop_publishing(1, Q, 1)),
+    Row(K.SEAL_QUEUE, lambda _: moves.stop_publishing(1, Q, 1) + moves.seal_queue(1, Q, 1, 2)),
+    Row(K.KEEP_QUEUE, lambda _: moves.keep_queue(1, MOVING, 1)),
+    Row(K.IMPORT_QUEUE, lambda _: _IMPORT),
+    Row(K.CLAIM_CONSUMERS, lambda _: moves.claim_consumers(1, Q, 1, [(FIRST, 2)])),
+    Row(K.DROP_UNCLAIMED, lambda _: _IMPORT + moves.drop_unclaimed(1, 9, 1, 1)),
+    Row(K.TRIM_MARK, lambda _: moves.seal_queue(1, MOVING, 1, 2) + moves.trim_mark(1, MOVING, 1)),
+    Row(K.OPEN_SESSION, lambda _: scenes.open_session(NEW, "device")),
+    Row(K.ATTACH_SESSION, lambda shard: mqtt.attach_session(1, *shard.device, Q, NEW, window=2)),
+    Row(K.END_CONNECTION, lambda shard: mqtt.end_connection(1, *shard.device, **_ENDING)),
+    Row(K.PIN_QOS, lambda shard: mqtt.pin_qos(1, *shard.device, {1: 1}, 0)),
+    Row(K.DELETE_SESSION, lambda _: mqtt.delete_session(1, VHOST, "device")),
+    Row(K.LIST_SESSIONS, lambda _: mqtt.list_sessions(1, VHOST, "", 10), {"sessions": SCAN}),
+    Row(K.RECEIVE_QOS2, lambda shard: mqtt.receive_qos2(1, *shard.device, 1, [1])),
+    Row(K.FORGET_RECEIVED, lambda shard: mqtt.forget_received(1, *shard.device, [1])),
+    Row(K.RELEASE_QOS2, lambda shard: mqtt.release_qos2(1, *shard.device, DEVICE, [(1, 1)])),
+    Row(K.FORGET_RELEASED, lambda shard: mqtt.forget_released(*shard.device, [1])),
+    Row(K.AWAIT_WILL, lambda _: mqtt.await_will(1, VHOST, "device")),
+    Row(K.WILLS_DONE, lambda shard: mqtt.end_connection(1, *shard.device, **_ENDING) + mqtt.wills_done(1)),
+    Row(K.STORE_RETAINED, lambda _: scenes.store_retained("t/new")),
+    Row(K.READ_RETAINED, lambda _: mqtt.read_retained(1, VHOST, ["#"], (0, ""))),
+    Row(K.LIST_TOPICS, lambda _: mqtt.list_topics(1, VHOST, "t", "", 10)),
+    Row(K.DROP_VHOST, lambda _: mqtt.drop_vhost(VHOST), {"sessions": SCAN}),
+    Row(
+        K.EXPIRE_QUEUE,
+        lambda _: commands.detach(1, FIRST) + mqtt.expire_queue(Q) + mqtt.expire_queue(DEVICE_QUEUE),
+        _DROP,
+    ),
+    Row(K.HAND_OVER, lambda _: mqtt.hand_over(FIRST, [(1, 2)], OTHER)),
+    Row(None, Replica.end_node, _ENDS_ALL, "a node dies"),
+    Row(None, _save, {"backlog": BLOCKS, "unacked": SCAN, "consumers": SCAN}, "a checkpoint"),
+    Row(
+        None,
+        Replica.start,
+        dict.fromkeys(scenes.SIZES, LOAD) | {"backlog": BLOCKS, "parked": SCAN},
+        "a start",
+    ),
+)
+
+
+def _uid(replica: Replica) -> int:
+    uid: int = replica.machine.topology.queue("v", "q").uid
+    return uid
+
+
+def _move(replica: Replica, steps: int) -> Parts:
+    uid, places = _uid(replica), {"source": 1, "target": 2}
+    move = len(replica.log) + 1 << 16
+    made = (
+        changes.begin_move(1, uid, **places),
+        changes.switch_move(1, uid, move, **places),
+        changes.end_move(1, uid, move),
+    )
+    return sum(made[:steps], ())
+
+
+C = ChangeKind
+_RECORD = LinkRecord("v", "shovel", "s", LINK)
+
+METADATA_ROWS = (
+    Row(C.DECLARE_EXCHANGE, lambda _: scenes.declare_exchange("new")),
+    Row(
+        C.DELETE_EXCHANGE,
+        lambda _: changes.delete_exchange(1, "v", "x", if_unused=False),
+        dict.fromkeys(("bound queues", "bindings", "exchanges"), EACH),
+    ),
+    Row(C.BIND_QUEUE, lambda _: scenes.bind("q", "new")),
+    Row(C.UNBIND_QUEUE, lambda _: changes.unbind_queue(1, "v", "q", "x", "k", {}, FIRST)),
+    Row(C.BIND_EXCHANGE, lambda _: changes.bind_exchange(1, "v", "y", "x", "new", {})),
+    Row(C.UNBIND_EXCHANGE, lambda _: changes.unbind_exchange(1, "v", "y", "x", "k", {})),
+    Row(C.DECLARE_QUEUE, lambda _: scenes.declare_queue("new")),
+    Row(C.DELETE_QUEUE, lambda replica: changes.delete_queue(1, _uid(replica)), {"bindings": EACH}),
+    Row(
+        C.DROP_TOMBSTONES,
+        lambda replica: changes.delete_queue(1, _uid(replica)) + changes.drop_tombstones([_uid(replica)]),
+        {"bindings": EACH},
+    ),
+    Row(C.CHANGE_QUEUE, lambda _: changes.change_queue(1, "v", "q", {"x-max-length": 5})),
+    Row(
+        C.CLOSE_SESSION,
+        lambda _: changes.close_session(1, FIRST) + changes.close_session(1, MANY),
+        {"exclusive queues": EACH},
+    ),
+    Row(C.ADD_VHOST, lambda _: changes.add_vhost(1, "new")),
+    Row(C.DELETE_VHOST, lambda _: changes.delete_vhost(1, "v"), {"records": EACH, "policies": EACH}),
+    Row(C.SET_VHOST_METADATA, lambda _: changes.set_vhost_metadata(1, "v", VhostMetadata("", ("a",)))),
+    Row(C.ADD_USER, lambda _: changes.add_user(1, "ann", b"salt", b"hash")),
+    Row(C.DELETE_USER, lambda _: changes.delete_user(1, "ann"), {"vhosts": EACH}),
+    Row(C.SET_PERMISSIONS, lambda _: changes.set_permissions(1, "ann", "v", "a", "a", "a")),
+    Row(C.CLEAR_PERMISSIONS, lambda _: changes.clear_permissions(1, "ann", "v")),
+    Row(C.SET_TOPIC_PERMISSION, lambda _: changes.set_topic_permission(1, "ann", "v", "y", "a", "a")),
+    Row(C.CLEAR_TOPIC_PERMISSIONS, lambda _: changes.clear_topic_permissions(1, "ann", "v")),
+    Row(C.SET_LIMITS, lambda _: changes.set_limits(1, Scope.VHOST, "v", {"max-connections": None})),
+    Row(C.COUNT_CONNECTION, lambda _: changes.count_connection(1, NEW, "ann", "v", is_open=False)),
+    Row(C.SKIP_UIDS, lambda _: changes.skip_uids()),
+    Row(
+        C.ADOPT_QUEUE,
+        lambda replica: changes.skip_uids() + changes.adopt_queue(len(replica.log) + 2 << 16, 1, b""),
+        {"records": SCAN, "policies": SCAN},
+    ),
+    Row(C.BEGIN_MOVE, lambda replica: _move(replica, 1)),
+    Row(C.SWITCH_MOVE, lambda replica: _move(replica, 2)),
+    Row(C.END_MOVE, lambda replica: _move(replica, 3)),
+    Row(C.SET_POLICY, lambda _: scenes.set_policy("p"), {"policies": SCAN}),
+    Row(C.CLEAR_POLICY, lambda _: changes.clear_policy(1, "v", "p"), {"policies": SCAN}),
+    Row(C.SET_PARAMETER, lambda _: changes.set_parameter(1, "v", "shovel", "s", [2])),
+    Row(C.CLEAR_PARAMETER, lambda _: changes.clear_parameter(1, "v", "shovel", "s")),
+    Row(C.JOIN_SUBSCRIBERS, lambda _: mqtt_changes.join_mqtt(1, 1)),
+    Row(C.SUBSCRIBE, lambda _: scenes.subscribe("device", "new")),
+    Row(C.DECLARE_SHARE, lambda _: mqtt_changes.declare_share(1, "v", "$share/g/t", group=1, arguments={})),
+    Row(C.SET_LINK, lambda _: changes.set_link(1, "v", "shovel", "s", [2], **CREATOR)),
+    Row(C.CONTROL_LINK, lambda _: changes.control_link(1, *_RECORD[:3], action=LinkAction.PAUSE, **CREATOR)),
+    Row(C.SAVE_LINK, lambda _: changes.save_link(1, _RECORD, "s", LinkProgress(1, 0, 0, None, ""))),
+    Row(C.FORGET_LINK, lambda _: changes.forget_link(_RECORD, "s")),
+    Row(C.END_LINK, lambda _: changes.end_link(1, _RECORD)),
+    Row(None, Replica.end_node, {"exclusive queues": EACH, "connections": EACH}, "a node dies"),
+    Row(None, Replica.save, {}, "a checkpoint"),
+    Row(None, Replica.start, {"records": LOAD, "policies": LOAD}, "a start"),
+)
