@@ -22,6 +22,8 @@ from node.session.flow_control import charges
 from tests.multiplying.memory_scene import Result, Row, all_charges, measure
 from tests.multiplying.memory_table import rows
 
+pytestmark = pytest.mark.timeout(600)  # whichever test comes first measures all rows
+
 ROWS = {row.name: row for row in rows()}
 BOUNDED_BYTES_MAX = 8 << 20
 """Of all things of a kind that has a bound in place of a charge."""
@@ -44,6 +46,7 @@ WITHOUT_A_ROW = {
         ),
         *("queue_creator", "readers", "stalled", "successions", "tickets", "timers"),
     },
+    "it is what stays of a connection or a queue, which was charged more": {"closes", RowKind.TOMBSTONE},
     "it lasts for a request, which back-pressure counts": {"dirty", "outputs", "repair_waits", "requests"},
     "it is a cache or a backlog with a bound of its own": {"events", "locator", "topics"},
 }
