@@ -132,5 +132,5 @@ class Backfiller:
 def _part_count(traits: EntryTraits) -> int:
     """Each key or time may make a run of its own, and so does each size that differs from the one before."""
     sizes = traits.sizes
-    by_size = max(sum(map(ne, sizes, sizes[1:])), len(sizes) // _SIZES_PER_COST)
+    by_size: int = max(sum(map(ne, sizes, sizes[1:])), len(sizes) // _SIZES_PER_COST)
     return max(len(traits.keys), len(traits.times[0]) if traits.times else 0, by_size)
