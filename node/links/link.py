@@ -49,6 +49,7 @@ class LinkOptions:
         reconnect_ms: the first delay after a failure. It doubles up to `RECONNECT_MS_MAX`.
         count_max: after so many messages it stops as `DELETED`, with `remaining` 0.
         ends_with_backlog: without a `count_max`, the backlog at the start is that.
+        lifetime_ms: so long after it has begun to run, it stops as it does after `count_max`.
         has_demand: it takes new messages only while this is true.
         complete_status: adds what only an end knows.
     """
@@ -57,6 +58,7 @@ class LinkOptions:
     reconnect_ms: int = 1_000
     count_max: int | None = None
     ends_with_backlog: bool = False
+    lifetime_ms: int | None = None
     has_demand: Callable[[], bool] = lambda: True
     complete_status: Callable[[Status], Status] = lambda status: status
 
@@ -103,6 +105,7 @@ class Link:
         self._refusals = Backoff(*REFUSAL_BACKOFF_MS)
         self._stop: Stop | None = None
         self._stop_ms = 0
+        self._expires_ms: int | None = None
         self._is_finishing = False  # the source cleans up
         # When a message last arrived or none waited, and when one last waited.
         self._content_ms = self._waited_ms = context.now_ms()
@@ -131,6 +134,11 @@ class Link:
                 and source.is_consuming
                 and now_ms > self._waited_ms + EMPTY_MS
             ):
+                self._status.remaining = 0
+        if self._options.lifetime_ms is not None and self._stop is None:
+            if self._expires_ms is None and self._status.state in (State.RUNNING, State.BLOCKED):
+                self._expires_ms = now_ms + self._options.lifetime_ms
+            if self._expires_ms is not None and now_ms >= self._expires_ms:
                 self._status.remaining = 0
         self.changed()
 
@@ -247,7 +255,7 @@ class Link:
         )
         status.forwarded += len(messages)
         if status.remaining is not None:
-            status.remaining -= len(messages)
+            status.remaining = max(status.remaining - len(messages), 0)
 
     def refused(self, messages: list[Message], reason: str) -> None:
         self._in_flight.difference_update(messages)

@@ -24,6 +24,8 @@ from tests.links.managed import LOCAL, NAMES, Site, numbered, value_of
         ({"dest_queue": "é" * 128}, "255 bytes"),
         ({"ack_mode": "never"}, "one of on-confirm"),
         ({"prefetch_count": True}, "whole number"),
+        ({"src_delete_after_duration": 0}, "whole number from 1"),
+        ({"src_consumer_name": 1}, "must be a string"),
         ({"src_delete_after": "5"}, "without quotes"),
         ({"src_queue_args": {"x": 1 << 70}}, "src-queue-args"),
         ({"dest_publish_properties": {"priority": 256}}, "0 to 255"),
@@ -113,6 +115,27 @@ def test_it_deletes_itself_after_its_count(after, count):
     site.shovel(src_delete_after=after, src_prefetch_count=5)
     assert (site.metadata.parameters.get(*NAMES), site.network.wires) == (None, [])
     assert (site.here.bodies("out"), site.here.bodies("in")) == (numbered(count), numbered(20)[count:])
+
+
+@pytest.mark.parametrize(("given_s", "lifetime_s"), [(1, 60), (90, 90)])
+def test_it_deletes_itself_after_its_duration(given_s, lifetime_s):
+    site = Site()
+    site.here.queue("in", *numbered(5))
+    site.here.queue("out", max_length=3, overflow="reject-publish")
+    site.shovel(src_delete_after_duration=given_s)
+    site.wait(lifetime_s - 5)
+    assert site.row["state"] == "blocked"
+    site.wait(10)
+    assert (site.metadata.parameters.get(*NAMES), site.network.wires) == (None, [])
+    assert site.here.bodies("out") + site.here.bodies("in") == numbered(5)
+
+
+def test_its_consumer_takes_the_given_name():
+    site = Site()
+    site.here.queue("in")
+    site.shovel(src_consumer_name="mover")
+    sessions = site.here.core.frontend.sessions()
+    assert [row["consumer_tag"] for each in sessions for row in each.consumer_rows()] == ["mover"]
 
 
 def test_the_count_lasts_through_a_pause():

@@ -62,7 +62,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         setup=nothing if start.is_cleanup else setup,
         cleanup=partial(_delete_tap, queue) if is_tap else nothing,
         prefetch=settings.prefetch,
-        consumer_tag="shovel",
+        consumer_tag=settings.consumer_tag,
         arguments=settings.consumer_arguments,
         bookmark=bookmark,
         keeps_offsets=settings.is_verbatim,
@@ -82,6 +82,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         reconnect_ms=settings.reconnect_ms,
         count_max=count_max,
         ends_with_backlog=settings.delete_after == QUEUE_LENGTH,
+        lifetime_ms=settings.lifetime_ms,
         complete_status=bookmark.complete,
     )
     return Link(

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from node.broker.argument_tables import check_unframed
+from node.broker.queue_arguments import EXPIRY_MS_MAX
 from node.errors import AmqpError
 from node.links.spec import Unsupported
 from node.links.uri import Uri
@@ -22,13 +23,18 @@ _OLD_KEYS: Final = {
 _END_KEYS: Final = ("uri", "protocol", "queue", "queue-args", "exchange", "exchange-key", "predeclared")
 OWN_KEYS: Final = ("dest-verbatim", "dest-mandatory")
 """RabbitMQ does not know these."""
+NEWER_KEYS: Final = ("src-consumer-name", "src-delete-after-duration")
+"""RabbitMQ knows these from 4.3."""
 KEYS: Final = (
     *[f"{side}-{key}" for side in ("src", "dest") for key in _END_KEYS],
     *_OLD_KEYS.values(),
     *_OLD_KEYS,
     *OWN_KEYS,
+    *NEWER_KEYS,
     *("src-consumer-args", "ack-mode", "reconnect-delay", "internal", "internal_owner"),
 )
+LIFETIME_S_MIN: Final = 60
+"""As in RabbitMQ, a shorter `src-delete-after-duration` counts as this one."""
 _NUMBERS_MAX: Final = {"delivery_mode": 255, "priority": 255, "timestamp": NUMBER_MAX}
 """The properties that are numbers."""
 
@@ -52,13 +58,21 @@ class ShovelEnd:
 
 @dataclass(slots=True, frozen=True)
 class ShovelSettings:
-    """`delete_after`: a number, `QUEUE_LENGTH`, or None for never. `properties` replace those of each message."""
+    """A shovel's parameter.
+
+    Args:
+        delete_after: a number, `QUEUE_LENGTH`, or None for never.
+        lifetime_ms: it deletes itself when it has run for so long. None: never.
+        properties: they replace those of each message.
+    """
 
     source: ShovelEnd
     destination: ShovelEnd
     prefetch: int
     consumer_arguments: Table
+    consumer_tag: str
     delete_after: int | str | None
+    lifetime_ms: int | None
     reconnect_ms: int
     has_forward_headers: bool
     has_timestamp_header: bool
@@ -93,7 +107,9 @@ def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
         destination=_end(values, "dest"),
         prefetch=values.number("src-prefetch-count", 1_000),
         consumer_arguments=_table(values, "src-consumer-args"),
+        consumer_tag=values.name("src-consumer-name") or "shovel",
         delete_after=_delete_after(values),
+        lifetime_ms=_lifetime_ms(values),
         reconnect_ms=values.reconnect_ms(),
         has_forward_headers=values.flag("dest-add-forward-headers"),
         has_timestamp_header=values.flag("dest-add-timestamp-header"),
@@ -149,6 +165,13 @@ def _delete_after(values: Values) -> int | str | None:
     if value not in ("never", QUEUE_LENGTH):
         raise ValueError(f"src-delete-after must be never, {QUEUE_LENGTH}, or a number without quotes")
     return None if value == "never" else value
+
+
+def _lifetime_ms(values: Values) -> int | None:
+    key = "src-delete-after-duration"
+    if key not in values.given:
+        return None
+    return max(values.number(key, 0, least=1, most=EXPIRY_MS_MAX // 1000), LIFETIME_S_MIN) * 1000
 
 
 def _properties(values: Values) -> dict[str, Any]:

@@ -6,7 +6,7 @@ from functools import partial
 from node.broker.metadata.accounts.limits import PUBLISH_RATE, STORED_BYTES
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord, Scope
-from node.links.shovel.settings import OWN_KEYS
+from node.links.shovel.settings import NEWER_KEYS, OWN_KEYS
 from node.system.cooperative import filter_cooperatively
 
 _OWN_SETTINGS = ("order-by", "retain-acked", "retain-acked-bytes")
@@ -55,7 +55,9 @@ def _parameters(metadata: MetadataMachine, vhost: str) -> Iterator[str]:
     for each in metadata.parameters.in_vhost(vhost):
         if each.component == "mqtt-bridge":
             yield f"{REFUSED} the MQTT bridge {each.name!r} in the vhost {vhost!r}"
-        elif each.component == "shovel" and (keys := [key for key in OWN_KEYS if f'"{key}":' in each.text]):
+        elif each.component == "shovel" and (
+            keys := [key for key in OWN_KEYS + NEWER_KEYS if f'"{key}":' in each.text]
+        ):
             yield f"{REFUSED} {', '.join(keys)} from the shovel {each.name!r} in the vhost {vhost!r}"
 
 
