@@ -7,7 +7,7 @@ import urllib.parse
 import urllib.request
 from base64 import b64encode
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from node.config.settings import ConfigError
 
@@ -72,6 +72,7 @@ def send_request(
 
     Raises:
         Unavailable: no response, or none in HTTP.
+        RequestError: a redirect that it does not follow.
     """
     with open_request(target, method, path, timeout_s=timeout_s, body=body, headers=headers) as response:
         return Response(response.status, response.read())
@@ -94,17 +95,59 @@ def open_request(
     request.add_header("Prefer", "handling=lenient")  # the commands show which shards are out of reach
     if target.user is not None:
         login = f"{target.user}:{target.password}".encode()
-        request.add_header("Authorization", f"Basic {b64encode(login).decode()}")
+        request.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
     # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), _Redirects)
     try:
         try:
             response = opener.open(request, timeout=timeout_s)
         except urllib.error.HTTPError as error:
             response = error
         with response:
+            if response.status == 401 and _origin(response.url) != _origin(target.where):
+                raise _redirected(target.where, response.url)
             yield response
     except (OSError, ValueError, http.client.HTTPException) as error:
         # The text may come from another program on that port, and end with a line feed.
         reason = str(getattr(error, "reason", error)).strip()
         raise Unavailable(f"no node answers at {target.where}: {reason}") from error
+
+
+class _Redirects(urllib.request.HTTPRedirectHandler):
+    """Follows a redirect only for reading, and keeps the password from every other scheme, host and port.
+
+    urllib would repeat a POST as a GET, whose success would pass for that of the change.
+    """
+
+    def redirect_request(  # noqa: PLR0917 - urllib's signature
+        self,
+        req: urllib.request.Request,
+        fp: IO[bytes],
+        code: int,
+        msg: str,
+        headers: http.client.HTTPMessage,
+        newurl: str,
+    ) -> urllib.request.Request | None:
+        if req.get_method() != "GET" or _origin(newurl)[0] not in ("http", "https"):
+            fp.close()
+            raise _redirected(req.full_url, newurl)
+        request = super().redirect_request(req, fp, code, msg, headers, newurl)
+        login = req.get_header("Authorization")
+        if request is not None and login is not None and _origin(newurl) == _origin(req.full_url):
+            request.add_unredirected_header("Authorization", login)
+        return request
+
+
+def _origin(url: str) -> tuple[str, str]:
+    """The scheme, and the host with its port."""
+    parts = urllib.parse.urlsplit(url)
+    default_port = ":443" if parts.scheme == "https" else ":80"
+    return parts.scheme, parts.netloc.rpartition("@")[2].lower().removesuffix(default_port)
+
+
+def _redirected(url: str, new_url: str) -> RequestError:
+    old, new = ["://".join(_origin(each)) for each in (url, new_url)]
+    return RequestError(
+        f"{old} redirects to {new}, and no password or change is sent along a redirect: "
+        "if you trust that address, give it as the URL"
+    )
