@@ -2,8 +2,10 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from amqp import Message
@@ -13,6 +15,7 @@ from integration.migration.manual import (
     BACK,
     EVERYTHING,
     INSPECT,
+    PASSWORD,
     START,
     STOP,
     Command,
@@ -20,6 +23,8 @@ from integration.migration.manual import (
     channel_to,
     real_rabbitmq,
 )
+from node.cli.migrate.probe import PIPELINED_MAX, Probe
+from node.links.uri import Uri
 
 pytestmark = pytest.mark.timeout(300)
 SOON = ("--settle", "1")
@@ -110,6 +115,85 @@ def test_steps_of_the_manual(old: Node, new: Node, shop: None) -> None:
     assert "done: moved 26, doubtful 0, left 0" in Command(BACK, old, new, *SOON).end()
     copies = 21 if old.name == "rabbit" else 20  # RabbitMQ follows the header CC again
     assert ready(old, "orders", "copy", "late", "newer") == [1, copies, 2, 3]
+
+
+def settings(node: Node, queue: str) -> dict[str, Any]:
+    return {key: each["value"] for key, each in node.api("GET", f"queues/shop/{queue}")["settings"].items()}
+
+
+def test_queue_with_other_settings_stops_it(old: Node, new: Node, shop: None) -> None:
+    new.api("PUT", "vhosts/shop", {})
+    new.api("PUT", "policies/shop/own", {"pattern": "^orders", "definition": {"message-ttl": 1}})
+    for queue in ("orders", "mail"):
+        fill(old, queue, 3)
+    assert re.search("orders .* differs: message-ttl", Command(INSPECT, old, new).end())
+    output = Command(START, old, new, *SOON).end(1)
+    assert "stopped: moved 3, doubtful 0, left 3" in output and "done:" not in output
+    assert (ready(old, "orders", "mail"), new.api("GET", "parameters")) == ([3, 0], [])
+    new.api("DELETE", "policies/shop/own")
+    assert "done: moved 3, doubtful 0, left 0" in Command(START, old, new, *SOON).end()
+
+
+def test_tenant_moves_its_virtual_host_both_ways(old: Node, new: Node, shop: None) -> None:
+    old.api("PUT", "users/tenant", {"password": PASSWORD, "tags": "policymaker"})
+    old.api("PUT", "permissions/shop/tenant", EVERYTHING)
+    old.api("PUT", "policies/shop/short", {"pattern": "^orders", "definition": {"max-length": 9}})
+    old.api("PUT", "operator-policies/shop/cap", {"pattern": "^orders", "definition": {"max-length": 8}})
+    old.api("PUT", "exchanges/shop/sales", {"type": "topic", "durable": True})
+    fill(old, "orders", 3)
+    old.api("POST", "bindings/shop/e/sales/q/orders", {"routing_key": "#"})
+    start, back = [line.replace("admin@", "tenant@") for line in (START, BACK)]
+    assert "--vhost" in Command(start, old, new).end(1)
+    options = (*SOON, "--vhost", "shop", "--from-amqp", f"amqp://{HOST}:{old.amqp}")
+    output = Command(start, old, new, *options).end()
+    assert "done: moved 3, doubtful 0, left 0" in output and "users and permissions are not copied" in output
+    assert settings(new, "orders")["max-length"] == 8
+    assert len(new.api("GET", "bindings/shop/e/sales/q/orders")) == 1
+
+    fill(new, "newer", 2)
+    new.api("POST", "bindings/shop/e/sales/q/newer", {"routing_key": "#"})
+    assert "done: moved 5, doubtful 0, left 0" in Command(back, old, new, *options).end()
+    assert len(old.api("GET", "bindings/shop/e/sales/q/newer")) == 1
+
+
+def test_counts_are_asked_for_in_few_round_trips(old: Node, shop: None) -> None:
+    """A queue that is gone ends the channel, and with it the questions behind."""
+    for count, queue in enumerate("abc"):
+        fill(old, queue, count)
+    names = ["gone", "a", "gone", "gone", "b", *["c"] * (2 * PIPELINED_MAX), "gone"]
+    probe = Probe(Uri("amqp", HOST, old.amqp, "shop", "guest", "guest"))
+    with closing(probe), patch.object(probe, "write", wraps=probe.write) as write:
+        counts = [each and each.message_count for each in probe.count(names)]
+    assert counts == [None, 0, None, None, 1, *[2] * (2 * PIPELINED_MAX), None]
+    assert write.call_count < 20
+
+
+@pytest.mark.long
+def test_queues_get_the_settings_that_they_have_on_rabbitmq(old: Node, new: Node, shop: None) -> None:
+    if old.name != "rabbit":
+        pytest.skip("Warren skips no policy")
+    for name, key in (
+        ("lazy", {"queue-mode": "lazy"}),
+        ("poison", {"delivery-limit": 3}),
+        ("aged", {"max-age": "1s"}),
+    ):
+        old.api(
+            "PUT", f"policies/shop/{name}", {"pattern": f"^{name}", "definition": key | {"message-ttl": 1}}
+        )
+    old.api(
+        "PUT",
+        "operator-policies/shop/cap",
+        {"pattern": "^poison", "definition": {"delivery-limit": 2, "max-length": 1}},
+    )
+    fill(old, "lazy", 5, {"x-queue-type": "quorum"})
+    for queue in ("poison", "aged"):
+        fill(old, queue, 5)
+    fill(old, "lazy.classic", 0)
+    assert "differs" not in Command(INSPECT, old, new).end()
+    output = Command(START, old, new, *SOON).end()
+    assert "done: moved 15, doubtful 0, left 0" in output and "RabbitMQ skips it for quorum_queues" in output
+    assert ready(new, "lazy", "poison", "aged") == [5, 5, 5]
+    assert (settings(new, "lazy")["delivery-limit"], settings(new, "lazy.classic")["message-ttl"]) == (20, 1)
 
 
 def read_stream(node: Node, name: str) -> list[Message]:

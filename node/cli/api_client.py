@@ -103,6 +103,9 @@ class ApiClient:
         """Returns whether the entity was created."""
         return self._request("PUT", path, body=body).status == 201
 
+    def patch(self, *path: str, body: object) -> None:
+        self._request("PATCH", path, body=body)
+
     def replace(self, *path: str, body: object) -> Any:
         """PUT, for a resource that responds with JSON."""
         return self._parse(self._request("PUT", path, body=body), "PUT", path)

@@ -8,7 +8,7 @@ import pytest
 from node.broker.metadata.policies.parameter import write_value
 from node.cli.http_client import NotFound, Unavailable
 from node.cli.main import main
-from node.cli.migrate.brokers import read_queue
+from node.cli.migrate.brokers import Probes, read_queue
 from node.cli.migrate.decisions import (
     BACKLOG_MIN,
     BACKLOGS_MAX,
@@ -20,6 +20,7 @@ from node.cli.migrate.decisions import (
     QuietPeriod,
     Shovel,
     Survey,
+    adjustments,
     decide,
     is_drained,
     without_own,
@@ -27,13 +28,19 @@ from node.cli.migrate.decisions import (
 from node.cli.migrate.definitions import differences, index_of, missing, portable
 from node.cli.migrate.inspection import inspect_brokers
 from node.cli.migrate.ledger import PAGE_MARKS_MAX, Ledger
+from node.cli.migrate.policies import Policies, narrow
 from node.cli.migrate.shovels import shovel_name, shovel_value
 from node.cli.migrate.streams import shortfalls, with_progress
 from node.links.uri import Uri, parse_uri
+from node.protocols.amqp091.wire.methods import QueueDeclareOk
 
 Q = Name("/", "orders")
 DELAY = {"message-ttl": 5, "dead-letter-exchange": ""}
 TEN = {"max-length": 10}
+BYTES = {"max-length-bytes": 9}
+REFUSING = TEN | {"overflow": "reject-publish"}
+DIVERTING = TEN | {"overflow": "reject-publish-dlx"}
+QUORUM = {"x-queue-type": "quorum"}
 CLIENT = Client("/", "anna", "host", "AMQP 0-9-1", "")
 
 
@@ -42,6 +49,20 @@ def decision(old: Queue, new: Queue | None, shovel: Shovel | None = None, **patt
     return ": ".join(
         decide(survey, Choices(**{key: [re.compile(each)] for key, each in patterns.items()}))[Q]
     )
+
+
+def listed(major: int | None, *policies: dict[str, Any], **row: Any) -> Queue:
+    """Of RabbitMQ in this version, or of Warren."""
+    return read_queue(
+        {"vhost": "/", "name": "orders", **row},
+        major,
+        lambda: Policies(index_of({"policies": policies}), major),
+    )
+
+
+def policy(name: str, definition: dict[str, Any], apply_to: str = "all", priority: int = 0) -> dict[str, Any]:
+    fields = {"pattern": "^ord", "apply-to": apply_to, "priority": priority, "definition": definition}
+    return {"vhost": "/", "name": name, **fields}
 
 
 @pytest.mark.parametrize(
@@ -60,18 +81,31 @@ def decision(old: Queue, new: Queue | None, shovel: Shovel | None = None, **patt
         (Queue(is_down=True), Queue(), None, "waits: it is down"),
         (Queue(), Queue(is_down=True), None, "waits: it is down"),
         (Queue(), Queue(is_down=True), Shovel(), "moves"),
-        (Queue(DELAY), Queue(), None, "waits: a delay queue"),
-        (Queue(), Queue(DELAY), None, "waits: a delay queue"),
+        (Queue(DELAY), Queue(DELAY), None, "waits: a delay queue"),
         (Queue(DELAY), Queue(DELAY, consumers=1), None, "moves"),
-        (Queue(), Queue({"expires": 9}), Shovel(), "waits: it would expire"),
-        (Queue(), Queue({"expires": 9}, consumers=1), None, "moves"),
-        (Queue(ready=6), Queue(TEN, ready=4), None, "moves"),
-        (Queue(ready=7), Queue(TEN, ready=4, consumers=1), None, "waits: it would pass max-length 10"),
-        (Queue(ready=11), Queue(TEN | {"overflow": "reject-publish"}, consumers=1), None, "moves"),
-        (Queue(ready=11), Queue(TEN | {"overflow": "reject-publish-dlx"}, consumers=1), None, "waits"),
-        (Queue(ready=1, size_bytes=6), Queue({"max-length-bytes": 9}, size_bytes=4), None, "waits"),
+        (Queue({"expires": 9}), Queue({"expires": 9}), Shovel(), "waits: it would expire"),
+        (Queue({"expires": 9}), Queue({"expires": 9}, consumers=1), None, "moves"),
+        (Queue(TEN, ready=6), Queue(TEN, ready=4), None, "moves"),
+        (Queue(TEN, ready=7), Queue(TEN, ready=4, consumers=1), None, "waits: it would pass max-length 10"),
+        (Queue(ready=11), Queue(TEN, live=frozenset(TEN)), None, "waits: it would pass max-length 10"),
+        (Queue(REFUSING, ready=11), Queue(REFUSING, consumers=1), None, "moves"),
+        (Queue(DIVERTING, ready=11), Queue(DIVERTING, consumers=1), None, "waits"),
+        (Queue(BYTES, ready=1, size_bytes=6), Queue(BYTES, size_bytes=4), None, "waits"),
+        (Queue(BYTES, ready=1, size_bytes=6), Queue(BYTES, ready=1, size_bytes=None), None, "waits"),
         (Queue(is_stream=True), Queue(), None, "waits: on the new broker it is no stream"),
         (Queue(ready=11, is_stream=True), Queue(TEN | DELAY, is_stream=True), None, "moves"),
+        (Queue(), Queue({"message-ttl": 5}), None, "differs: message-ttl is none on the old broker and 5 on"),
+        (Queue(DELAY), Queue(consumers=1), Shovel(), "differs: message-ttl is 5"),
+        (Queue(consumers=1), Queue(TEN), None, "differs: max-length"),
+        (Queue(REFUSING), Queue(TEN), None, "differs: overflow"),
+        (
+            Queue({"overflow": "reject-publish", "queue-mode": "lazy"}),
+            Queue({"max-age": "1s"}),
+            None,
+            "moves",
+        ),
+        (Queue(is_stream=True), Queue({"max-age": "1s"}, is_stream=True), None, "differs: max-age"),
+        (Queue({"max-age": "60s"}, is_stream=True), Queue({"max-age": "1m"}, is_stream=True), None, "moves"),
     ],
 )
 def test_queue_moves_only_when_that_is_safe(
@@ -90,7 +124,7 @@ def test_queue_moves_only_when_that_is_safe(
     ],
 )
 def test_some_queues_stay_even_if_forced(row: dict[str, Any]) -> None:
-    assert decision(read_queue({"name": "orders", **row}), Queue(), force="").startswith("stays")
+    assert decision(listed(4, **row), Queue(), force="").startswith("stays")
 
 
 @pytest.mark.parametrize(
@@ -125,12 +159,121 @@ def test_patterns_skip_and_force() -> None:
 
 
 def test_lower_limit_counts_and_otherwise_the_argument() -> None:
-    arguments, policy = (
+    arguments, definition = (
         {"x-max-length": 9, "x-overflow": "drop-head"},
         {"max-length": 5, "overflow": "reject-publish"},
     )
-    queue = read_queue({"name": "q", "arguments": arguments, "effective_policy_definition": policy})
+    queue = listed(4, arguments=arguments, effective_policy_definition=definition)
     assert queue.settings == {"max-length": 5, "overflow": "drop-head"}
+
+
+LACKED = [
+    "ha-mode",
+    "queue-mode",
+    "delivery-limit",
+    "dead-letter-strategy",
+    "max-age",
+    "queue-leader-locator",
+]
+
+
+@pytest.mark.parametrize("major", [3, 4])
+@pytest.mark.parametrize("key", LACKED)
+@pytest.mark.parametrize("apply_to", ["all", "queues", "classic_queues", "quorum_queues", "streams"])
+def test_narrowed_policies_reach_the_queues_that_they_reach_on_rabbitmq(
+    major: int, key: str, apply_to: str
+) -> None:
+    """Where RabbitMQ skips the first policy, the second counts."""
+    first = policy("first", {key: "x", "max-length-bytes": 1}, apply_to, priority=1)
+    operator = {"vhost": "/", "component": "operator_policy", "name": "cap"}
+    old = index_of(
+        {
+            "policies": [first, policy("second", {"max-length-bytes": 2, "alternate-exchange": "a"})],
+            "parameters": [operator | {"value": policy("", {"delivery-limit": 3, "expires": 4}, "queues")}],
+        }
+    )
+    new, _ = narrow(old, major)
+    for kind in ("classic", "quorum", "stream"):
+        expected = Policies(old, major).definition(*Q, kind)
+        assert Policies(new, None).definition(*Q, kind) == expected, kind
+    reaches_exchanges = [each.get("apply-to") in ("all", "exchanges") for each in new.values()]
+    assert sum(reaches_exchanges) == 1 + (apply_to == "all")
+
+
+def test_policy_that_rabbitmq_skips_is_narrowed_with_a_note() -> None:
+    old = [
+        policy("ha", {"ha-mode": "all", "message-ttl": 1}),
+        policy("void", {"ha-mode": "all"}, "quorum_queues"),
+    ]
+    new, notes = narrow(index_of({"policies": old}), 3)
+    assert list(new.values()) == [old[0] | {"apply-to": "classic_queues"}]
+    assert "skips it for quorum_queues (ha-mode)" in notes[0] and notes[1].endswith("is left out")
+
+
+def test_policy_is_worked_out_until_rabbitmq_names_it() -> None:
+    lazy, short = policy("lazy", {"queue-mode": "lazy", "message-ttl": 1}), policy("short", TEN)
+    assert listed(3, lazy, type="classic").settings["message-ttl"] == 1
+    assert listed(3, lazy, short, type="quorum").settings == TEN
+    assert listed(3, lazy, effective_policy_definition=[]).settings == {}
+    for unclear in (listed(3, lazy, short), listed(3, lazy | {"pattern": r"(o)\1"})):
+        assert decision(unclear, Queue()).startswith("differs: RabbitMQ has not said")
+
+
+@pytest.mark.parametrize(
+    ("major", "arguments", "definition", "expected"),
+    [
+        (4, QUORUM, {}, {"delivery-limit": 20}),
+        (3, QUORUM, {}, {}),
+        (4, {}, {}, {}),
+        (4, QUORUM, {"delivery-limit": -1}, {}),
+        (4, QUORUM | {"x-delivery-limit": 50}, {}, {}),
+        (3, QUORUM | {"x-overflow": "drop-head"}, REFUSING, {"overflow": "reject-publish"}),
+        (3, QUORUM, TEN | {"overflow": "reject-publish-dlx"}, {"overflow": "drop-head"}),
+    ],
+)
+def test_rabbitmqs_own_rules_become_live_arguments(
+    major: int, arguments: Any, definition: Any, expected: Any
+) -> None:
+    old, new = [
+        listed(each, arguments=arguments, effective_policy_definition=definition) for each in (major, None)
+    ]
+    assert adjustments(old, new) == expected
+    assert decision(old, new).startswith("differs" if expected else "moves")
+    assert decision(old, Queue({**new.settings, **expected})).startswith("moves")
+
+
+def test_adjustment_replaces_no_choice_of_the_operator() -> None:
+    old = listed(4, arguments=QUORUM)
+    for source, verdict in (("policy", "differs"), ("change", "moves")):
+        new = listed(None, settings={"delivery-limit": {"value": -1, "source": source}})
+        assert not adjustments(old, new) and decision(old, new).startswith(verdict)
+
+
+@pytest.mark.parametrize(
+    ("row", "is_used"),
+    [
+        ({"messages_ready_high": 1}, True),
+        ({"messages_by_priority": {"4": 2, "9": 1}}, True),
+        ({"messages_ready_high": 0, "messages_by_priority": {"4": 2}}, False),
+    ],
+)
+def test_priorities_of_a_quorum_queue_must_not_get_lost(row: dict[str, Any], is_used: bool) -> None:
+    old, limit = listed(4, arguments=QUORUM, **row), {"delivery-limit": 20}
+    assert ("x-max-priority" in decision(old, Queue(limit))) == is_used
+    assert decision(old, Queue(limit | {"max-priority": 9})) == "moves: "
+
+
+@pytest.mark.parametrize("row", [{}, {"message_bytes": 0, "messages_ready": 0}])
+def test_size_without_present_statistics_is_not_zero(monkeypatch: pytest.MonkeyPatch, row: Any) -> None:
+    class Counts:
+        def count(self, _: list[str]) -> list[QueueDeclareOk]:
+            return [QueueDeclareOk("orders", 10, 0)]
+
+    monkeypatch.setattr(Probes, "of", lambda *_: Counts())
+    old = listed(4, effective_policy_definition=BYTES, **row)
+    old = Probes(Uri("amqp", "", 0)).recount({Q: old}, [Q])[Q]
+    assert decision(old, Queue(BYTES, ready=6, size_bytes=6)).startswith("waits: its size is not known")
+    assert decision(old, Queue(BYTES)) == "moves: "  # its own limit bounds it
 
 
 def test_empty_queues_get_a_bounded_number_of_shovels() -> None:

@@ -1,24 +1,37 @@
-"""Reads the queues and clients of either broker."""
+"""Reads the definitions, queues and clients of either broker."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
+from functools import cache
 from typing import Any, Final
 
 from node.cli.api_client import ApiClient
 from node.cli.http_client import NotFound, RequestError
 from node.cli.migrate.decisions import Client, Name, Queue, obstacle_of
+from node.cli.migrate.definitions import Entity, Index, index_of
+from node.cli.migrate.policies import Policies
 from node.cli.migrate.probe import TITLE, Probe
+from node.cli.migrate.settings import by_rabbitmq, by_warren
 from node.cli.output import Item, find
 from node.links.uri import Uri
+from node.management.definitions.rabbitmq_policies import major_of
+from node.management.definitions.topology import ONLINE_ARGUMENTS
 
 SHOVEL_PREFIX: Final = "migrate:"
-_LIMITS: Final = ("max-length", "max-length-bytes")
 _DOWN: Final = ("down", "crashed", "stopped", "minority")
 _CONNECTION_NAME: Final = "client_properties.connection_name"
+_DECLARED: Final = ("vhost", "name", "durable", "auto_delete", "arguments")
+_BINDING: Final = ("vhost", "source", "destination", "destination_type", "routing_key", "arguments")
+_POLICY: Final = ("pattern", "apply-to", "definition", "priority")
 
 
 class Broker:
-    """One broker, or one `vhost` of it."""
+    """One broker, or one `vhost` of it. For the latter, a tenant will do: a user who is no administrator.
+
+    Attributes:
+        major: of RabbitMQ's version. None: it is a Warren.
+    """
 
     def __init__(self, api: ApiClient, vhost: str | None) -> None:
         self.api = api
@@ -27,37 +40,79 @@ class Broker:
         if not isinstance(self.overview, dict) or "rabbitmq_version" not in self.overview:
             raise RequestError(f"{api.target.where} is not the HTTP API of RabbitMQ or Warren")
         self.is_warren = self.overview.get("product_name") == "Warren"
+        self.major = None if self.is_warren else major_of(self.overview["rabbitmq_version"])
         caller = api.get("whoami")
         self.user: str = caller["name"]
-        if "administrator" not in caller["tags"]:
-            raise RequestError(f"at {api.target.where}, the user {self.user!r} needs the tag administrator")
+        self._tags = caller["tags"]
+
+    def has_tag(self, tag: str) -> bool:
+        return tag in self._tags or "administrator" in self._tags
+
+    @property
+    def is_tenant(self) -> bool:
+        return not self.has_tag("administrator")
 
     def read_id(self) -> str:
         """The same on all its nodes, and under any address."""
-        try:
-            return str(self.api.get("global-parameters", "internal_cluster_id")["value"])
-        except NotFound:
-            return str(self.api.get("cluster-name")["name"])
+        if self.has_tag("policymaker"):
+            with suppress(NotFound):
+                return str(self.api.get("global-parameters", "internal_cluster_id")["value"])
+        return str(self.api.get("cluster-name")["name"])
 
     def vhosts(self) -> list[str]:
         names = [row["name"] for row in self.api.get("vhosts", columns="name")]
         return [name for name in names if not self.vhost or name == self.vhost]
 
-    def rows(self, *path: str) -> list[Item]:
-        return [row for row in self.api.get(*path) if not self.vhost or row.get("vhost") == self.vhost]
+    def rows(self, *path: str, **query: str) -> list[Item]:
+        rows = self.api.get(*path, **query)
+        return [row for row in rows if not self.vhost or row.get("vhost") == self.vhost]
+
+    def nodes(self) -> list[Item]:
+        return self.api.get("nodes") if self.has_tag("monitoring") else []
+
+    def definitions(self) -> Index:
+        """A tenant may not export them, and gets what the lists of its vhost show."""
+        if not self.is_tenant:
+            return index_of(self.api.get("definitions"))
+        queues = [row for row in self._queue_rows() if not row.get("exclusive")]
+        exchanges = [row for row in self.rows("exchanges") if row["name"] and row["name"][:4] != "amq."]
+        parameters = self.rows("parameters") if self.has_tag("policymaker") else []
+        limits = [{**row, "component": "vhost-limits", "name": "limits"} for row in self.rows("vhost-limits")]
+        policies = self._policies()
+        return index_of(
+            {
+                "vhosts": [{"name": name} for name in self.vhosts()],
+                "policies": policies["policies"],
+                "exchanges": [_only(row, *_DECLARED, "type", "internal") for row in exchanges],
+                "queues": [_declaration(row) for row in queues],
+                "bindings": [_only(row, *_BINDING) for row in self.rows("bindings") if row["source"]],
+                "parameters": [*parameters, *limits, *policies["parameters"]],
+            }
+        )
+
+    def _policies(self) -> dict[str, list[Any]]:
+        """As sections of the definitions."""
+        operators = [
+            {**_only(row, "vhost", "name"), "component": "operator_policy", "value": _only(row, *_POLICY)}
+            for row in self.rows("operator-policies")
+        ]
+        return {"policies": self.rows("policies"), "parameters": operators}
 
     def queues(self) -> dict[Name, Queue]:
-        return {Name(row["vhost"], row["name"]): read_queue(row) for row in self.rows("queues")}
+        policies = cache(lambda: Policies(index_of(self._policies()), self.major))
+        return {
+            Name(row["vhost"], row["name"]): read_queue(row, self.major, policies)
+            for row in self._queue_rows()
+        }
 
-    def with_live_limits(self, name: Name, queue: Queue) -> Queue:
-        """Warren's list lacks the arguments that were changed on a running queue."""
-        if not queue.has_live_limit:
-            return queue
-        try:
-            settings = self.api.get("queues", *name)["settings"]
-        except NotFound:
-            return queue
-        return replace(queue, settings={key: each["value"] for key, each in settings.items()})
+    def _queue_rows(self) -> list[Item]:
+        if not self.is_warren:
+            return self.rows("queues")
+        rows = []
+        for row in self.rows("queues", settings="true"):
+            with suppress(NotFound):  # an earlier release lists no settings
+                rows.append(row if "settings" in row else self.api.get("queues", row["vhost"], row["name"]))
+        return rows
 
     def connection_names(self) -> set[object]:
         return {find(row, _CONNECTION_NAME) for row in self.rows("connections")}
@@ -97,12 +152,22 @@ class Probes:
     def recount(self, queues: Mapping[Name, Queue], names: Iterable[Name]) -> dict[Name, Queue]:
         """`queues`, in which those of `names` have their present counts."""
         result = dict(queues)
+        by_vhost: dict[str, list[str]] = {}
         for name in names:
-            if (reply := self.of(name.vhost).count(name.queue)) is None:
-                result[name] = replace(queues[name], is_down=True)
-            else:
+            by_vhost.setdefault(name.vhost, []).append(name.queue)
+        for vhost, asked in by_vhost.items():
+            for queue, reply in zip(asked, self.of(vhost).count(asked), strict=True):
+                name = Name(vhost, queue)
+                listed = queues[name]
+                if reply is None:
+                    result[name] = replace(listed, is_down=True)
+                    continue
+                is_outdated = reply.message_count > listed.messages and not listed.is_stream
                 result[name] = replace(
-                    queues[name], ready=reply.message_count, consumers=reply.consumer_count
+                    listed,
+                    ready=reply.message_count,
+                    consumers=reply.consumer_count,
+                    size_bytes=None if is_outdated else listed.size_bytes,
                 )
         return result
 
@@ -111,30 +176,56 @@ class Probes:
             probe.close()
 
 
-def read_queue(row: Item) -> Queue:
-    """Of a limit the lower value counts, and otherwise the argument before the policy."""
-    policy = row.get("effective_policy_definition") or {}
-    arguments = {
-        key[2:]: value for key, value in (row.get("arguments") or {}).items() if key.startswith("x-")
-    }
-    settings: dict[str, Any] = {**policy, **arguments}
-    for key in _LIMITS:
-        settings.pop(key, None)
-        if limits := [
-            each[key] for each in (policy, arguments) if isinstance(each.get(key), int) and each[key] >= 0
-        ]:
-            settings[key] = min(limits)
+def read_queue(row: Item, major: int | None, policies: Callable[[], Policies]) -> Queue:
+    """From a row of the list of queues, or of the definitions. `major` is as in `Broker`.
+
+    RabbitMQ names a queue's policy only with its statistics. Until then, `policies` tell.
+    """
+    arguments = {**(row.get("arguments") or {}), **row.get(ONLINE_ARGUMENTS, {})}
+    kind = row.get("type") or arguments.get("x-queue-type")
+    kind = kind if kind in ("quorum", "stream") else "classic"
+    definition = row.get("effective_policy_definition")
+    if definition is None:
+        definition = policies().definition(row["vhost"], row["name"], kind)
+    settings = plain = by_warren(arguments, definition or {}, kind)
+    if major is not None:
+        settings = by_rabbitmq(arguments, definition or {}, kind, major)
+    elif "settings" in row:
+        settings = {key: each["value"] for key, each in row["settings"].items()}
+    size_bytes = row.get("message_bytes")
     return Queue(
         settings,
         obstacle_of(row),
         ready=_number(row, "messages_ready"),
         held=sum(_number(row, f"messages_{each}") for each in ("unacknowledged", "delayed", "dlx")),
         consumers=_number(row, "consumers"),
-        size_bytes=_number(row, "message_bytes"),
+        size_bytes=size_bytes if isinstance(size_bytes, int) else None,
         is_down=row.get("state") in _DOWN,
-        has_live_limit="limit" in row.get("features", ()),
-        is_stream="stream" in (row.get("type"), arguments.get("queue-type")),
+        is_stream=kind == "stream",
+        by_warren=None if major is None else plain,
+        live=frozenset(name.removeprefix("x-") for name in _live_arguments(row)),
+        is_unclear=definition is None,
+        has_own_priorities=kind == "quorum" and major is not None and major >= 4,
+        uses_priorities=_number(row, "messages_ready_high") > 0
+        or any(count for level, count in dict(row.get("messages_by_priority") or {}).items() if level != "4"),
     )
+
+
+def _live_arguments(row: Item) -> Mapping[str, Any]:
+    changed = {key: each for key, each in row.get("settings", {}).items() if each["source"] == "change"}
+    return row.get(ONLINE_ARGUMENTS) or {f"x-{key}": each["value"] for key, each in changed.items()}
+
+
+def _declaration(row: Item) -> Entity:
+    """Before RabbitMQ 3.13, the arguments lack a type that the vhost's default has given."""
+    entity, live = _only(row, *_DECLARED), _live_arguments(row)
+    if row.get("type") in ("quorum", "stream"):
+        entity["arguments"] = {"x-queue-type": row["type"], **(row.get("arguments") or {})}
+    return entity | {ONLINE_ARGUMENTS: live} if live else entity
+
+
+def _only(row: Item, *fields: str) -> Entity:
+    return {field: row[field] for field in fields if field in row}
 
 
 def _number(row: Item, field: str) -> int:

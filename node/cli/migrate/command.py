@@ -39,10 +39,17 @@ def add_migrate(commands: Commands) -> None:
         metavar="URI",
         help="its AMQP port, as amqp://host:port or amqps://host:port (default: its listener on the host of --from)",
     )
-    add("--vhost", metavar="NAME", help="only this virtual host and its users (default: all)")
+    add(
+        "--vhost",
+        metavar="NAME",
+        help="only this virtual host and its users; on RabbitMQ, it needs no administrator (default: all)",
+    )
     for option, effect in (
         ("--skip", "leave the messages of matching queues where they are"),
-        ("--force", "move matching queues although they delay, may expire, or may overflow"),
+        (
+            "--force",
+            "move matching queues although their settings differ, or they delay, may expire or may overflow",
+        ),
     ):
         add(option, type=_pattern, action="append", default=[], metavar="PATTERN", help=effect)
     add(
@@ -83,6 +90,13 @@ def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
     if not warren.is_warren:
         raise RequestError(
             f"{api.target.where} is RabbitMQ: --url names Warren and --from RabbitMQ, also with --back"
+        )
+    if warren.is_tenant or (remote.is_tenant and not options.vhost):
+        broker, other_way = (
+            (warren, "") if warren.is_tenant else (remote, ", or move one virtual host with --vhost")
+        )
+        raise RequestError(
+            f"at {broker.api.target.where}, the user {broker.user!r} needs the tag administrator{other_way}"
         )
     uri = given_uri or _listener(remote)
     if uri.password is None:
@@ -154,9 +168,15 @@ def _listener(remote: Broker) -> Uri:
 def _check_access(*, old: Broker, new: Broker) -> None:
     """A broker may hide the queues of a vhost in which the user has no permissions."""
     vhosts = old.vhosts()
-    if old.vhost and not vhosts:
+    if old.vhost and not vhosts and not old.is_tenant:
         raise RequestError(f"{old.api.target.where} has no virtual host {old.vhost!r}")
     for broker in (old, new):
+        if broker.is_tenant:
+            if not broker.vhosts():
+                raise RequestError(
+                    f"at {broker.api.target.where}, the user {broker.user!r} sees no virtual host {broker.vhost!r}"
+                )
+            continue
         if broker.user not in [each["name"] for each in broker.api.get("users")]:
             continue  # an external login has its rights from elsewhere
         allowed = {each["vhost"] for each in broker.rows("permissions") if each["user"] == broker.user}

@@ -1,11 +1,14 @@
 """Which queues move now, and when a migration is over. Pure: it decides from one survey of both brokers."""
 
+import math
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
+
+from node.cli.migrate.settings import DEFAULTS, Settings, differing_keys, show_value
 
 IDLE_SHOVELS_MAX: Final = 500
 """Each shovel is a connection to RabbitMQ. Beyond so many, a queue gets its shovel only with its first message."""
@@ -14,6 +17,8 @@ BACKLOG_MIN: Final = 1_000
 """So many queues of at least so many messages move at once: hundreds would starve the clients of both brokers.
 A queue for which a consumer waits on the new broker starts all the same."""
 
+_CHOSEN_LIVE: Final = ("max-length", "max-length-bytes", "delivery-limit")
+"""These may differ if the operator has changed them on the running queue: the move itself loses nothing by them."""
 _OF_MQTT: Final = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+", re.DOTALL)
 
 
@@ -30,30 +35,47 @@ class Queue:
     """A queue on one broker.
 
     Args:
-        settings: from its arguments and policies, by the keys of a policy.
+        settings: from its arguments and policies, and the defaults of its broker.
+        by_warren: the settings that the same arguments and policies give on Warren. None: it is on Warren.
+        live: the keys that were changed while it ran.
+        is_unclear: it is not known which policy it follows.
+        has_own_priorities: it is a quorum queue of RabbitMQ 4, whose priorities Warren gives only by an argument.
+        uses_priorities: such a queue has messages with a priority that counts.
         obstacle: see `obstacle_of`.
         held: messages that are unacknowledged, delayed, or on their way as dead letters.
         consumers: including the migration's shovel.
-        has_live_limit: it has a length limit, which may have been changed while it ran.
+        size_bytes: None: its broker has not counted them.
         length: of a stream, as its broker counts it. Its `ready` messages are those that are still to be copied.
         doubt: why it is not known whether a stream's copy is complete.
     """
 
-    settings: Mapping[str, Any] = field(default_factory=dict)
+    settings: Settings = field(default_factory=dict)
     obstacle: str = ""
     ready: int = 0
     held: int = 0
     consumers: int = 0
-    size_bytes: int = 0
+    size_bytes: int | None = 0
     is_down: bool = False
-    has_live_limit: bool = False
     is_stream: bool = False
     length: int = 0
     doubt: str = ""
+    by_warren: Settings | None = None
+    live: frozenset[str] = frozenset()
+    is_unclear: bool = False
+    has_own_priorities: bool = False
+    uses_priorities: bool = False
 
     @property
     def messages(self) -> int:
         return self.ready + self.held
+
+    @property
+    def size_bytes_max(self) -> float:
+        """An upper bound of its size."""
+        if self.size_bytes is not None:
+            return self.size_bytes
+        limit: float = self.settings.get("max-length-bytes", math.inf)
+        return limit if self.ready else 0
 
 
 @dataclass(slots=True, frozen=True)
@@ -120,6 +142,7 @@ class Verdict(StrEnum):
     MOVES = "moves"  # only then does its shovel run
     WAITS = "waits"
     STAYS = "stays"  # the end does not wait for it
+    DIFFERS = "differs"  # nor for this, but it is a failure
 
 
 class Decision(NamedTuple):
@@ -152,8 +175,11 @@ def decide(survey: Survey, choices: Choices) -> dict[Name, Decision]:
         if old.obstacle or choices.skips(name):
             decisions[name] = Decision(Verdict.STAYS, old.obstacle or "skipped")
             continue
-        shovel = survey.shovels.get(name)
-        reason = _reason_to_wait(old, survey.new.get(name), shovel, is_forced=choices.forces(name))
+        new, shovel, is_forced = survey.new.get(name), survey.shovels.get(name), choices.forces(name)
+        if new is not None and not is_forced and (difference := _difference(old, new)):
+            decisions[name] = Decision(Verdict.DIFFERS, difference)
+            continue
+        reason = _reason_to_wait(old, new, shovel, is_forced=is_forced)
         if not reason and shovel is None:
             if not (old.ready or old.length) and shovels >= IDLE_SHOVELS_MAX:
                 reason = "it is empty"
@@ -164,6 +190,38 @@ def decide(survey: Survey, choices: Choices) -> dict[Name, Decision]:
             shovels += not reason
         decisions[name] = Decision(Verdict.WAITS if reason else Verdict.MOVES, reason or old.doubt)
     return decisions
+
+
+def adjustments(old: Queue, new: Queue) -> dict[str, Any]:
+    """The live arguments that make up for RabbitMQ's rules and defaults. They replace no choice of the operator."""
+    if old.by_warren is None or old.is_unclear or not _are_comparable(old, new):
+        return {}
+    return {
+        key: old.settings.get(key, DEFAULTS[key])
+        for key in differing_keys(old.settings, new.settings, is_stream=old.is_stream)
+        if key not in new.live and old.by_warren.get(key) == new.settings.get(key) != old.settings.get(key)
+    }
+
+
+def _are_comparable(old: Queue, new: Queue) -> bool:
+    return not (old.obstacle or new.obstacle or old.is_down) and old.is_stream <= new.is_stream
+
+
+def _difference(old: Queue, new: Queue) -> str:
+    """Why the new queue would not treat the messages as the old one does, or ""."""
+    if not _are_comparable(old, new):
+        return ""
+    if old.is_unclear or new.is_unclear:
+        return "RabbitMQ has not said which policy it follows"
+    differences = [
+        f"{key} is {show_value(old.settings, key)} on the old broker and {show_value(new.settings, key)} on the new"
+        for key in differing_keys(old.settings, new.settings, is_stream=old.is_stream)
+        if not (key in _CHOSEN_LIVE and key in old.live | new.live)
+        and not (key == "max-priority" and old.has_own_priorities)
+    ]
+    if old.uses_priorities and not (new.has_own_priorities or new.settings.get("max-priority")):
+        differences.append("its messages have priorities, which need x-max-priority on the new broker")
+    return "; ".join(differences)
 
 
 def _reason_to_wait(old: Queue, new: Queue | None, shovel: Shovel | None, *, is_forced: bool) -> str:
@@ -201,10 +259,12 @@ def _overflow(old: Queue, new: Queue) -> str:
         return ""
     for key, needed in (
         ("max-length", old.ready + new.ready),
-        ("max-length-bytes", old.size_bytes + new.size_bytes),
+        ("max-length-bytes", old.size_bytes_max + new.size_bytes_max),
     ):
         if needed > new.settings.get(key, needed):
-            return f"it would pass {key} {new.settings[key]} on the new broker: make room, or raise that"
+            is_unknown = key == "max-length-bytes" and None in (old.size_bytes, new.size_bytes)
+            passes = "its size is not known, so it may pass" if is_unknown else "it would pass"
+            return f"{passes} {key} {new.settings[key]} on the new broker: make room, or raise that"
     return ""
 
 
@@ -221,7 +281,7 @@ def is_drained(survey: Survey, decisions: Mapping[Name, Decision]) -> bool:
     for name, old in survey.old.items():
         has_shovel = name in survey.shovels and not survey.shovels[name].is_paused
         is_busy = old.messages or old.is_down or old.doubt or old.consumers > has_shovel
-        if is_busy and decisions[name].verdict is not Verdict.STAYS:
+        if is_busy and decisions[name].verdict in (Verdict.MOVES, Verdict.WAITS):
             return False
     return True
 

@@ -8,16 +8,17 @@ from node.cli.http_client import RequestError, Unavailable
 from node.cli.migrate.brokers import Broker
 from node.cli.migrate.decisions import Name
 from node.cli.migrate.definitions import (
+    Entity,
     Index,
     Key,
     definitions_of,
     describe,
     differences,
-    index_of,
     missing,
     portable,
 )
 from node.cli.migrate.ledger import Ledger
+from node.cli.migrate.policies import narrow
 from node.cli.migrate.report import Report
 from node.cli.split_definitions import split_definitions
 
@@ -33,9 +34,9 @@ class Importer:
         self.source: Index = {}
 
     def rehearse(self) -> Index:
-        """Report what `run` would import, and return it. RabbitMQ has no dry run."""
-        wanted, _ = self._compare(())
-        if wanted and self._new.is_warren:
+        """Report what `run` would import, and return what the new broker would have then. RabbitMQ has no dry run."""
+        wanted, present = self._compare(())
+        if wanted and self._new.is_warren and not self._new.is_tenant:
             plan = self._new.api.post(
                 "definitions", body=definitions_of(wanted), dry_run="true", links="paused"
             )
@@ -43,16 +44,16 @@ class Importer:
             for each in plan["left_out"]:
                 wanted.pop((f"{each['kind']}s", each.get("vhost"), each.get("name")), None)
         self._report.line(f"would import: {_count(wanted)}")
-        return wanted
+        return present | wanted
 
     def run(self, expiring: Collection[Name]) -> None:
         wanted, present = self._compare(expiring)
         if wanted:
-            if self._new.is_warren:
+            if self._new.is_warren and not self._new.is_tenant:
                 self._into_warren(wanted)
             else:
-                self._into_rabbitmq(wanted)
-            present = index_of(self._new.api.get("definitions"))
+                self._one_by_one(wanted)
+            present = self._new.definitions()
             self._refused |= {
                 key for key in wanted if key not in present and ("both", *key) not in self._ledger
             }
@@ -62,10 +63,11 @@ class Importer:
 
     def _compare(self, expiring: Collection[Name]) -> tuple[Index, Index]:
         """What to import, and what the new broker has."""
-        self.source = portable(
-            index_of(self._old.api.get("definitions")), self._old.vhost, is_back=self._is_back
-        )
-        present = index_of(self._new.api.get("definitions"))
+        self.source = portable(self._old.definitions(), self._old.vhost, is_back=self._is_back)
+        if self._old.major is not None:
+            self.source, notes = narrow(self.source, self._old.major)
+            self._report.notes(notes)
+        present = self._new.definitions()
         source = {key: entity for key, entity in self.source.items() if key not in self._refused}
         wanted = missing(
             source,
@@ -100,10 +102,13 @@ class Importer:
             else:
                 self._report.notes(describe_remarks(remarks or {}))
 
-    def _into_rabbitmq(self, wanted: Index) -> None:
-        """One by one, because RabbitMQ stops at the first that it refuses."""
+    def _one_by_one(self, wanted: Index) -> None:
+        """RabbitMQ's import stops at the first entity that it refuses, and a tenant may not import."""
         for key, entity in wanted.items():
             try:
+                if self._new.is_tenant:
+                    self._declare(key, entity)
+                    continue
                 self._new.api.post("definitions", body={key[0]: [entity]})
                 if key[0] == "vhosts":
                     everything = dict.fromkeys(("configure", "write", "read"), ".*")
@@ -112,6 +117,15 @@ class Importer:
                 raise
             except RequestError as error:
                 self._report.notes([f"left out: {describe(key)}: {' '.join(str(error).split())}"])
+
+    def _declare(self, key: Key, entity: Entity) -> None:
+        match key:
+            case ("queues" | "exchanges" | "policies", *_):
+                self._new.api.put(*key, body=entity)
+            case ("bindings", vhost, source, kind, destination, *_):
+                self._new.api.post("bindings", vhost, "e", source, kind[0], destination, body=entity)
+            case _:
+                raise RequestError("that takes an administrator")
 
 
 def _count(keys: Collection[Key]) -> str:

@@ -1,6 +1,6 @@
 """What the operator must know beside the state of each queue: all else that does not move, or not unchanged. Pure."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from node.cli.migrate.decisions import Survey
@@ -25,6 +25,17 @@ _SPOKEN: Final = ("AMQP ", "MQTT", "Web MQTT", "STOMP", "Web STOMP", "Direct")
 Nodes = Sequence[Mapping[str, Any]]
 
 
+def tenant_notes(user: str, has_tag: Callable[[str], bool]) -> Iterator[str]:
+    """What the old broker does not show to a user who is no administrator."""
+    for tag, lack in (
+        ("administrator", "users and permissions are not copied: add them on the new broker"),
+        ("policymaker", "shovels and federation upstreams are not copied"),
+        ("monitoring", "the end does not wait for idle publishers of other users: choose a long --settle"),
+    ):
+        if not has_tag(tag):
+            yield f"the user {user!r} lacks the tag {tag}, so {lack}"
+
+
 def inspect_brokers(
     survey: Survey, definitions: Index, *, old_nodes: Nodes, new_nodes: Nodes
 ) -> Iterator[str]:
@@ -47,7 +58,14 @@ def inspect_brokers(
         yield from CHANGES
     if any(queue.messages and not queue.is_stream for queue in movable):
         yield "the TTL of a message starts again when it moves"
-    size_bytes = sum(queue.size_bytes for queue in movable)
+    if count := sum(queue.has_own_priorities for queue in movable):
+        yield (
+            f"quorum queues ({count:,}) have priorities on RabbitMQ 4, and on Warren only with x-max-priority: "
+            "if their publishers set priorities, declare them here with that argument"
+        )
+    if count := sum(queue.size_bytes is None and queue.messages > 0 for queue in movable):
+        yield f"the size of some queues ({count:,}) is not known: check that the new broker's disks have room"
+    size_bytes = sum(queue.size_bytes or 0 for queue in movable)
     for node in new_nodes:
         if (
             isinstance(free := node.get("disk_free"), int)

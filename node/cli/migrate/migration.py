@@ -6,13 +6,14 @@ All that it remembers is in Warren, and every round can be repeated. So it may b
 import math
 import time
 from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import cycle
-from typing import Final
+from typing import Any, Final
 
-from node.cli.http_client import RequestError, Target, Unavailable
-from node.cli.migrate.brokers import Broker, Probes
+from node.cli.http_client import NotFound, RequestError, Target, Unavailable
+from node.cli.migrate.brokers import Broker, Probes, read_queue
 from node.cli.migrate.decisions import (
     Choices,
     Name,
@@ -21,14 +22,18 @@ from node.cli.migrate.decisions import (
     Shovel,
     Survey,
     Verdict,
+    adjustments,
     decide,
     is_drained,
     without_own,
 )
+from node.cli.migrate.definitions import Index
 from node.cli.migrate.importer import Importer
-from node.cli.migrate.inspection import inspect_brokers
+from node.cli.migrate.inspection import inspect_brokers, tenant_notes
 from node.cli.migrate.ledger import Ledger
+from node.cli.migrate.policies import Policies
 from node.cli.migrate.report import Report, totals
+from node.cli.migrate.settings import show_value
 from node.cli.migrate.shovels import Shovels, shovel_value
 from node.cli.migrate.streams import NOT_BACK, UNREADABLE, shortfalls, with_progress
 from node.cli.output import print_note
@@ -41,6 +46,7 @@ REPORT_S: Final = 5.0
 IMPORT_S: Final = 10.0
 PAUSE_POLL_S: Final = 0.2
 PAUSE_S_MAX: Final = 3 * STOP_MS / 1000
+CHANGES_AT_ONCE: Final = 8
 _WAYS: Final = ("forward", "back")
 
 
@@ -70,26 +76,38 @@ class Migration:
         self._vhosts: set[str] = set()  # those that it has claimed
         self._offered: set[Name] = set()  # the old queues at the last import
         self._unreadable: set[Name] = set()  # streams whose last message crashes RabbitMQ's channel
+        self._differing = 0  # queues, at the end
         self._imported_s = self._reported_s = -math.inf
 
     def rehearse(self) -> None:
         """Report what `run` would do now."""
         self._ledger.load()
         self._check_direction(self._old.vhosts())
-        imported = self._importer.rehearse()
+        definitions = self._importer.rehearse()
         survey = self._survey()
-        added = {
-            name: Queue(old.settings, is_stream=old.is_stream)
-            for name, old in survey.old.items()
-            if ("queues", *name) in imported
-        }
-        survey = replace(survey, new={**added, **survey.new})
+        survey = replace(survey, new={**survey.new, **self._foresee(survey, definitions)})
         self._inspect(survey)
         self._report.progress(survey, decide(survey, self._options.choices))
+
+    def _foresee(self, survey: Survey, definitions: Index) -> dict[Name, Queue]:
+        """The queues of the new broker once it has these definitions, and they are adjusted."""
+        policies, foreseen = Policies(definitions, self._new.major), {}
+        for name, old in survey.old.items():
+            if entity := definitions.get(("queues", *name)):
+                declared = read_queue(entity, self._new.major, lambda: policies)
+                new = replace(survey.new.get(name, declared), settings=declared.settings)
+                changes = self._adjustments(old, new)
+                foreseen[name] = replace(new, settings={**new.settings, **changes})
+        return foreseen
 
     def run(self) -> None:
         self._repeat(self._round)
         self._repeat(self._clean_up)
+        if self._differing:
+            raise RequestError(
+                f"the settings of {self._differing:,} of the queues differ between the brokers, so their messages "
+                "have not moved: make the settings equal and run this again, or use --force or --skip"
+            )
 
     def stop(self) -> None:
         """End the migration in either direction, and with it any command that runs it."""
@@ -133,6 +151,8 @@ class Migration:
         ):
             self._import()
             survey = self._survey()
+        if self._adjust(survey):
+            survey = self._survey()
         if self._shovels.reaches_warren and not self._remote.is_warren:
             self._pause_all()
             raise RequestError(
@@ -169,8 +189,9 @@ class Migration:
         self._import()
         survey = self._survey(is_final=True)
         decisions = decide(survey, self._options.choices)
-        if not is_drained(survey, decisions):
+        if self._adjust(survey) or not is_drained(survey, decisions):
             return False
+        self._differing = sum(each.verdict is Verdict.DIFFERS for each in decisions.values())
         self._report.notes(shortfalls(survey))
         self._report.summary(survey, decisions)
         return True
@@ -208,8 +229,35 @@ class Migration:
         self._offered = set(queues)
         self._imported_s = time.monotonic()
 
+    def _adjust(self, survey: Survey) -> bool:
+        """Give Warren's queues what RabbitMQ's have by its own rules. Returns whether one has changed."""
+        wanted = {
+            name: changes
+            for name, old in survey.old.items()
+            if name in survey.new and (changes := self._adjustments(old, survey.new[name]))
+        }
+
+        def change(name: Name) -> None:
+            arguments = {f"x-{key}": value for key, value in wanted[name].items()}
+            with suppress(NotFound):
+                self._warren.api.patch("queues", *name, body={"arguments": arguments})
+
+        with ThreadPoolExecutor(CHANGES_AT_ONCE) as pool:
+            list(pool.map(change, wanted))
+        return bool(wanted)
+
+    def _adjustments(self, old: Queue, new: Queue) -> dict[str, Any]:
+        changes = adjustments(old, new)
+        self._report.notes(
+            f"queues that have {key} {show_value(changes, key)} by RabbitMQ's own rules get it as a live argument"
+            for key in changes
+        )
+        return changes
+
     def _inspect(self, survey: Survey) -> None:
-        old, new = [] if self._old.is_warren else self._old.api.get("nodes"), self._new.api.get("nodes")
+        old, new = [] if self._old.is_warren else self._old.nodes(), self._new.nodes()
+        if self._old.is_tenant:
+            self._report.notes(tenant_notes(self._old.user, self._old.has_tag))
         self._report.notes(inspect_brokers(survey, self._importer.source, old_nodes=old, new_nodes=new))
         if not self._new.is_warren:
             self._report.notes(["on RabbitMQ, a moved message has the name of its queue as its routing key"])
@@ -250,11 +298,6 @@ class Migration:
             if is_final:  # for the count of what is left; the user may lack the right to ask
                 with suppress(Unavailable):
                     old = self._probes.recount(old, old.keys() - asked)
-        new |= {
-            name: self._new.with_live_limits(name, new[name])
-            for name in names
-            if name in new and old[name].ready
-        }
         return Survey(old, new, shovels, clients, delayed)
 
     def _stream_progress(self, name: Name, stream: Queue, shovel: Shovel | None, *, is_final: bool) -> Queue:

@@ -3,12 +3,13 @@
 import os
 import socket
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from node.cli.http_client import Unavailable
-from node.links.amqp.client import AmqpClient, ChannelError, Script
+from node.links.amqp.client import DATA, AmqpClient, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, nothing
 from node.links.amqp.stream_tail import TailSearch
 from node.links.ends import Message
@@ -16,11 +17,19 @@ from node.links.interfaces import LinkContext, Receiver
 from node.links.uri import Uri
 from node.net.outbound.reasons import DialError, reason_of
 from node.net.outbound.tls_options import client_tls
-from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDeclareOk
+from node.protocols.amqp091.wire.methods import (
+    ChannelClose,
+    Method,
+    QueueDeclare,
+    QueueDeclareOk,
+    method_frame,
+)
 
 TITLE: Final = "warren migrate"
 TIMEOUT_S: Final = 60
 TICK_S: Final = 0.1
+PIPELINED_MAX: Final = 200
+"""Their answers fit the buffers of the sockets, which nobody reads while the questions are written."""
 
 
 class Probe(AmqpClient):
@@ -31,6 +40,8 @@ class Probe(AmqpClient):
         self._wire = _BlockingSocket()
         self._failure = ""
         self._search: TailSearch | None = None
+        self._counts: list[QueueDeclareOk | None] = []
+        self._awaited = 0
         context = LinkContext(
             1, self.title, "", self._wire, lambda: int(time.time() * 1000), os.urandom, lambda: ("", "")
         )
@@ -44,20 +55,36 @@ class Probe(AmqpClient):
             raise Unavailable(f"{uri}: {error}") from None
         self._complete(nothing(self))
 
-    def count(self, queue: str) -> QueueDeclareOk | None:
-        """None: it is gone, or down. The question counts as a use for x-expires."""
-        reply: QueueDeclareOk | None = None
+    def count(self, queues: Sequence[str]) -> list[QueueDeclareOk | None]:
+        """For each queue its counts, or None if it is gone or down. The question counts as a use for x-expires.
 
-        def ask() -> Script:
-            nonlocal reply
-            try:
-                reply = yield QueueDeclare(queue=queue, passive=True)
-            except ChannelError as error:
-                if error.code == ACCESS_REFUSED:
-                    raise
+        The questions are pipelined, so that 10,000 of them do not take as many round trips.
+        """
+        self._counts = []
+        while len(self._counts) < len(queues) and not self.is_closed:
+            if not self._awaited:
+                asked = queues[len(self._counts) : len(self._counts) + PIPELINED_MAX]
+                self._awaited = len(asked)
+                self.write(
+                    b"".join([method_frame(DATA, QueueDeclare(queue=each, passive=True)) for each in asked])
+                )
+            self._wire.read()
+        if self.is_closed:
+            raise Unavailable(self._failure)
+        return self._counts
 
-        self._complete(ask())
-        return reply
+    def on_method(self, method: Method) -> None:
+        if isinstance(method, QueueDeclareOk) and self._awaited:
+            self._counts.append(method)
+            self._awaited -= 1
+
+    def survives(self, close: ChannelClose) -> bool:
+        """The broker discards the questions behind the one that it has refused."""
+        if close.reply_code == ACCESS_REFUSED or not self._awaited:
+            return False
+        self._counts.append(None)
+        self._awaited = 0
+        return True
 
     def end_of(self, stream: str, count: int) -> int | None:
         """See `TailSearch`."""

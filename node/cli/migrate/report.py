@@ -54,10 +54,11 @@ class Report:
             print(f"\n{text}", flush=True)
 
     def summary(self, survey: Survey, decisions: Mapping[Name, Decision]) -> None:
+        differing = {name for name, each in decisions.items() if each.verdict is Verdict.DIFFERS}
         rows = [
-            [*name, *numbers, decisions[name].reason if numbers[0] != "0" else ""]
+            [*name, *numbers, decisions[name].reason if numbers[0] != "0" or name in differing else ""]
             for name in sorted({*survey.old, *survey.shovels})
-            if set(numbers := _numbers(survey, name)) != {"0"}
+            if set(numbers := _numbers(survey, name)) != {"0"} or name in differing
         ]
         left = sum(queue.messages for queue in survey.old.values()) + survey.delayed
         if any(each.doubtful for each in survey.shovels.values()):
@@ -65,7 +66,8 @@ class Report:
                 "a doubtful message may have arrived twice; if a node has died, more have moved than are counted"
             )
         header = ("VHOST", "QUEUE", "LEFT", "MOVED", "DOUBTFUL", "WHY LEFT")
-        print(f"\n{_table(header, rows, None)}done: {totals(survey.shovels)}, left {left:,}", flush=True)
+        end = "stopped" if differing else "done"
+        print(f"\n{_table(header, rows, None)}{end}: {totals(survey.shovels)}, left {left:,}", flush=True)
 
 
 def totals(shovels: Mapping[Name, Shovel]) -> str:
@@ -77,7 +79,9 @@ def _is_open(survey: Survey, name: Name, decision: Decision) -> bool:
     old = survey.old[name]
     if decision.verdict is Verdict.MOVES:
         return bool(old.messages or old.doubt or _trouble(survey, name))
-    return decision.verdict is Verdict.WAITS and bool(old.messages or old.consumers or old.is_down)
+    if decision.verdict is Verdict.WAITS:
+        return bool(old.messages or old.consumers or old.is_down)
+    return decision.verdict is Verdict.DIFFERS
 
 
 def _trouble(survey: Survey, name: Name) -> str:

@@ -63,6 +63,12 @@ class QueuePatchBody(Model):
     arguments: Object
 
 
+class ListParams(QueueFilterParams):
+    settings: Flag = Field(
+        default=False, description="Add each queue's effective settings, with their sources."
+    )
+
+
 class DeleteParams(Model):
     if_unused: Flag = Field(default=False, alias="if-unused")
     if_empty: Flag = Field(default=False, alias="if-empty")
@@ -71,7 +77,7 @@ class DeleteParams(Model):
 class AllQueues(Resource, path="queues"):
     """Queues."""
 
-    @takes(query=QueueFilterParams, ranges=RANGES)
+    @takes(query=ListParams, ranges=RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
         by_vhost = [request.metadata.topology.queues(vhost) for vhost in request.open_vhosts()]
@@ -85,7 +91,7 @@ class DetailedQueues(AllQueues, path="queues/detailed"):
 class QueuesOfVhost(Resource, path="queues/{vhost}"):
     """The queues of a virtual host."""
 
-    @takes(query=QueueFilterParams, ranges=RANGES)
+    @takes(query=ListParams, ranges=RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
         return await _list(request, request.metadata.topology.queues(request.vhost))
@@ -175,6 +181,7 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
     traffic = await stats.traffic(None if request.query.get("sort", "").startswith(STATS) else [])
     reader, is_loaded = QueueReader(stats), False
     clients: dict[int, SoleClients] = {}
+    has_settings = request.params(ListParams).settings
 
     async def prepare_sort(rows: Sequence[QueueRecord], column: str) -> None:
         nonlocal is_loaded
@@ -195,6 +202,8 @@ async def _list(request: ApiRequest, records: Iterable[QueueRecord]) -> Listing[
         shown = _show(record, queue_stats, traffic, placement(record.group), clients)
         shown |= show_marks(request, record, reader, traffic) | _show_stream(record, queue_stats)
         shown |= _show_retention(record, queue_stats)
+        if has_settings:
+            shown["settings"] = effective_settings(record)
         counters.add_to(shown["message_stats"], [("queue", record.uid)])
         return lengths.add_to(shown, [_lengths_key(record)])
 

@@ -1,0 +1,90 @@
+"""The effective settings of a queue by the rules of each broker, and what two queues differ in. Pure.
+
+Settings have the keys of a policy.
+"""
+
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from node.broker.metadata.policies.definition import LIMITS
+from node.broker.queue_arguments import age_ms
+from node.management.definitions.rabbitmq_policies import DELIVERY_LIMIT
+
+Settings = Mapping[str, Any]
+
+DEFAULTS: Final[Settings] = {
+    "message-ttl": None,
+    "expires": None,
+    "max-length": None,
+    "max-length-bytes": None,
+    "overflow": "drop-head",
+    "delivery-limit": -1,
+    "dead-letter-exchange": None,
+    "dead-letter-routing-key": None,
+    "dead-letter-strategy": "at-most-once",
+    "max-priority": 0,
+    "single-active-consumer": False,
+    "consumer-timeout": 0,
+    "delayed-retry-type": "disabled",
+    "delayed-retry-min": 0,
+    "delayed-retry-max": 0,
+    "max-age": None,
+}
+"""What both brokers can set and must agree in, with Warren's defaults."""
+_OF_STREAMS: Final = ("max-age", "max-length-bytes")
+
+
+def by_warren(arguments: Settings, definition: Settings, kind: str) -> dict[str, Any]:
+    """Of a limit the lower value counts, and otherwise the argument. On a stream the policy counts."""
+    own = {key[2:]: value for key, value in arguments.items() if key.startswith("x-")}
+    if kind == "stream":
+        return {**own, **definition}
+    settings = {**definition, **own}
+    for key in [name[2:] for name in LIMITS]:
+        if limits := [each[key] for each in (definition, own) if _is_limit(each.get(key))]:
+            settings[key] = min(limits)
+    return settings
+
+
+def by_rabbitmq(arguments: Settings, definition: Settings, kind: str, major: int) -> dict[str, Any]:
+    """As `by_warren`, but for the delivery limit, and for what a quorum queue does when it is full."""
+    settings = by_warren(arguments, definition, kind)
+    if kind == "classic":
+        settings.pop("delivery-limit", None)
+    elif kind == "quorum":
+        if major >= 4:
+            settings.setdefault("delivery-limit", DELIVERY_LIMIT)
+        if "overflow" in definition:
+            settings["overflow"] = definition["overflow"]
+        if settings.get("overflow") != "reject-publish":
+            settings.pop("overflow", None)
+            settings.pop("dead-letter-strategy", None)
+    return settings
+
+
+def differing_keys(old: Settings, new: Settings, *, is_stream: bool) -> list[str]:
+    meanings = _meaning(old), _meaning(new)
+    keys = _OF_STREAMS if is_stream else [key for key in DEFAULTS if key != "max-age"]
+    return [key for key in keys if meanings[0][key] != meanings[1][key]]
+
+
+def show_value(settings: Settings, key: str) -> str:
+    value = settings.get(key, DEFAULTS[key])
+    return "none" if value in (None, -1) else json.dumps(value, ensure_ascii=False)
+
+
+def _meaning(settings: Settings) -> dict[str, Any]:
+    """Equal for settings that do the same."""
+    meaning = {key: settings.get(key, default) for key, default in DEFAULTS.items()}
+    meaning |= {name[2:]: None for name in LIMITS if not _is_limit(meaning[name[2:]])}
+    meaning["max-age"] = age_ms(str(meaning["max-age"] or ""))
+    if meaning["max-length"] is None and meaning["max-length-bytes"] is None:
+        meaning["overflow"] = DEFAULTS["overflow"]
+    if meaning["dead-letter-exchange"] is None:
+        meaning |= {key: DEFAULTS[key] for key in ("dead-letter-routing-key", "dead-letter-strategy")}
+    return meaning
+
+
+def _is_limit(value: object) -> bool:
+    return isinstance(value, int) and value >= 0

@@ -1,0 +1,63 @@
+"""Where RabbitMQ applies a policy, and where Warren does. Pure.
+
+RabbitMQ skips a whole policy for a queue whose type lacks one of its keys, and takes the next one that matches. Warren
+does so only for streams, because its other queues know every key.
+"""
+
+from collections.abc import Collection
+from typing import Final
+
+from node.broker.metadata.policies.policy import APPLY_TO
+from node.broker.queue_arguments import REFUSED_BY_STREAMS
+
+DELIVERY_LIMIT: Final = 20
+"""Of a quorum queue that sets none, from RabbitMQ 4."""
+ONLY: Final = {kinds[0]: apply_to for apply_to, kinds in APPLY_TO.items() if len(kinds) == 1}
+"""The value of `apply-to` for one kind alone."""
+
+_OF_CLASSIC: Final = {
+    "max-priority", "queue-mode", "queue-master-locator",
+    "ha-mode", "ha-params", "ha-sync-mode", "ha-promote-on-shutdown", "ha-promote-on-failure",
+}  # fmt: skip
+_OF_QUORUM: Final = {
+    "delivery-limit", "dead-letter-strategy", "max-in-memory-length", "max-in-memory-bytes", "target-group-size",
+}  # fmt: skip
+_OF_STREAMS: Final = {"max-age", "stream-max-segment-size-bytes", "initial-cluster-size"}
+_OF_QUEUES: Final = {
+    "expires", "message-ttl", "dead-letter-exchange", "dead-letter-routing-key", "max-length", "overflow",
+}  # fmt: skip
+_LACKED: Final = {
+    "classic": _OF_QUORUM | _OF_STREAMS,
+    "quorum": _OF_CLASSIC | _OF_STREAMS,
+    "stream": _OF_CLASSIC | _OF_QUORUM | _OF_QUEUES,
+}
+"""`unsupported_policies` of RabbitMQ's types of queues, from 3.13 to 4.3."""
+
+
+def major_of(version: object) -> int:
+    """Of a version of RabbitMQ. One that cannot be read counts as 4."""
+    major = str(version).partition(".")[0]
+    return int(major) if major.isdecimal() and len(major) < 4 else 4
+
+
+def lacked_keys(kind: str, keys: Collection[str], major: int) -> list[str]:
+    """Those for which RabbitMQ skips a policy. `kind` is as in `APPLY_TO`."""
+    lacked = _LACKED.get(kind, set())
+    if kind == "classic" and major < 4:
+        lacked = lacked | {"queue-leader-locator"}
+    return [key for key in keys if key in lacked]
+
+
+def kinds_on_rabbitmq(apply_to: str, keys: Collection[str], major: int) -> list[str]:
+    return [kind for kind in APPLY_TO.get(apply_to, ()) if not lacked_keys(kind, keys, major)]
+
+
+def kinds_on_warren(apply_to: str, keys: Collection[str]) -> list[str]:
+    skips_streams = any(f"x-{key}" in REFUSED_BY_STREAMS for key in keys)
+    return [kind for kind in APPLY_TO.get(apply_to, ()) if not (skips_streams and kind == "stream")]
+
+
+def skipped_kinds(apply_to: str, keys: Collection[str], major: int) -> dict[str, list[str]]:
+    """The types of queues that follow a policy only on Warren, each with the keys that it lacks on RabbitMQ."""
+    lacked = {kind: lacked_keys(kind, keys, major) for kind in kinds_on_warren(apply_to, keys)}
+    return {kind: each for kind, each in lacked.items() if each}
