@@ -151,7 +151,10 @@ class Node:
         request = urllib.request.Request(
             f"http://{HOST}:{self.http}/api/{path}",
             None if body is None else json.dumps(body).encode(),
-            {"Authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}"},
+            {
+                "Authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}",
+                "Content-Type": "application/json",
+            },
             method=method,
         )
         with urllib.request.urlopen(request, timeout=30) as answer:

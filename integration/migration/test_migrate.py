@@ -135,7 +135,7 @@ def test_queue_with_other_settings_stops_it(old: Node, new: Node, shop: None) ->
 
 
 def test_tenant_moves_its_virtual_host_both_ways(old: Node, new: Node, shop: None) -> None:
-    old.api("PUT", "users/tenant", {"password": PASSWORD, "tags": "policymaker"})
+    old.api("PUT", "users/tenant", {"password": PASSWORD, "tags": "policymaker,impersonator"})
     old.api("PUT", "permissions/shop/tenant", EVERYTHING)
     old.api("PUT", "policies/shop/short", {"pattern": "^orders", "definition": {"max-length": 9}})
     old.api("PUT", "operator-policies/shop/cap", {"pattern": "^orders", "definition": {"max-length": 8}})

@@ -77,7 +77,11 @@ class Broker:
         queues = [row for row in self._queue_rows() if not row.get("exclusive")]
         exchanges = [row for row in self.rows("exchanges") if row["name"] and row["name"][:4] != "amq."]
         parameters = self.rows("parameters") if self.has_tag("policymaker") else []
-        limits = [{**row, "component": "vhost-limits", "name": "limits"} for row in self.rows("vhost-limits")]
+        limits = [
+            {**row, "component": "vhost-limits", "name": "limits"}
+            for vhost in self.vhosts()
+            for row in self.rows("vhost-limits", vhost)
+        ]
         policies = self._policies()
         return index_of(
             {
@@ -185,7 +189,7 @@ def read_queue(row: Item, major: int | None, policies: Callable[[], Policies]) -
     kind = row.get("type") or arguments.get("x-queue-type")
     kind = kind if kind in ("quorum", "stream") else "classic"
     definition = row.get("effective_policy_definition")
-    if definition is None:
+    if definition in (None, ""):  # the latter while the queue is down
         definition = policies().definition(row["vhost"], row["name"], kind)
     settings = plain = by_warren(arguments, definition or {}, kind)
     if major is not None:

@@ -77,7 +77,7 @@ def show_value(settings: Settings, key: str) -> str:
 def _meaning(settings: Settings) -> dict[str, Any]:
     """Equal for settings that do the same."""
     meaning = {key: settings.get(key, default) for key, default in DEFAULTS.items()}
-    meaning |= {name[2:]: None for name in LIMITS if not _is_limit(meaning[name[2:]])}
+    meaning |= {name[2:]: None for name in LIMITS if not _is_limit(meaning.get(name[2:]))}
     meaning["max-age"] = age_ms(str(meaning["max-age"] or ""))
     if meaning["max-length"] is None and meaning["max-length-bytes"] is None:
         meaning["overflow"] = DEFAULTS["overflow"]
