@@ -18,7 +18,7 @@ from node.cli.http_client import (
     open_request,
     send_request,
 )
-from node.cli.output import print_note
+from node.cli.output import print_note, print_warnings
 from node.config.settings import ConfigError
 from node.config.textfile import SecretFile, TextError, read_secret_file
 
@@ -101,10 +101,15 @@ class ApiClient:
 
     def put(self, *path: str, body: object) -> bool:
         """Returns whether the entity was created."""
-        return self._request("PUT", path, body=body).status == 201
+        return _warn(self._request("PUT", path, body=body)).status == 201
 
     def patch(self, *path: str, body: object) -> None:
-        self._request("PATCH", path, body=body)
+        _warn(self._request("PATCH", path, body=body))
+
+    def preview(self, method: str, *path: str, body: object = None) -> Any:
+        """The warnings of a request, which is not made. It has its own path, so that no other broker makes it."""
+        path = ("dry-run", *path)
+        return self._parse(self._request(method, path, body=body), method, path)
 
     def replace(self, *path: str, body: object) -> Any:
         """PUT, for a resource that responds with JSON."""
@@ -130,6 +135,7 @@ class ApiClient:
     def delete(self, *path: str, reason: str | None = None, **query: str) -> Any:
         """Returns what `post` does. `reason` is sent to the client whose connection is closed."""
         response = self._request("DELETE", path, query=query, headers={"X-Reason": reason} if reason else {})
+        _warn(response)
         return self._parse(response, "DELETE", path) if response.body else None
 
     def _request(
@@ -179,6 +185,8 @@ class ApiClient:
             raise RequestError(
                 f"the node at {target.where} cannot do this: it has no {method} /api/{path[0]}"
             )
+        if path[0] == "dry-run":
+            path = path[1:]
         if "/".join(path[:2]) in _ENTITY_NAMES:
             path = ("/".join(path[:2]), *path[2:])
         entity = _ENTITY_NAMES.get(path[0])
@@ -191,6 +199,11 @@ class ApiClient:
             _REASONS.get(reason or "", reason)
             or f"{target.where}: {response.status} for {method} /api/{'/'.join(path)}"
         )
+
+
+def _warn(response: Response) -> Response:
+    print_warnings(response.warnings)
+    return response
 
 
 def _is_failed_login(response: Response) -> bool:

@@ -6,7 +6,7 @@ import urllib.error
 import urllib.parse
 import urllib.request
 from base64 import b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import IO, NamedTuple
 
 from node.config.settings import ConfigError
@@ -55,8 +55,11 @@ class Target(NamedTuple):
 
 
 class Response(NamedTuple):
+    """`warnings`: what the request has dropped or switched off."""
+
     status: int
     body: bytes
+    warnings: Sequence[str] = ()
 
 
 def send_request(
@@ -75,7 +78,7 @@ def send_request(
         RequestError: a redirect that it does not follow.
     """
     with open_request(target, method, path, timeout_s=timeout_s, body=body, headers=headers) as response:
-        return Response(response.status, response.read())
+        return Response(response.status, response.read(), response.headers.get_all("Warren-Warning", ()))
 
 
 @contextlib.contextmanager

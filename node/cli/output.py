@@ -23,6 +23,11 @@ def print_note(text: str) -> None:
     print(f"warren: {printable(text)}", file=sys.stderr, flush=True)
 
 
+def print_warnings(texts: Iterable[str]) -> None:
+    for text in texts:
+        print_note(f"warning: {text}")
+
+
 def show_json(value: object) -> None:
     print(json.dumps(value, indent=2), flush=True)
 

@@ -19,7 +19,7 @@ from node.management.definitions.files import parse_definitions
 STDIO = Path("-")
 TIMEOUT_S = 3600.0
 """The time of an export or import grows with the definitions, and the node is silent until it is done."""
-REMARKS = {"left_out": "left out", "no_effect": "no effect"}
+REMARKS = {"left_out": "left out", "no_effect": "no effect", "warnings": "warning"}
 SECRETS = ("password_hash", "hashing_algorithm")
 """Fields of a user of which only the first is named if they change."""
 
@@ -79,7 +79,7 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def describe_remarks(remarks: Mapping[str, Any]) -> Iterator[str]:
-    """A line for each entity that an import has left out, or that has no effect."""
+    """A line for each entity that an import has left out or that has no effect, and for each warning."""
     for key, label in REMARKS.items():
         for each in remarks.get(key, ()):
             kind, vhost, name = _name(each)
@@ -114,6 +114,7 @@ def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[st
     rows = [(step["action"], *_name(step), _difference(step)) for step in plan["changes"]]
     rows += [("leave out", *_name(each), each["reason"]) for each in plan["left_out"]]
     rows += [("no effect", *_name(each), each["reason"]) for each in plan.get("no_effect", ())]
+    rows += [("warning", *_name(each), each["reason"]) for each in plan.get("warnings", ())]
     if rows:
         print(table(("ACTION", "KIND", "VHOST", "NAME", "WHAT"), rows), flush=True)
     else:
@@ -122,7 +123,7 @@ def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[st
 
 def _name(step: Mapping[str, Any]) -> tuple[str, str, str]:
     """Kind, vhost and name; a binding has several names."""
-    others = {"action", "kind", "vhost", "before", "after", "reason", "destination_type"}
+    others = {"action", "kind", "vhost", "before", "after", "reason", "effect", "destination_type"}
     names = [cell(value) for key, value in step.items() if key not in others and value not in ("", {})]
     return step["kind"], cell(step.get("vhost")), " ".join(names)
 

@@ -4,6 +4,7 @@ import argparse
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_pairs
+from node.cli.dry_run import add_dry_run, show_preview
 from node.cli.listing import list_entities
 from node.cli.output import print_line
 
@@ -37,6 +38,8 @@ def add_policies(commands: Commands) -> None:
         group, "delete", _delete, "delete a policy", "warren policies delete short-lived", has_vhost=True
     )
     delete.add_argument("policy", help="name of the policy")
+    for parser in (set_, delete):
+        add_dry_run(parser)
     for parser in (*group.choices.values(), commands.choices["policies"]):
         parser.add_argument(
             "--operator", action="store_true", default=argparse.SUPPRESS, help="operator policies instead"
@@ -45,6 +48,10 @@ def add_policies(commands: Commands) -> None:
 
 def _kind(options: argparse.Namespace) -> str:
     return "operator-policies" if getattr(options, "operator", False) else "policies"
+
+
+def _path(options: argparse.Namespace) -> tuple[str, ...]:
+    return _kind(options), options.vhost or "/", options.policy
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
@@ -58,10 +65,16 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
         "apply-to": options.apply_to,
         "priority": options.priority,
     }
-    api.put(_kind(options), options.vhost or "/", options.policy, body=body)
+    if options.dry_run:
+        show_preview(api, "PUT", *_path(options), body=body)
+        return
+    api.put(*_path(options), body=body)
     print_line(f"policy {options.policy} set")
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
-    api.delete(_kind(options), options.vhost or "/", options.policy)
+    if options.dry_run:
+        show_preview(api, "DELETE", *_path(options))
+        return
+    api.delete(*_path(options))
     print_line(f"policy {options.policy} deleted")

@@ -1,9 +1,10 @@
-"""`warren queues`: list, declare, show, pause, purge and delete queues."""
+"""`warren queues`: list, declare, change, show, pause, purge and delete queues."""
 
 import argparse
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, complete, count
+from node.cli.dry_run import add_dry_run, show_preview
 from node.cli.output import print_line, show_item, show_json, show_list
 from node.cli.times import format_moment
 
@@ -48,6 +49,13 @@ def add_queues(commands: Commands) -> None:
     )
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last consumer")
     add_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
+    change = add_command(
+        group, "change", _change, "change arguments of a running queue",
+        "warren queues change orders x-max-length=1000 --dry-run", has_vhost=True,
+    )  # fmt: skip
+    _add_queue(change)
+    add_pairs(change, "arguments", "such as x-max-length=1000; null restores the declared value")
+    add_dry_run(change)
     show = add_command(
         group, "show", _show, "show all fields of a queue", "warren queues show orders", has_vhost=True
     )
@@ -86,6 +94,15 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
     }
     is_new = api.put("queues", options.vhost or "/", options.queue, body=body)
     print_line(f"queue {options.queue} {'declared' if is_new else 'was there already'}")
+
+
+def _change(api: ApiClient, options: argparse.Namespace) -> None:
+    path, body = ("queues", options.vhost or "/", options.queue), {"arguments": dict(options.arguments)}
+    if options.dry_run:
+        show_preview(api, "PATCH", *path, body=body)
+        return
+    api.patch(*path, body=body)
+    print_line(f"queue {options.queue} changed")
 
 
 def _keys(api: ApiClient, options: argparse.Namespace) -> None:

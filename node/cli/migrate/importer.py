@@ -94,7 +94,12 @@ class Importer:
     def _into_warren(self, wanted: Index) -> None:
         for part in split_definitions(definitions_of(wanted)):
             try:
-                remarks = self._new.api.post("definitions", body=part, links="paused")
+                plan = (
+                    self._new.api.post("definitions", body=part, dry_run="true")
+                    if "policies" in part or "parameters" in part
+                    else None
+                )
+                remarks = self._new.api.post("definitions", body=part, links="paused") or plan
             except Unavailable:
                 raise
             except RequestError as error:

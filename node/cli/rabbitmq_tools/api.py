@@ -9,7 +9,7 @@ from urllib.parse import quote, urlencode
 
 from node.cli.api_client import URL_VARIABLE, ApiClient
 from node.cli.http_client import Target, send_request
-from node.cli.output import printable
+from node.cli.output import print_warnings, printable
 from node.cli.split_definitions import split_definitions
 from node.management.definitions.files import parse_definitions
 from node.system.local_secret import USER, addresses_file, read_secret
@@ -77,6 +77,7 @@ class Api(NamedTuple):
         if response.status >= 300:
             reason = answer.get("reason") if isinstance(answer, dict) else None
             raise Refused(response.status, str(reason or response.status), where)
+        print_warnings(response.warnings)
         return answer
 
     def find(self, *path: str) -> Any:

@@ -102,6 +102,7 @@ class ApiRequest:
         path: the decoded path parameters.
         headers: case-insensitive.
         content: the parsed body; NO_JSON if it is not JSON, None if it is empty.
+        response_headers: those that its handler adds to a successful response.
     """
 
     node: ManagedNode
@@ -113,6 +114,7 @@ class ApiRequest:
     query: Mapping[str, str]
     headers: Mapping[str, str]
     content: Any = None
+    response_headers: list[tuple[str, str]] = field(default_factory=list)
 
     def __getitem__(self, name: str) -> str:
         """A path parameter."""

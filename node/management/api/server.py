@@ -110,6 +110,7 @@ class Api:
                 http.app.get(UNTIMED, lambda _request: None)(http)
                 return await write_stream(http, result)
             response = await _to_response(result, http.query)
+            response.headers.extend(request.response_headers)
             if resource.is_long:
                 # Write under the lock, so that a slow reader pins one such response, not one per request.
                 with suppress(ConnectionError):

@@ -18,8 +18,10 @@ from node.management.definitions.plan import ImportPlan, make_plan
 from node.management.definitions.policies import GlobalParameterSection, ParameterSection, PolicySection
 from node.management.definitions.section import Entity, Section
 from node.management.definitions.topology import BindingSection, ExchangeSection, QueueSection
+from node.management.definitions.warnings import find_warnings
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
+from node.management.stats.cluster import ClusterStats
 from node.system.cooperative import map_cooperatively
 
 PRODUCT = "Warren"
@@ -74,7 +76,11 @@ class Definitions:
             yield section.to_json(entity) if vhost is None or entity.pop("vhost") == vhost else None
 
     async def plan(
-        self, definitions: Mapping[str, Any], vhost: str | None = None, owner: str | None = None
+        self,
+        definitions: Mapping[str, Any],
+        vhost: str | None = None,
+        owner: str | None = None,
+        stats: ClusterStats | None = None,
     ) -> ImportPlan:
         """What an import would change. Raises InvalidDefinitions.
 
@@ -82,6 +88,7 @@ class Definitions:
             vhost: see `make_plan`.
             owner: the user who gets all permissions in new vhosts, as in RabbitMQ. An export of Warren comes back
                 exactly as it was, so it gives none.
+            stats: see `find_consequences`.
         """
         metadata, definitions = self._core.metadata, unnest(definitions, vhost)
         if vhost is None:
@@ -91,4 +98,6 @@ class Definitions:
                 **definitions,
                 UserSection.name: await with_hashes(metadata, definitions.get(UserSection.name)),
             }
-        return await make_plan(metadata, self._sections, definitions, vhost)
+        plan = await make_plan(metadata, self._sections, definitions, vhost)
+        plan.warnings.extend(await find_warnings(self._core, stats, plan, definitions))
+        return plan

@@ -22,6 +22,11 @@ async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | 
     """
     await _log(plan.left_out, "left out", logged_max)
     await _log(plan.no_effect, "no effect", logged_max)
+    warnings = [
+        Remark({"kind": each.kind, "vhost": each.vhost, "name": each.name}, each.reason)
+        for each in plan.warnings
+    ]
+    await _log(warnings, "warning", logged_max)
     steps = [(step, command) for step in plan.steps for command in step.commands]
     replies = await change_all([command for _, command in steps])
     refused = [

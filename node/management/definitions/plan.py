@@ -14,6 +14,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.errors import AmqpError
 from node.limits import NAME_BYTES_MAX
+from node.management.consequences import Consequence, show_consequences
 from node.management.definitions.files import REPEATED
 from node.management.definitions.section import (
     Command,
@@ -72,12 +73,14 @@ class ImportPlan:
     Args:
         left_out: entities and sections that are skipped.
         no_effect: entities that are imported or exist already, but are wholly or partly without effect.
+        warnings: what the steps drop or switch off, and what they do otherwise than on RabbitMQ.
         same: how many entities are unchanged, by section title.
     """
 
     steps: list[ImportStep] = field(default_factory=list)
     left_out: list[Remark] = field(default_factory=list)
     no_effect: list[Remark] = field(default_factory=list)
+    warnings: list[Consequence] = field(default_factory=list)
     same: Counter[str] = field(default_factory=Counter)
 
     async def version(self) -> Behaviour:
@@ -102,8 +105,9 @@ class ImportPlan:
         }
 
     def show_remarks(self) -> Entity:
-        """What is left out and what has no effect, in JSON. The lists are iterators."""
-        return {"left_out": map(Remark.show, self.left_out), "no_effect": map(Remark.show, self.no_effect)}
+        """What is left out, what has no effect, and any warnings, in JSON. The lists are iterators."""
+        remarks = {"left_out": map(Remark.show, self.left_out), "no_effect": map(Remark.show, self.no_effect)}
+        return {**remarks, "warnings": show_consequences(self.warnings)} if self.warnings else remarks
 
 
 def _identify(section: Section, entity: Entity) -> Entity:

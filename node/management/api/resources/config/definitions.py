@@ -10,6 +10,7 @@ from node.management.api.parsing.models import Flag, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.request_body import NOT_JSON
 from node.management.api.resource import Resource
+from node.management.api.warnings import add_warnings
 from node.management.definitions.definitions import Definitions
 from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan, Remark
@@ -57,7 +58,7 @@ class AllDefinitions(Resource, path="definitions", read_tag=ADMIN, write_tag=ADM
         """Import them. Returns 204, or 200 with the entities that were skipped (`left_out`) or have `no_effect`.
 
         With `dry_run=true` nothing changes, and the response also lists what would. With `links=paused`, the links
-        that it adds or changes are paused.
+        that it adds or changes are paused. A response with a body has any `warnings`, as below `/api/dry-run`.
         """
         return await _import(request, None)
 
@@ -86,7 +87,7 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     pauses_links = request.params(ImportParams).links == "paused"
     try:
         plan = await Definitions(request.node.core, request.caller, pauses_links=pauses_links).plan(
-            request.content, vhost, owner
+            request.content, vhost, owner, request.node.stats
         )
     except InvalidDefinitions as error:
         raise errors.bad_request(str(error)) from None
@@ -105,6 +106,7 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
             await clear_cooperatively(entities)
     if refused:
         raise _import_error(refused, plan)
+    add_warnings(request, plan.warnings)
     return plan.show_remarks() if plan.left_out or plan.no_effect else None
 
 

@@ -1,7 +1,8 @@
 """`/api/policies` and `/api/operator-policies`: settings for the queues and exchanges whose names match a pattern.
 
 A policy supplies what a queue or exchange does not declare itself; an operator policy caps queues whatever they
-declare. A change has taken effect on all queues by the time of the response.
+declare. A change has taken effect on all queues by the time of the response, whose headers name what it has
+dropped or switched off. The same request below `/api/dry-run` only tells that.
 """
 
 import asyncio
@@ -31,6 +32,8 @@ from node.management.api.parsing.models import Model, Object, falsy_as, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
+from node.management.api.warnings import preview, warning_of
+from node.management.consequences import Proposal
 from node.management.links import LinkChanges
 
 
@@ -78,62 +81,54 @@ class OnePolicy(
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its pattern, definition and priority."""
-        return show_policy(self._find(request))
+        return show_policy(_find(request, is_operator=self.is_operator))
 
     @takes(PolicyBody)
     async def put(self, request: ApiRequest) -> Created | None:
         """Create or replace it. Omitted fields get their defaults."""
         await request.require(Behaviour.RELEASE_0_3)
         vhost, name = request.vhost, request["policy"]
-        body = request.body(PolicyBody)
-        await request.require(version_of_definition(body.definition, is_operator=self.is_operator))
-        check_unframed(body.definition)
-        with suppress(PreconditionFailed):  # the command raises it again
-            await asyncio.to_thread(check_pattern, body.pattern)  # caches the automaton for the command
-        await _check_federation(request, body.definition)
-        try:
+        body, proposal = await _propose(request, is_operator=self.is_operator)
+        async with warning_of(request, proposal):
             reply = await request.change(
                 f"{self._title} {name!r} in vhost {vhost!r}: {dict(body)}",
                 lambda request_id: changes.set_policy(
                     request_id, vhost, name, **dict(body), is_operator=self.is_operator
                 ),
             )
-        except PreconditionFailed as error:
-            raise errors.bad_request(error.text, self._field_errors(body.pattern, body.definition)) from None
         return Created() if reply.created else None
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete the policy."""
         await request.require(Behaviour.RELEASE_0_3)
-        vhost, name = request.vhost, self._find(request).name
-        await request.change(
-            f"{self._title} {name!r} in vhost {vhost!r}: deleted",
-            lambda request_id: changes.clear_policy(request_id, vhost, name, is_operator=self.is_operator),
-        )
-
-    def _field_errors(self, pattern: str, definition: dict[str, Any]) -> dict[str, str]:
-        """Validation errors by field: the pattern, and each key of the definition."""
-        problems = {
-            key: validation_error(key, value, is_operator=self.is_operator)
-            for key, value in definition.items()
-        }
-        invalid = {
-            key: f"{json.dumps(definition[key])} {problem}" for key, problem in problems.items() if problem
-        }
-        try:
-            check_pattern(pattern)
-        except PreconditionFailed as error:
-            invalid["pattern"] = error.text
-        return invalid
+        vhost, name = request.vhost, request["policy"]
+        async with warning_of(request, _propose_deletion(request, is_operator=self.is_operator)):
+            await request.change(
+                f"{self._title} {name!r} in vhost {vhost!r}: deleted",
+                lambda request_id: changes.clear_policy(
+                    request_id, vhost, name, is_operator=self.is_operator
+                ),
+            )
 
     @property
     def _title(self) -> str:
         return "operator policy" if self.is_operator else "policy"
 
-    def _find(self, request: ApiRequest) -> Policy:
-        return errors.found(
-            request.metadata.policies.get(request.vhost, request["policy"], is_operator=self.is_operator)
-        )
+
+class PolicyDryRun(Resource, path="dry-run/policies/{vhost}/{policy}", write_tag=Tag.POLICYMAKER):
+    """The `warnings` of a change to a policy: what it would drop or switch off. Nothing is changed."""
+
+    is_operator = False
+
+    @takes(PolicyBody)
+    async def put(self, request: ApiRequest) -> dict[str, Any]:
+        """Preview its creation or replacement."""
+        _, proposal = await _propose(request, is_operator=self.is_operator)
+        return await preview(request, proposal)
+
+    async def delete(self, request: ApiRequest) -> dict[str, Any]:
+        """Preview its deletion."""
+        return await preview(request, _propose_deletion(request, is_operator=self.is_operator))
 
 
 class OperatorPolicies(Policies, path="operator-policies"):
@@ -157,6 +152,57 @@ class OneOperatorPolicy(
     """One operator policy."""
 
     is_operator = True
+
+
+class OperatorPolicyDryRun(
+    PolicyDryRun, path="dry-run/operator-policies/{vhost}/{policy}", write_tag=Tag.ADMINISTRATOR
+):
+    """The `warnings` of a change to an operator policy. Nothing is changed."""
+
+    is_operator = True
+
+
+def _find(request: ApiRequest, *, is_operator: bool) -> Policy:
+    return errors.found(
+        request.metadata.policies.get(request.vhost, request["policy"], is_operator=is_operator)
+    )
+
+
+async def _propose(request: ApiRequest, *, is_operator: bool) -> tuple[PolicyBody, Proposal]:
+    """Validate the policy of a request. Raises 400."""
+    vhost, name = request.vhost, request["policy"]
+    body = request.body(PolicyBody)
+    await request.require(version_of_definition(body.definition, is_operator=is_operator))
+    check_unframed(body.definition)
+    with suppress(PreconditionFailed):  # the command raises it again
+        await asyncio.to_thread(check_pattern, body.pattern)  # caches the automaton for the command
+    await _check_federation(request, body.definition)
+    try:
+        changes.set_policy(0, vhost, name, **dict(body), is_operator=is_operator)
+    except PreconditionFailed as error:
+        raise errors.bad_request(error.text, _field_errors(body, is_operator=is_operator)) from None
+    except UnicodeEncodeError:
+        raise errors.bad_request("a name or a text is not valid Unicode") from None
+    return body, Proposal().set_policy(vhost, name, **dict(body), is_operator=is_operator)
+
+
+def _propose_deletion(request: ApiRequest, *, is_operator: bool) -> Proposal:
+    policy = _find(request, is_operator=is_operator)
+    return Proposal({policy.vhost: {(is_operator, policy.name): None}})
+
+
+def _field_errors(body: PolicyBody, *, is_operator: bool) -> dict[str, str]:
+    """Validation errors by field: the pattern, and each key of the definition."""
+    invalid = {
+        key: f"{json.dumps(value)} {problem}"
+        for key, value in body.definition.items()
+        if (problem := validation_error(key, value, is_operator=is_operator))
+    }
+    try:
+        check_pattern(body.pattern)
+    except PreconditionFailed as error:
+        invalid["pattern"] = error.text
+    return invalid
 
 
 def show_policy(policy: Policy) -> dict[str, Any]:

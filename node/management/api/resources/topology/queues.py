@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from itertools import chain
 from operator import itemgetter
@@ -11,9 +12,13 @@ from pydantic import Field
 
 from cluster.roster import node_name_of
 from cluster.types import owner_of
+from node.broker.argument_tables import check_unframed
+from node.broker.metadata.declare_checks import changed_online, describe_queue, locked_error
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.ordering.summary import OrderSummary
 from node.broker.queues.replay.summary import ReplayProgress, Retained
+from node.broker.version import NEWEST
+from node.errors import AmqpError, NotFound
 from node.management.api import errors
 from node.management.api.parsing.models import Arguments, Flag, Model, Object, takes
 from node.management.api.rate_details import SampleRange, show_lengths
@@ -23,6 +28,8 @@ from node.management.api.resources.config.policies import effective_settings, qu
 from node.management.api.resources.connections import consumers_of
 from node.management.api.resources.topology.queue_filters import QueueFilterParams, filter_queues, show_marks
 from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing, column_value
+from node.management.api.warnings import preview, warning_of
+from node.management.consequences import Proposal
 from node.management.partial_results import check_shards_reachable
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import counter, message_stats
@@ -141,7 +148,33 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         """Change arguments of the live queue; the others keep their values. Requires the `administrator` tag."""
         request.require_tag(Tag.ADMINISTRATOR)
         arguments = request.body(QueuePatchBody).arguments
-        await request.node.changes.change_queue(request.caller, request["vhost"], request["queue"], arguments)
+        proposal = Proposal()
+        with suppress(AmqpError):  # the change has the last word: this node may not know the queue yet
+            proposal = _propose(request, arguments)
+        async with warning_of(request, proposal):
+            await request.node.changes.change_queue(
+                request.caller, request["vhost"], request["queue"], arguments
+            )
+
+
+class QueueDryRun(Resource, path="dry-run/queues/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR):
+    """The `warnings` of a change to a queue's arguments: what it would drop or switch off. Nothing is changed."""
+
+    @takes(QueuePatchBody)
+    async def patch(self, request: ApiRequest) -> dict[str, Any]:
+        """Preview the change."""
+        return await preview(request, _propose(request, request.body(QueuePatchBody).arguments))
+
+
+def _propose(request: ApiRequest, arguments: dict[str, Any]) -> Proposal:
+    """Raises AmqpError as the change would."""
+    record = request.metadata.topology.queue(request["vhost"], request["queue"])
+    if record is None:
+        raise NotFound(f"no {describe_queue(request['vhost'], request['queue'])}")
+    if record.exclusive:
+        raise locked_error(record)
+    check_unframed(arguments)
+    return Proposal(online={record: changed_online(record, arguments, NEWEST)})
 
 
 class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):

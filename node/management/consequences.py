@@ -1,0 +1,299 @@
+"""What a change of policies or of live arguments destroys or switches off, worked out before it is made.
+
+The records of the metadata resolve their settings under the proposed policies, so the rules of precedence are the real
+ones. Only what the change takes away counts: a limit that a queue keeps within drops nothing yet.
+"""
+
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from enum import StrEnum
+from itertools import chain
+from typing import Any, Final, NamedTuple
+
+from cluster.types import owner_of
+from node.broker.argument_tables import Arguments, encode_table
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.policies.definition import FEDERATION_KEYS
+from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
+from node.broker.metadata.policies.policy import Policy, first_matching
+from node.broker.metadata.records import ExchangeRecord, QueueRecord
+from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
+from node.broker.queues.replay.summary import Retained
+from node.broker.regex.compiler import compile_pattern
+from node.broker.version import Behaviour
+from node.core import NodeCore
+from node.links.federation.upstreams import UPSTREAM, selections
+from node.management.stats.cluster import ClusterStats
+from node.management.stats.queue_reader import QueueReader
+from node.management.stats.replicas import QueueStats
+from node.system.cooperative import clear_cooperatively, yield_if_due
+
+_NEW_UID: Final = 1 << 64
+"""Above that of every stored policy: among equals, a new one ranks last."""
+
+
+class Effect(StrEnum):
+    DROPS_MESSAGES = "drops_messages"
+    ENDS_RETENTION = "ends_retention"
+    ENDS_ORDER = "ends_order"
+    ENDS_FEDERATION = "ends_federation"
+    UNLIKE_RABBITMQ = "unlike_rabbitmq"
+
+
+class Consequence(NamedTuple):
+    """One warning. `kind` is that of the entity, such as queue or exchange."""
+
+    kind: str
+    vhost: str
+    name: str
+    effect: Effect
+    reason: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name!r} in the virtual host {self.vhost!r}: {self.reason}"
+
+
+@dataclass(slots=True)
+class Proposal:
+    """Changes that are valid, and not made yet.
+
+    Args:
+        policies: by vhost, whether it is an operator policy, and name. None: it is deleted.
+        online: by queue, all its live arguments.
+    """
+
+    policies: dict[str, dict[tuple[bool, str], Policy | None]] = field(default_factory=dict)
+    online: dict[QueueRecord, Arguments] = field(default_factory=dict)
+
+    def set_policy(
+        self,
+        vhost: str,
+        name: str,
+        *,
+        pattern: str,
+        definition: Arguments,
+        apply_to: str,
+        priority: int,
+        is_operator: bool,
+    ) -> "Proposal":
+        policies = self.policies.setdefault(vhost, {})
+        uid, automaton, table = _NEW_UID + len(policies), compile_pattern(pattern), encode_table(definition)
+        policies[is_operator, name] = Policy(
+            uid, is_operator, vhost, name, pattern, automaton, apply_to, priority, table
+        )
+        return self
+
+
+_Finding = tuple[Effect, str]
+
+
+async def find_consequences(
+    core: NodeCore, stats: ClusterStats | None, proposal: Proposal
+) -> list[Consequence]:
+    """It never fails for a shard that is out of reach. Its queues, and all without `stats`, may have any messages."""
+    found: list[Consequence] = []
+    changed: list[tuple[QueueRecord, QueueRecord]] = []
+    async for before, after in _records(core.metadata, proposal):
+        if before.policy is not after.policy:
+            found += _named(before, after, _of_federation(core.metadata, before, after))
+        if isinstance(before, QueueRecord) and isinstance(after, QueueRecord):
+            if before.effective_arguments != after.effective_arguments:
+                changed.append((before, after))
+        elif isinstance(before, ExchangeRecord) and isinstance(after, ExchangeRecord):
+            found += _named(before, after, _of_exchange(before, after))
+    reader = None if stats is None else QueueReader(stats)
+    if reader is not None:
+        await reader.load([before for before, _ in changed])
+    for before, after in changed:
+        is_known = reader is not None and (reader.is_local(before) or not owner_of(before.group))
+        held = reader.queue_stats(before) if reader is not None and is_known else None
+        found += _named(before, after, _of_queue(core, before, after, held))
+        await yield_if_due()
+    await clear_cooperatively(changed)
+    return found
+
+
+_Record = QueueRecord | ExchangeRecord
+
+
+async def _records(metadata: MetadataMachine, proposal: Proposal) -> AsyncIterator[tuple[_Record, _Record]]:
+    """Each queue and exchange that a changed policy matches or has matched, as it is and as it would be."""
+    for queue, online in proposal.online.items():
+        yield queue, replace(queue, online=encode_table(online))
+    for vhost, changes in proposal.policies.items():
+        if metadata.topology.exchange(vhost, "") is None:
+            continue  # an import has yet to add it
+        proposed = _proposed_policies(metadata, vhost, changes)
+        former = [
+            metadata.policies.get(vhost, name, is_operator=is_operator) for is_operator, name in changes
+        ]
+        touched = [policy for policy in (*former, *changes.values()) if policy is not None]
+        # A copy, because the metadata changes while this yields.
+        records: list[_Record] = [*metadata.topology.exchanges(vhost), *metadata.topology.queues(vhost)]
+        for record in records:
+            kind = record.type if isinstance(record, QueueRecord) else "exchange"
+            if record.policy_lookup is not None and first_matching(touched, kind, record.name):
+                proposed.has_storage_quota = record.policy_lookup.vhost_policies.has_storage_quota
+                yield record, replace(record, policy_lookup=PolicyLookup(proposed, kind, record.name))
+            await yield_if_due()
+
+
+def _proposed_policies(
+    metadata: MetadataMachine, vhost: str, changes: Mapping[tuple[bool, str], Policy | None]
+) -> VhostPolicies:
+    stored = chain(*[metadata.policies.in_vhost(vhost, is_operator=each) for each in (False, True)])
+    policies = {(policy.is_operator, policy.name): policy for policy in stored}
+    for key, policy in changes.items():
+        former = policies.pop(key, None)
+        if policy is not None:
+            policies[key] = policy if former is None else replace(policy, uid=former.uid)
+    proposed = VhostPolicies()
+    proposed.update(policies.values())
+    return proposed
+
+
+def _named(before: _Record, after: _Record, findings: Iterable[_Finding]) -> Iterator[Consequence]:
+    kind = "queue" if isinstance(before, QueueRecord) else "exchange"
+    for effect, text in findings:
+        old, new, cause = before.policy, after.policy, ""
+        if old is not None and new is not None and old.name != new.name:
+            cause = f" (the policy {new.name!r} takes the place of {old.name!r})"
+        yield Consequence(kind, before.vhost, before.name, effect, text + cause)
+
+
+def _of_exchange(before: ExchangeRecord, after: ExchangeRecord) -> Iterator[_Finding]:
+    if before.alternate is not None and after.alternate is None:
+        text = f"alternate-exchange ends: unroutable messages no longer go to {before.alternate!r}"
+        yield Effect.DROPS_MESSAGES, text
+
+
+def _of_federation(metadata: MetadataMachine, before: _Record, after: _Record) -> Iterator[_Finding]:
+    old, new = [{} if each.policy is None else each.policy.definition for each in (before, after)]
+    if all(old.get(key) in (None, new.get(key)) for key in FEDERATION_KEYS):
+        return
+    vhost = before.vhost
+    upstreams = [each.name for each in metadata.parameters.in_vhost(vhost) if each.component == UPSTREAM]
+    lost = [
+        name
+        for name in upstreams
+        if selections(metadata, vhost, old, name) and not selections(metadata, vhost, new, name)
+    ]
+    if lost or all(key not in new for key in FEDERATION_KEYS):
+        yield Effect.ENDS_FEDERATION, federation_ends(lost, has_buffer=isinstance(before, ExchangeRecord))
+
+
+def federation_ends(upstreams: Iterable[str], *, has_buffer: bool) -> str:
+    names = ", ".join(map(repr, upstreams))
+    text = f"federation from {names} ends" if names else "federation ends"
+    return f"{text}, and messages that wait upstream for an exchange are deleted" if has_buffer else text
+
+
+def _of_queue(
+    core: NodeCore, before: QueueRecord, after: QueueRecord, held: QueueStats | None
+) -> Iterator[_Finding]:
+    """`held`: None if that is not known."""
+    old, new = before.settings, after.settings
+    exchange = new.dead_letter_exchange
+    has_target = exchange is not None and core.metadata.topology.exchange(after.vhost, exchange) is not None
+    fate = "dead-lettered" if has_target else "dropped"
+    for text in chain(
+        _of_length(old, new, held, fate),
+        _of_age(old, new, held, fate),
+        _of_dead_letters(old, new, held, has_target=has_target),
+    ):
+        yield Effect.DROPS_MESSAGES, text
+    if not before.exclusive:
+        outlasts = core.has_version(before.group, Behaviour.RELEASE_1_0)
+        yield from _of_retention(old, new, held, outlasts=outlasts)
+    if old.order_by and old.order_by != new.order_by:
+        yield Effect.ENDS_ORDER, f"order-by {old.order_by} ends: messages of one key may overtake each other"
+    elif old.priority_max and not new.priority_max:
+        yield Effect.ENDS_ORDER, "order-by switches its priorities off"
+
+
+def _of_length(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+    if new.rejects_publish:
+        return
+    if old.rejects_publish and _has_limit(new):
+        yield f"overflow {old.overflow} ends: when it is full, its oldest messages are {fate}"
+    if _is_lower(-1 if old.rejects_publish else old.length_max, new.length_max):
+        if held is None:
+            yield f"max-length {new.length_max:,}: any messages beyond that are {fate} at once"
+        elif (excess := held.ready - new.length_max) > 0:
+            yield f"max-length {new.length_max:,}: {excess:,} of its {held.ready:,} messages are {fate} at once"
+    is_lower = _is_lower(-1 if old.rejects_publish else old.bytes_max, new.bytes_max)
+    if is_lower and new.bytes_max < NEVER_REACHED_BYTES and (held is None or held.ready):
+        limit = f"max-length-bytes {new.bytes_max:,}"
+        if held is None or held.size_bytes is None:
+            yield f"{limit}: its size is not known, and any messages beyond that are {fate}{_has(held)}"
+        elif held.size_bytes > new.bytes_max:
+            yield f"{limit}: it has {held.size_bytes:,} bytes, so its oldest messages are {fate} at once"
+
+
+def _of_age(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+    has_messages = held is None or held.ready + held.unacked + held.delayed > 0
+    if has_messages and _is_lower(old.ttl_ms, new.ttl_ms):
+        yield f"message-ttl {new.ttl_ms:,}: messages that have waited for so many ms are {fate}{_has(held)}"
+    if has_messages and _is_lower(old.delivery_limit, new.delivery_limit):
+        yield f"delivery-limit {new.delivery_limit:,}: messages that have failed more often are {fate}{_has(held)}"
+    is_shorter = _is_lower(old.retention_ms or -1, new.retention_ms or -1)
+    if has_messages and new.is_stream and is_shorter:
+        yield f"max-age {new.max_age}: older messages are dropped{_has(held)}"
+    has_any = held is None or has_messages or held.dead_letters or _retained(held)
+    if has_any and _is_lower(old.expires_ms or -1, new.expires_ms or -1):
+        yield f"expires {new.expires_ms:,}: unused for so many ms, it is deleted with its messages{_has(held)}"
+
+
+def _of_dead_letters(
+    old: Settings, new: Settings, held: QueueStats | None, *, has_target: bool
+) -> Iterator[str]:
+    if not old.dead_letters:
+        return
+    waiting = f", also the {held.dead_letters:,} that wait" if held is not None and held.dead_letters else ""
+    if not new.dead_letters:
+        yield f"dead-letter-exchange ends: expired and rejected messages are dropped{waiting}"
+    elif new.keeps_dead_letters:
+        return
+    elif old.dead_letter_exchange != new.dead_letter_exchange and not has_target:
+        yield f"dead letters are dropped while there is no exchange {new.dead_letter_exchange!r}{waiting}"
+    elif old.keeps_dead_letters:
+        yield f"dead-letter-strategy at-least-once ends: dead letters that no queue takes are dropped{waiting}"
+
+
+def _of_retention(
+    old: Settings, new: Settings, held: QueueStats | None, *, outlasts: bool
+) -> Iterator[_Finding]:
+    """`outlasts`: retained messages stay when retention ends."""
+    count = None if held is None else _retained(held)
+    retained = "its retained messages" if count is None else f"its {count:,} retained messages"
+    has_retained = old.retain_acked if count is None else count  # they may outlast a retention
+    if old.retain_acked and not new.retain_acked:
+        fate = "stay until their age ends" if outlasts else "are dropped"
+        text = "retain-acked ends: acknowledged messages are no longer retained"
+        yield Effect.ENDS_RETENTION, text if count == 0 else f"{text}, and {retained} {fate}"
+    elif has_retained and new.retain_acked and _is_lower(old.retention_ms or -1, new.retention_ms):
+        yield Effect.DROPS_MESSAGES, f"retain-acked {new.retain_acked}: older ones of {retained} are dropped"
+    if has_retained and _is_lower(old.retained_bytes_max, new.retained_bytes_max):
+        limit = f"retain-acked-bytes {new.retained_bytes_max:,}"
+        yield Effect.DROPS_MESSAGES, f"{limit}: the oldest of {retained} are dropped if they exceed that"
+
+
+def _is_lower(old: int, new: int) -> bool:
+    """Of two limits. A negative one is none."""
+    return new >= 0 and (old < 0 or new < old)
+
+
+def _has_limit(settings: Settings) -> bool:
+    return settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES
+
+
+def _retained(held: QueueStats) -> int:
+    return Retained(*(held.retained or ())[:1]).messages
+
+
+def _has(held: QueueStats | None) -> str:
+    return "" if held is None else f"; it has {held.ready + held.unacked + held.delayed:,}"
+
+
+def show_consequences(consequences: Iterable[Consequence]) -> Iterator[dict[str, Any]]:
+    return (each._asdict() for each in consequences)

@@ -1,0 +1,86 @@
+"""The warnings of an import: what its policies drop or switch off, and where queues would not act as on RabbitMQ."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from node.core import NodeCore
+from node.links.federation.upstreams import UPSTREAM_SET
+from node.management.consequences import Consequence, Effect, Proposal, federation_ends, find_consequences
+from node.management.definitions.field_tables import exact_table
+from node.management.definitions.plan import ImportPlan, ImportStep
+from node.management.definitions.policies import OPERATOR_POLICY, ParameterSection, PolicySection
+from node.management.definitions.rabbitmq_policies import DELIVERY_LIMIT, ONLY, major_of, skipped_kinds
+from node.management.definitions.section import Entity
+from node.management.definitions.topology import QueueSection
+from node.management.stats.cluster import ClusterStats
+from node.system.cooperative import yield_if_due
+
+
+async def find_warnings(
+    core: NodeCore, stats: ClusterStats | None, plan: ImportPlan, header: Mapping[str, Any]
+) -> list[Consequence]:
+    """`header`: the fields of the file that describe its source. Without a product, it may be meant for RabbitMQ."""
+    product, major = header.get("product_name"), major_of(header.get("rabbitmq_version"))
+    proposal, found, quorum_queues = Proposal(), list[Consequence](), Counter[str]()
+    for step in plan.steps:
+        entity = step.entity
+        if (policy := _policy_of(step)) is not None:
+            is_operator = policy is not entity
+            proposal.set_policy(
+                entity["vhost"],
+                entity["name"],
+                pattern=policy["pattern"],
+                definition=exact_table(policy, "definition"),
+                apply_to=policy["apply-to"],
+                priority=policy["priority"],
+                is_operator=is_operator,
+            )
+            if product != "Warren":
+                found += _skipped(entity, policy, major, is_operator=is_operator)
+        elif isinstance(step.section, ParameterSection) and entity["component"] == UPSTREAM_SET:
+            found += _lost_upstreams(step)
+        elif isinstance(step.section, QueueSection) and entity["arguments"].get("x-queue-type") == "quorum":
+            quorum_queues[entity["vhost"]] += 1
+        await yield_if_due()
+    if product not in (None, "Warren") and major >= 4:
+        found += [_other_defaults(vhost, count) for vhost, count in quorum_queues.items()]
+    return await find_consequences(core, stats, proposal) + found
+
+
+def _policy_of(step: ImportStep) -> Entity | None:
+    if isinstance(step.section, ParameterSection) and step.entity["component"] == OPERATOR_POLICY:
+        return dict(step.entity["value"])
+    return step.entity if isinstance(step.section, PolicySection) else None
+
+
+def _skipped(entity: Entity, policy: Entity, major: int, *, is_operator: bool) -> Iterator[Consequence]:
+    title = "operator policy" if is_operator else "policy"
+    for kind, keys in skipped_kinds(policy["apply-to"], policy["definition"], major).items():
+        text = (
+            f"RabbitMQ skips it for {ONLY[kind]}, which lack {', '.join(keys)}, but Warren applies it to them: "
+            "to keep them out, narrow its apply-to"
+        )
+        yield Consequence(title, entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
+
+
+def _other_defaults(vhost: str, count: int) -> Consequence:
+    text = (
+        f"on RabbitMQ 4 its quorum queues ({count:,}) have priorities, and by default delivery-limit {DELIVERY_LIMIT}; "
+        "on Warren they have neither without x-max-priority and delivery-limit"
+    )
+    return Consequence("vhost", vhost, vhost, Effect.UNLIKE_RABBITMQ, text)
+
+
+def _lost_upstreams(step: ImportStep) -> Iterator[Consequence]:
+    old, new = [_upstreams(each["value"]) for each in (step.before or step.entity, step.entity)]
+    if lost := sorted(old - new):
+        text = federation_ends(lost, has_buffer=True)
+        yield Consequence(
+            "upstream set", step.entity["vhost"], step.entity["name"], Effect.ENDS_FEDERATION, text
+        )
+
+
+def _upstreams(members: object) -> set[str]:
+    listed = members if isinstance(members, list) else []
+    return {str(each.get("upstream")) for each in listed if isinstance(each, dict)}
