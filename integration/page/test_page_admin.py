@@ -18,7 +18,8 @@ def test_administrators_can_use_the_page(cluster: Cluster) -> None:
         node.api("PUT", f"queues/{path}", {"durable": True})
     for key in ("order.new", "stock.low"):
         node.api("POST", "bindings/%2F/e/amq.topic/q/jobs", {"routing_key": key})
-    node.api("POST", "exchanges/shop/amq.default/publish", {**MESSAGE, "routing_key": "jobs"})
+    for vhost in ("%2F", "shop"):
+        node.api("POST", f"exchanges/{vhost}/amq.default/publish", {**MESSAGE, "routing_key": "jobs"})
     run_scenario("admin", node)
     assert node.api("GET", "queues/%2F/cups")["durable"]
 

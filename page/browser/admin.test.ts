@@ -106,17 +106,40 @@ test("a policy is refused beside the field that is wrong, and shows the queues t
   await page.getByLabel("max-length", { exact: true }).fill("1000");
   await page.getByRole("button", { name: "Save" }).click();
   await page.locator(".field", { has: ttl }).getByText('"an hour" is not a valid message TTL').waitFor();
-  await expectFailedRequest(400, "/api/policies/");
+  await expectFailedRequest(400, "/api/dry-run/policies/");
   assert.equal(await ttl.evaluate((field) => field === document.activeElement), true);
   await ttl.fill("3600000");
   await page.locator(".field", { has: ttl }).getByText("= 60 min").waitFor();
   await page.getByText('"an hour" is not').waitFor({ state: "detached" });
+  await page.getByRole("button", { name: "Preview" }).click();
+  await page.getByRole("group", { name: "Warnings: 1" }).getByText("message-ttl 3,600,000").waitFor();
   await checkPage("new-policy");
   await page.getByRole("button", { name: "Save" }).click();
+  await page.getByRole("dialog").getByText("message-ttl 3,600,000").waitFor();
+  await checkPage("policy-warning");
+  await page.getByRole("dialog").getByRole("button", { name: "Make the change" }).click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   await page.getByRole("link", { name: "Policies", exact: true }).click();
   await page.getByText("message-ttl: 3600000").waitFor();
   await checkPage("policies");
+});
+
+test("a live argument that would drop a message is set only after a question", async () => {
+  await page.getByRole("link", { name: "Queues", exact: true }).click();
+  await page.getByRole("link", { name: "jobs" }).click();
+  await page.getByText("Change an argument").click();
+  const value = page.getByRole("textbox", { name: "x-max-length" });
+  await value.fill("0");
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByRole("dialog").getByText("1 of its 1 messages are dropped at once").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Cancel" }).click();
+  await value.fill("5");
+  await page.getByRole("button", { name: "Preview" }).click();
+  await page.getByText("This would drop no queued message").waitFor();
+  assert.equal(await page.getByText("changed at runtime").count(), 0);
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByRole("row", { name: "max-length 5" }).getByText("changed at runtime").waitFor();
+  await checkPage("live-argument");
 });
 
 test("a queue leads to the policy that its settings come from", async () => {
@@ -127,7 +150,12 @@ test("a queue leads to the policy that its settings come from", async () => {
   await row.getByRole("link").click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   assert.equal(await page.getByLabel("message-ttl").inputValue(), "3600000");
+  await page.getByLabel("retain-acked").fill("1h");
+  await page.getByRole("button", { name: "Save" }).click();
+  await page.getByText("Saved.").waitFor();
   await page.getByRole("button", { name: "Delete policy" }).click();
+  await page.getByRole("dialog").getByText("retain-acked ends").waitFor();
+  await checkPage("delete-policy");
   await page.getByRole("dialog").getByRole("button", { name: "Delete policy" }).click();
   await page.getByText("No policies found.").waitFor();
 });
@@ -140,6 +168,7 @@ test("an import shows what would change, and then changes it", async () => {
   const [jobs] = definitions.queues;
   definitions.queues.push({ ...jobs, name: "cups" }, { ...jobs, name: "river", arguments: { "x-queue-type": "delayed" } });
   definitions.parameters.push({ vhost: "/", component: "shovel", name: "mover", value: {} });
+  definitions.policies.push({ vhost: "/", name: "brief", pattern: "^jobs", definition: { "message-ttl": 3_600_000 } });
   definitions.vhosts.find((vhost: { name: string }) => vhost.name === "/").description = "Cups";
   await page.getByLabel("File").setInputFiles({
     name: "definitions.json", mimeType: "application/json", buffer: Buffer.from(JSON.stringify(definitions)),
@@ -147,7 +176,8 @@ test("an import shows what would change, and then changes it", async () => {
   const numbers = page.locator(".numbers");
   await numbers.waitFor();
   const status = (await numbers.locator("dd").allTextContents()).map(Number);
-  assert.deepEqual([status[0], status[1], status[3]], [2, 1, 1]);
+  assert.deepEqual([status[0], status[1], status[3]], [3, 1, 1]);
+  await page.getByRole("group", { name: "Warnings: 1" }).getByText("message-ttl 3,600,000").waitFor();
   await page.getByText("src-uri is required").waitFor();
   await page.getByText('unsupported queue type').waitFor();
   await checkPage("import");

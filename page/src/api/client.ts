@@ -10,7 +10,7 @@ export class ApiError extends Error {
 }
 
 export interface RequestOptions {
-  method?: "GET" | "PUT" | "POST" | "DELETE";
+  method?: "GET" | "PUT" | "POST" | "PATCH" | "DELETE";
   query?: Record<string, string | number | undefined>;
   /** A Blob is sent as it is, anything else as JSON. */
   body?: unknown;

@@ -1,5 +1,6 @@
 /** Export and import of definitions. */
 import { fetchResponse, request } from "./client";
+import type { Warning } from "./warnings";
 
 export type Entity = Record<string, unknown>;
 
@@ -21,6 +22,8 @@ export interface ImportWarning extends Entity {
 export interface ImportWarnings {
   left_out: ImportWarning[];
   no_effect?: ImportWarning[];
+  /** What the import drops or switches off. */
+  warnings?: Warning[];
 }
 
 /** What an import would do. */

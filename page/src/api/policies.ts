@@ -1,6 +1,7 @@
 /** Policies and operator policies. */
 import { request } from "./client";
 import { listOf } from "./lists";
+import { dryRun, type Warning } from "./warnings";
 
 export type PolicyKind = "policies" | "operator-policies";
 
@@ -27,6 +28,14 @@ export function loadPolicy(kind: PolicyKind, vhost: string, name: string, signal
 /** Not validated here: the node reports each invalid field. */
 export function putPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<keyof Policy, unknown>): Promise<void> {
   return request([kind, String(vhost), String(name)], { method: "PUT", body: rest });
+}
+
+export function previewPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<keyof Policy, unknown>): Promise<Warning[]> {
+  return dryRun([kind, String(vhost), String(name)], { method: "PUT", body: rest });
+}
+
+export function previewDeletion(kind: PolicyKind, { vhost, name }: Policy): Promise<Warning[]> {
+  return dryRun([kind, vhost, name], { method: "DELETE" });
 }
 
 export function deletePolicy(kind: PolicyKind, { vhost, name }: Policy): Promise<void> {

@@ -5,6 +5,7 @@ import { listOf } from "./lists";
 import type { Retained } from "./replay";
 import type { MessageStats } from "./stats";
 import type { Stream } from "./streams";
+import { dryRun, type Warning } from "./warnings";
 
 export interface Queue {
   name: string;
@@ -81,6 +82,15 @@ export function loadConsumers(vhost: string, name: string, signal: AbortSignal):
 
 export function declareQueue(vhost: string, name: string, args: Record<string, unknown>): Promise<void> {
   return request(["queues", vhost, name], { method: "PUT", body: { durable: true, arguments: args } });
+}
+
+/** null restores an argument's declared value. */
+export function changeQueue({ vhost, name }: Queue, args: Record<string, unknown>): Promise<void> {
+  return request(["queues", vhost, name], { method: "PATCH", body: { arguments: args } });
+}
+
+export function previewQueueChange({ vhost, name }: Queue, args: Record<string, unknown>): Promise<Warning[]> {
+  return dryRun(["queues", vhost, name], { method: "PATCH", body: { arguments: args } });
 }
 
 export function pauseQueue(vhost: string, name: string, isPaused: boolean): Promise<void> {

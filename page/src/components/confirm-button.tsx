@@ -1,7 +1,9 @@
 /** A button that asks for confirmation first, and shows the error if the action fails. */
 import { useState } from "preact/hooks";
+import type { Warning } from "../api/warnings";
 import { useAction } from "../state/action";
 import { ConfirmDialog } from "./confirm-dialog";
+import { Warnings } from "./warnings";
 
 interface Props {
   /** The button's text. */
@@ -10,20 +12,29 @@ interface Props {
   label?: string;
   /** A function is called on the click, so that it can quote current numbers. */
   question: string | (() => Promise<string>);
+  /** A dry run, whose warnings stand below the question. */
+  onPreview?: () => Promise<Warning[]>;
   onConfirm: () => Promise<unknown>;
   isPlain?: boolean;
 }
 
-export function ConfirmButton({ action, label, question, onConfirm, isPlain = false }: Props) {
+export function ConfirmButton({ action, label, question, onPreview, onConfirm, isPlain = false }: Props) {
   const [prompt, setPrompt] = useState<string | null>(null);
+  const [warnings, setWarnings] = useState<Warning[]>([]);
   const { error, run } = useAction();
+
+  async function ask() {
+    if (onPreview !== undefined) setWarnings(await onPreview());
+    setPrompt(typeof question === "string" ? question : await question());
+  }
+
   return (
     <>
       <button
         type="button"
         class={isPlain ? "" : "danger"}
         aria-label={label}
-        onClick={() => run(async () => setPrompt(typeof question === "string" ? question : await question()))}
+        onClick={() => run(ask)}
       >
         {action}
       </button>
@@ -34,7 +45,9 @@ export function ConfirmButton({ action, label, question, onConfirm, isPlain = fa
           action={action}
           onConfirm={() => { setPrompt(null); void run(onConfirm); }}
           onCancel={() => setPrompt(null)}
-        />
+        >
+          <Warnings of={warnings} />
+        </ConfirmDialog>
       )}
     </>
   );

@@ -1,4 +1,5 @@
 /** A modal confirmation. Cancel has the focus, and the other button names the action. */
+import type { ComponentChildren } from "preact";
 import { useModal } from "../state/modal";
 import { t } from "../i18n";
 
@@ -8,13 +9,15 @@ interface Props {
   action: string;
   onConfirm: () => void;
   onCancel: () => void;
+  children?: ComponentChildren;
 }
 
-export function ConfirmDialog({ text, action, onConfirm, onCancel }: Props) {
+export function ConfirmDialog({ text, action, onConfirm, onCancel, children }: Props) {
   const dialog = useModal();
   return (
     <dialog ref={dialog} aria-labelledby="question" onClose={onCancel}>
       <p id="question">{text}</p>
+      {children}
       <div class="row">
         <button type="button" autofocus onClick={() => dialog.current?.close()}>{t.value.cancel}</button>
         <button type="button" class="danger" onClick={onConfirm}>{action}</button>

@@ -25,6 +25,7 @@ def test_node_takes_what_the_form_offers(setting: dict[str, Any]) -> None:
     key, is_text = setting["key"], setting["kind"] in TEXTS
     good = setting.get("choices") or [EXAMPLES.get(key, "cups") if is_text else 5]
     assert ("streams" in setting["for"]) is (f"x-{key}" in STREAM_SETTINGS)
+    assert setting["isLive"] is (key != ALTERNATE and QUEUE_ARGUMENTS[f"x-{key}"].online)
     wrong = 5 if is_text else "cups"
     assert [validation_error(key, value, is_operator=False) for value in good] == [""] * len(good)
     assert validation_error(key, wrong, is_operator=False) != ""

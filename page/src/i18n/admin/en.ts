@@ -133,6 +133,19 @@ export const admin = {
     deleteAbout: "Its queues and exchanges follow the next policy that matches, or none.",
     question: (name: string) => `Delete policy “${name}”? Its settings stop applying at once, also to queued messages.`,
   },
+  warnings: {
+    title: (n: string) => `Warnings: ${n}`,
+    preview: "Preview",
+    none: "This would drop no queued message, and switch nothing off.",
+    question: "This change takes effect at once. Make it despite these warnings?",
+    confirm: "Make the change",
+  },
+  liveArguments: {
+    open: "Change an argument",
+    title: "Live argument",
+    about: "Clients keep declaring the original arguments. An empty value restores the declared one.",
+    argument: "Argument",
+  },
   definitions: {
     export: "Export",
     exportAbout: "Users, virtual hosts, policies, exchanges, queues and bindings as one file, which RabbitMQ can import too. Messages are not included.",

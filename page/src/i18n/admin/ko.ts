@@ -135,6 +135,19 @@ export const admin: AdminTexts = {
     deleteAbout: "해당 큐와 익스체인지에는 일치하는 다음 정책이 있으면 그 정책이 적용됩니다.",
     question: (name) => `“${name}” 정책을 삭제하시겠습니까? 이미 큐에 있는 메시지를 포함하여 정책의 설정이 즉시 해제됩니다.`,
   },
+  warnings: {
+    title: (n) => `경고: ${n}개`,
+    preview: "미리 보기",
+    none: "큐에 있는 메시지가 삭제되지 않고, 꺼지는 기능도 없습니다.",
+    question: "이 변경은 즉시 적용됩니다. 아래 경고에도 불구하고 변경하시겠습니까?",
+    confirm: "변경 적용",
+  },
+  liveArguments: {
+    open: "인수 변경",
+    title: "실행 중 인수",
+    about: "클라이언트는 계속 원래 인수로 선언합니다. 값을 비우면 선언된 값으로 돌아갑니다.",
+    argument: "인수",
+  },
   definitions: {
     export: "내보내기",
     exportAbout: "설정된 모든 것을 하나의 파일로 저장합니다. RabbitMQ도 읽을 수 있습니다. 메시지는 포함되지 않습니다.",

@@ -19,7 +19,7 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
       {queue.retained && <RetainedMessages queue={queue} retained={queue.retained} onChange={onChange} />}
       <div class="beside">
         <Consumers queue={queue}>{!queue.pause && <Pause queue={queue} onChange={onChange} />}</Consumers>
-        <Settings queue={queue} />
+        <Settings queue={queue} onChange={onChange} />
       </div>
       <DangerZone queue={queue} onChange={onChange} />
     </>

@@ -5,8 +5,9 @@ import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { humanized } from "../admin/policies/settings";
 import { isAdministrator, isPolicymaker } from "../../state/session";
+import { ChangeArgument } from "./change-argument";
 
-export function Settings({ queue }: { queue: Queue }) {
+export function Settings({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const texts = t.value.queue;
   return (
     <section class="card" aria-labelledby="settings">
@@ -29,6 +30,7 @@ export function Settings({ queue }: { queue: Queue }) {
           </tbody>
         </table>
       </div>
+      {isAdministrator() && !queue.exclusive && <ChangeArgument queue={queue} onChange={onChange} />}
     </section>
   );
 }

@@ -1,19 +1,18 @@
 /** The policy form. It offers the keys that fit the policy's `apply-to`. */
 import { useId, useState } from "preact/hooks";
 import { numberOrText } from "../../../api/limits";
-import { APPLY_TO, putPolicy, type Policy, type PolicyKind } from "../../../api/policies";
+import { APPLY_TO, previewPolicy, putPolicy, type Policy, type PolicyKind } from "../../../api/policies";
 import { Field } from "../../../components/field";
 import { PatternField } from "../../../components/pattern-field";
 import { linkTo } from "../../../state/router";
-import { formValues } from "../../../state/action";
 import { t } from "../../../i18n";
-import { FormCard } from "../form-card";
+import { PreviewedForm } from "../previewed-form";
 import { VhostField } from "../vhost-field";
 import { SettingField } from "./setting-field";
 import { definitionOf, settingsFor, toFieldText } from "./settings";
 
 export function PolicyForm({ kind, policy }: { kind: PolicyKind; policy: Policy }) {
-  const { policies: texts, save } = t.value.admin;
+  const texts = t.value.admin.policies;
   const id = useId();
   const isNew = policy.name === "";
   const [vhost, setVhost] = useState(policy.vhost);
@@ -21,22 +20,25 @@ export function PolicyForm({ kind, policy }: { kind: PolicyKind; policy: Policy 
   const choices = APPLY_TO.filter((each) => kind === "policies" || each !== "exchanges");
   const settings = settingsFor(kind, applyTo);
 
-  async function put(event: SubmitEvent) {
-    const form = formValues(event);
-    const name = isNew ? form["name"] ?? "" : policy.name;
-    await putPolicy(kind, {
+  function policyOf(form: Record<string, string>) {
+    return {
       vhost,
-      name,
+      name: isNew ? form["name"] ?? "" : policy.name,
       pattern: form["pattern"],
       "apply-to": applyTo,
       priority: numberOrText(form["priority"] || "0"),
       definition: definitionOf(settings, form, policy.definition),
-    });
-    if (isNew) location.hash = linkTo(["admin", kind, vhost, name]);
+    };
+  }
+
+  async function put(form: Record<string, string>) {
+    const wanted = policyOf(form);
+    await putPolicy(kind, wanted);
+    if (isNew) location.hash = linkTo(["admin", kind, vhost, wanted.name]);
   }
 
   return (
-    <FormCard title={texts.what} action={save} onSave={put}>
+    <PreviewedForm title={texts.what} onPreview={(form) => previewPolicy(kind, policyOf(form))} onSave={put}>
       {(errors) => (
         <>
           <div class="columns tight">
@@ -74,6 +76,6 @@ export function PolicyForm({ kind, policy }: { kind: PolicyKind; policy: Policy 
           </div>
         </>
       )}
-    </FormCard>
+    </PreviewedForm>
   );
 }

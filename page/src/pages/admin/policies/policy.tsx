@@ -1,5 +1,5 @@
 /** One policy, or a new one: for which queues and exchanges it is, and what it sets. */
-import { deletePolicy, loadPolicy, type Policy, type PolicyKind } from "../../../api/policies";
+import { deletePolicy, loadPolicy, previewDeletion, type Policy, type PolicyKind } from "../../../api/policies";
 import { ConfirmButton } from "../../../components/confirm-button";
 import { Copy } from "../../../components/copy";
 import { LoadStatus } from "../../../components/load-status";
@@ -30,6 +30,7 @@ export function PolicyPage({ kind, vhost, name }: Props) {
             <ConfirmButton
               action={texts.delete}
               question={texts.question(name)}
+              onPreview={() => previewDeletion(kind, policy)}
               onConfirm={async () => { await deletePolicy(kind, policy); location.hash = linkTo(["admin", kind]); }}
             />
             <span class="hint">{texts.deleteAbout}</span>

@@ -10,6 +10,8 @@ export interface PolicySetting {
   kind: "count" | "bytes" | "ms" | "text" | "exchange" | "choice";
   for: "queues" | "streams" | "queues and streams" | "exchanges";
   isForOperators: boolean;
+  /** As an argument, it can be changed on a running queue. */
+  isLive: boolean;
   choices?: string[];
 }
 
