@@ -31,7 +31,7 @@ _LACKED: Final = {
     "quorum": _OF_CLASSIC | _OF_STREAMS,
     "stream": _OF_CLASSIC | _OF_QUORUM | _OF_QUEUES,
 }
-"""`unsupported_policies` of RabbitMQ's types of queues, from 3.13 to 4.3."""
+"""The policy keys that each type of queue lacks, from RabbitMQ 3.13 to 4.3."""
 
 
 def major_of(version: object) -> int:
