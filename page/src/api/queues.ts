@@ -62,7 +62,6 @@ export interface Consumer {
   messages_unacknowledged?: number;
   /** When its oldest unacked message was delivered, in ms since 1970; absent if it has none. */
   held_since_ms?: number;
-  active: boolean;
   channel_details: { connection_name: string; number: number; user: string; node: string };
 }
 
