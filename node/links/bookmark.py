@@ -1,15 +1,23 @@
 """Where a link is in the stream that it reads. A stream keeps what is acknowledged, so the link must remember that.
 
 The place is saved as the link's memo, and so lags a little. That is safe: a message's number is its offset, and a
-destination that deduplicates drops what the next owner repeats.
+destination that deduplicates drops what the next owner repeats. Any other destination gets no message beyond a bound
+that is saved too, so the next owner knows which ones are doubtful.
 """
 
 import json
-from collections.abc import Callable
 from dataclasses import replace
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from node.links.interfaces import Status
+from node.broker.version import Behaviour
+from node.links.ends import Message
+from node.links.interfaces import State, Status
+from node.links.spec import LinkStart
+
+AHEAD_MIN: Final = 2_000
+AHEAD_MS: Final = 3_000
+"""The bound lies so many offsets ahead of what was read, and as many more as the link reads in this time."""
+RATE_MS: Final = 1_000
 
 
 class Place(NamedTuple):
@@ -20,6 +28,8 @@ class Place(NamedTuple):
         sequence: see `Message`. It is random, so that no destination knows it from an earlier stream of that name.
         checksum: of the message before `offset`, by which the stream is recognised. None: there is none yet.
         since_s: the time at which it begins, while `offset` is 0. 0: there is none.
+        incarnation: in which the stream has stored the message before `offset`. None: the source has not told.
+        sent_end: no offset from here on has gone to a destination that would take it twice. None: unknown.
     """
 
     origin: str
@@ -27,46 +37,107 @@ class Place(NamedTuple):
     offset: int = 0
     checksum: int | None = None
     since_s: int = 0
+    incarnation: int | None = None
+    sent_end: int | None = None
 
 
 def place_in(memo: str) -> Place | None:
     """None: it is the memo of another kind of link, or there is none."""
-    return Place(**json.loads(memo)) if memo.startswith('{"origin"') else None
+    if not memo.startswith('{"origin"'):
+        return None
+    return Place(**{name: value for name, value in json.loads(memo).items() if name in Place._fields})
+
+
+def _memo_of(place: Place) -> str:
+    return json.dumps({name: value for name, value in place._asdict().items() if value is not None})
 
 
 class Bookmark:
     """One for each link on its owner. It outlasts the connections of the source."""
 
-    def __init__(self, saved_memo: Callable[[], str]) -> None:
-        self._saved_memo = saved_memo
+    def __init__(self, start: LinkStart) -> None:
+        self._start = start
         self.place: Place | None = None
-        self.read_end = 0  # the offset behind the last that any connection has got
+        self._read_end = 0  # the offset behind the last that any connection has got
+        self._inherited_end = 0  # earlier owners may have sent the offsets before this one
+        self._bound = self._saved_bound = (
+            0  # `Place.sent_end` as it is reported, and as the next owner would find it
+        )
+        self._is_held_back = False
+        self._rate = self._rate_end = self._rate_ms = (
+            0  # offsets a second, up to this `_read_end` at this time
+        )
         self._has_agreed = False
         self._missed = 0
         self._last_miss = (0, "")  # when, and in words
 
+    @property
+    def is_upgraded(self) -> bool:
+        """Whether each possible owner knows `Place.incarnation` and `Place.sent_end`. Until then they stay None."""
+        return self._start.node.metadata.version >= Behaviour.RELEASE_1_0
+
     def find(self, origin: str) -> Place | None:
-        if self.place is None and (saved := place_in(self._saved_memo())) and saved.origin == origin:
+        if self.place is None and (saved := self._saved(origin)):
             self.place, self._has_agreed = saved, True
+            self._inherited_end = self._bound = saved.sent_end or 0
         return self.place
 
     def agree(self) -> bool:
         """Whether the next owner would know the sequence. Of two owners that begin at once, the saved one wins."""
         assert self.place is not None
-        saved = place_in(self._saved_memo())
-        if not self._has_agreed and saved is not None and saved.origin == self.place.origin:
+        if not self._has_agreed and (saved := self._saved(self.place.origin)):
             self.place, self._has_agreed = saved, True
         return self._has_agreed
+
+    def note_end(self, end: int) -> None:
+        """The stream has ended here since this owner began, so no earlier one has read further."""
+        self._inherited_end = min(self._inherited_end, end)
+
+    def note_read(self, offset: int) -> bool:
+        """Returns whether the message may have been sent before."""
+        if offset < self._read_end:
+            return True
+        if not self._read_end:
+            self._rate_end = offset
+        self._read_end = offset + 1
+        return offset < self._inherited_end
 
     def note_missed(self, offsets: range, now_ms: int) -> None:
         self._missed += len(offsets)
         text = f"source: the stream dropped the offsets {offsets[0]} to {offsets[-1]} before they were read"
         self._last_miss = (now_ms, text)
 
+    def may_send(self, message: Message) -> bool:
+        """Whether the next owner would count this message as doubtful. If not, it must wait for the next save."""
+        if not self._saved_bound < message.number <= self._read_end or not self.is_upgraded:
+            return True
+        saved = self.place and self._saved(self.place.origin)
+        self._saved_bound = max(self._saved_bound, (saved and saved.sent_end) or 0)
+        self._is_held_back = message.number > self._saved_bound
+        return not self._is_held_back
+
     def complete(self, status: Status) -> Status:
         """Add what the engine does not know."""
-        if self.place is None:
+        if (place := self.place) is None:
             return status
+        if status.state is State.STOPPED:
+            self._bound = max(self._read_end, self._inherited_end)
+        else:
+            self._raise_bound(place)
+        memo = _memo_of(place._replace(sent_end=self._bound if self.is_upgraded else None))
         error_ms, error = max(self._last_miss, (status.last_error_ms, status.last_error))
-        memo = json.dumps(self.place._asdict())
         return replace(status, memo=memo, dropped=self._missed, last_error=error, last_error_ms=error_ms)
+
+    def _raise_bound(self, place: Place) -> None:
+        """It also rises while a message waits for it: a deposed owner may have overwritten the last memo."""
+        now_ms = self._start.context.now_ms()
+        if now_ms >= self._rate_ms + RATE_MS:
+            self._rate = (self._read_end - self._rate_end) * RATE_MS // (now_ms - self._rate_ms)
+            self._rate_end, self._rate_ms = self._read_end, now_ms
+        ahead = AHEAD_MIN + self._rate * AHEAD_MS // RATE_MS
+        self._bound = max(self._bound + self._is_held_back, max(self._read_end, place.offset) + ahead)
+        self._is_held_back = False
+
+    def _saved(self, origin: str) -> Place | None:
+        saved = place_in(self._start.saved_memo())
+        return saved if saved is not None and saved.origin == origin else None

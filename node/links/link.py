@@ -52,6 +52,7 @@ class LinkOptions:
         lifetime_ms: so long after it has begun to run, it stops as it does after `count_max`.
         has_demand: it takes new messages only while this is true.
         complete_status: adds what only an end knows.
+        may_send: a message for a destination that takes repeats waits until this is true.
     """
 
     rewrite: Rewrite | None = None
@@ -61,6 +62,7 @@ class LinkOptions:
     lifetime_ms: int | None = None
     has_demand: Callable[[], bool] = lambda: True
     complete_status: Callable[[Status], Status] = lambda status: status
+    may_send: Callable[[Message], bool] = lambda _: True
 
 
 @dataclass(slots=True)
@@ -368,6 +370,8 @@ class Link:
         for _ in range(min(window - len(self._in_flight), len(unsent))):
             # A destination keeps the order only within a sequence, so the next one waits.
             if unsent[0].sequence != self._held[0].sequence or unsent[0].fault:
+                break
+            if not (destination.is_numbered or self._options.may_send(unsent[0])):
                 break
             messages.append(unsent.popleft())
         if messages:

@@ -21,7 +21,9 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
         return made + streams.skip_merge(uid, 0, rng.choice((0, 30)))
     made = _create(uid, rng.choice(RETENTIONS)) + _enqueue(uid, (1, 30, 30)) + _enqueue(uid, (30, 30))
     for reader, name in enumerate((b"a", b"a", b""), uid):
-        attach = commands.attach(1, 1, reader, uid, prefetch=3, no_ack=False, exclusive=False, priority=0)
+        attach = commands.attach(
+            1, 1, reader, uid, prefetch=3, no_ack=False, exclusive=False, priority=0, is_pinned=name == b"a"
+        )
         made += streams.attach_reader(attach, _seek(rng, ts), name)
     steps = [
         streams.merge(uid, 0, 5, index, _records((1, 30, 30, 30, 30))),

@@ -3,6 +3,8 @@
 import pytest
 
 from node.broker.metadata.records import LinkAction
+from node.links import bookmark
+from node.links.amqp.destination import AmqpDestination
 from node.links.amqp.source import IDLE_POLL_MS
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
@@ -152,3 +154,58 @@ def test_federated_queue_resumes_in_a_stream_which_itself_pulls_nothing():
     net.start_links(b.broker)
     work(net, 20, worker)
     assert (worker.numbers(), a.links()) == (list(range(60)), [])
+
+
+@pytest.fixture
+def to_other_broker(monkeypatch):
+    """The destination counts as a broker that knows no numbers."""
+    opened = AmqpDestination._open
+
+    def open_as_foreign(destination):
+        destination.is_numbered = False
+        yield from opened(destination)
+
+    monkeypatch.setattr(AmqpDestination, "_open", open_as_foreign)
+
+
+@pytest.mark.usefixtures("to_other_broker")
+def test_what_is_repeated_after_a_crash_counts_as_doubtful():
+    site, bodies = Site(), numbered(40)
+    client = write(site, *bodies[:10])
+    shovel(site)
+    client.publish("in", *bodies[10:30])
+    site.network.settle()
+    crash(site)
+    site.wait(3)
+    client.publish("in", *bodies[30:])
+    site.wait(3)
+    assert site.here.bodies("out") == bodies[:30] + bodies[10:]
+    assert site.row["doubtful"] == 20
+
+
+@pytest.mark.usefixtures("to_other_broker")
+@pytest.mark.parametrize("ticks", [0, 3, 5, 9])
+def test_crash_in_a_backlog_counts_all_repeats_and_not_the_whole_backlog(monkeypatch, ticks):
+    monkeypatch.setattr(bookmark, "AHEAD_MIN", 5)
+    site = Site()
+    client = write(site)
+    shovel(site)
+    client.publish("in", *numbered(1_000))
+    site.network.settle()
+    site.wait(ticks / 4)
+    crash(site)
+    site.wait(12)
+    bodies = site.here.bodies("out")
+    assert set(bodies) == set(numbered(1_000))
+    assert len(bodies) - 1_000 <= site.row["doubtful"] < 1_000
+
+
+@pytest.mark.usefixtures("to_other_broker")
+def test_pause_leaves_nothing_in_doubt():
+    site = Site()
+    client = write(site, *numbered(5))
+    shovel(site)
+    site.control(LinkAction.PAUSE)
+    client.publish("in", *numbered(5))
+    site.control(LinkAction.RESUME)
+    assert (site.here.bodies("out"), site.row["doubtful"]) == (numbered(5) * 2, 0)

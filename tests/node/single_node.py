@@ -30,18 +30,23 @@ class SingleNode:
         self.disk = Disk()
         for group in (METADATA_GROUP, SHARD):
             self.disk.form(group, Configuration((1,)))
-        options = HostOptions(1, roster_of(1, 1), boot=START_MS, election_ticks=4, version=version)
+        self.now_ms = START_MS
+        self._draw_bytes = draw_bytes
+        self.start(version)
+
+    def start(self, version: int) -> None:
+        """Start a new process from what the disk holds."""
+        options = HostOptions(1, roster_of(1, 1), boot=self.now_ms, election_ticks=4, version=version)
         self.core = NodeCore(
             options,
             SessionOptions(),
             self.disk,
             draw=random.Random(1).randint,
-            draw_bytes=draw_bytes,
-            now_ms=START_MS,
+            draw_bytes=self._draw_bytes,
+            now_ms=self.now_ms,
             services=partial(mqtt_services, MqttOptions()),
             disk=DiskGauges(),
         )
-        self.now_ms = START_MS
         self.wait(40)
 
     def wait(self, ticks: int) -> None:

@@ -67,7 +67,7 @@ class Engine:
         self.departed: set[int] = set()
         self.dirty = DirtyQueues()
         self.settled: dict[int, int] = {}
-        self.version = 0
+        self.version = self.incarnation = 0
         self._now = 0
         self._slices_left = 0
         self.load({}, ())
@@ -104,12 +104,12 @@ class Engine:
         """All that has rows, and may refer to entries."""
         return ChainMap(self.queues, self.ended) if self.ended else self.queues
 
-    def begin(self, now: int, version: int) -> None:
+    def begin(self, now: int, version: int, incarnation: int) -> None:
         """Start an entry: resume unfinished assignments, and fire the timers that are due."""
         effects = self.effects
         effects.items, effects.deliveries = [], {}
         self._now = effects.now = now
-        self.version = version
+        self.version, self.incarnation = version, incarnation
         self._slices_left = ASSIGN_SLICES_MAX
         if self.unfinished:
             for uid in sorted(self.unfinished):
@@ -220,6 +220,8 @@ class Engine:
         now, uid, history = self._now, queue.uid, stream.history
         self.dirty.touched[uid] = None
         if queue.ready_count:
+            if stream.incarnation != self.incarnation:
+                self.begin_incarnation(queue, stream)
             appending.append_ready(queue, stream, now)
         if queue.is_timed:
             retention.enforce_age(queue, history, now)
@@ -352,6 +354,13 @@ class Engine:
         self.consumers.remove(consumer, queue)
         queue.requeue(runs, failed=False, now=self._now)
         queue.consumers.activate_next()
+
+    def begin_incarnation(self, queue: Queue, stream: Stream) -> None:
+        """Call this before a stream takes its first message in the group's present incarnation."""
+        stream.begin_incarnation(self.incarnation)
+        pinned = [each for each in queue.consumers.by_key.values() if each.is_pinned]
+        for reader in sorted(pinned, key=lambda each: each.number):
+            self.time_out(reader, queue)
 
     # --- the end of a queue ---
 

@@ -127,7 +127,7 @@ class QueueMachine:
             UnknownCommand: a command is of a newer version. Nothing was changed.
         """
         batch, engine = framing.frames(data, offset), self._engine
-        engine.begin(meta.ts, self.version)
+        engine.begin(meta.ts, self.version, meta.incarnation)
         if engine.upgraded_to < self.version:
             admin.upgrade_queues(engine, meta)
         for part in self._parts:
@@ -144,7 +144,7 @@ class QueueMachine:
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:
         """End all sessions of the node `meta.origin`, because its process has ended."""
-        self._engine.begin(meta.ts, self.version)
+        self._engine.begin(meta.ts, self.version, meta.incarnation)
         for part in reversed(self._parts):
             part.origin_gone(meta.origin, meta.ts)
         return self._end()

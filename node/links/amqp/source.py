@@ -7,11 +7,13 @@ The queue may be a stream, which stream_cursor.py reads. AMQP cannot ask for tha
 x-stream-offset. So each connection first consumes with an argument that only streams refuse.
 """
 
+import struct
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from cluster.replication import incarnations
 from node.errors import AmqpError
 from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, nothing
@@ -25,7 +27,12 @@ from node.message.content_header import ORIGINAL, without_original
 from node.message.field_types import Long, Table
 from node.message.properties import decode_header
 from node.protocols.amqp091.wire import methods
-from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT, LinkDeliveries, LinkRelease
+from node.protocols.amqp091.wire.link_methods import (
+    LINK_ARGUMENT,
+    LinkDeliveries,
+    LinkIncarnations,
+    LinkRelease,
+)
 
 STREAM_REFUSALS: Final = tuple(
     f"PRECONDITION_FAILED - invalid arg '{name}' for queue " for name in ("x-priority", LINK_ARGUMENT)
@@ -109,6 +116,8 @@ class AmqpSource(AmqpClient):
             self._cursor.found_tail(search)
         except StreamError as error:
             self.fail(str(error))
+        if self._cursor.awaits_upgrade and self.is_consuming:
+            self.cancel()  # the next consumer asks again
 
     def tick(self) -> None:
         super().tick()
@@ -235,6 +244,15 @@ class AmqpSource(AmqpClient):
             self.on_read()
             self.is_consuming = False
             self._link.changed()
+        elif isinstance(method, LinkIncarnations) and self._cursor is not None:
+            try:
+                self._cursor.found_incarnations(
+                    incarnations.unpack(method.incarnations) if method.known else None
+                )
+            except (StreamError, struct.error) as error:
+                self.fail(str(error))
+        elif isinstance(method, methods.BasicCancel) and self._cursor is not None and self._cursor.is_pinned:
+            self.cancel()  # after its answer the link consumes again, and so learns why
         elif isinstance(method, methods.BasicCancel) and self.is_open:
             self.fail(f"the broker has cancelled the consumer of queue '{self._options.queue}'")
 

@@ -1,7 +1,9 @@
 """How one connection of a link reads a stream: where it begins, the numbers of the messages, and its progress.
 
-It resumes one message early, and compares that with its bookmark. In a stream that was replaced or restored, the same
-offsets name other messages, which the link would skip, or its destination drop as duplicates.
+In a stream that was replaced, restored or recovered, the same offsets name other messages. The link must not skip
+them, and its destination must not drop them as duplicates. So a Warren tells in which incarnation it has stored each
+offset: that is part of the message's sequence, and must match the bookmark. At any broker, the link also resumes one
+message early, and compares its checksum.
 """
 
 import zlib
@@ -9,6 +11,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
+from cluster.replication.incarnations import Incarnation, incarnation_at
 from node.broker.queue_arguments import age_ms
 from node.links.amqp.client import AmqpClient
 from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, TailSearch, offset_of
@@ -16,6 +19,7 @@ from node.links.bookmark import Bookmark, Place
 from node.links.ends import Message
 from node.message.field_types import Long, Table, Timestamp
 from node.message.properties import decode_header, encode_header
+from node.protocols.amqp091.wire.link_methods import INCARNATIONS_ARGUMENT
 
 ORIGINAL_OFFSET: Final = "x-original-stream-offset"
 REPLACED: Final = (
@@ -29,7 +33,12 @@ class StreamError(Exception):
 
 
 class StreamCursor:
-    """`arguments` are those of the consumer. Its first call is `found_tail`."""
+    """`arguments` are those of the consumer. Its first call is `found_tail`.
+
+    Attributes:
+        is_pinned: the source cancels the consumer before the stream begins another incarnation.
+        awaits_upgrade: the source knows incarnations, but one of the two clusters cannot use them yet.
+    """
 
     def __init__(self, client: AmqpClient, bookmark: Bookmark, queue: str, arguments: Table) -> None:
         self._client, self._bookmark = client, bookmark
@@ -37,6 +46,8 @@ class StreamCursor:
         self._start = arguments.get(OFFSET, "next")
         self._origin = ascii((client.uri.vhost or "/", queue, self._start))
         self._is_filtered = "x-stream-filter" in arguments
+        self.is_pinned = self.awaits_upgrade = False
+        self._incarnations: Sequence[Incarnation] | None = None  # of all that this consumer gets
         self._tail: TailSearch | None = None
         self._end_min = 0  # the stream was as long before the present search of its tail
         self._next = 0  # the offset behind the last delivery
@@ -67,6 +78,8 @@ class StreamCursor:
         if self._bookmark.place is None:
             self._bookmark.place = self._first_place(tail)
             self._next = self._place.offset
+        if tail.end is not None or tail.count == 0:
+            self._bookmark.note_end(tail.end or 0)
         self._tail = tail
         self._note_length()
 
@@ -75,7 +88,22 @@ class StreamCursor:
         place = self._resumed = self._place
         self._next = place.offset
         start = Long(place.offset - (place.checksum is not None))
-        return {**self._arguments, OFFSET: Timestamp(place.since_s) if place.since_s else start}
+        arguments = {**self._arguments, OFFSET: Timestamp(place.since_s) if place.since_s else start}
+        return arguments | {INCARNATIONS_ARGUMENT: True} if self._client.is_numbered else arguments
+
+    def found_incarnations(self, incarnations: Sequence[Incarnation] | None) -> None:
+        """They come before the consumer's first delivery. None: the stream's group has none yet."""
+        self.is_pinned = incarnations is not None
+        self.awaits_upgrade = not self.is_pinned or not self._bookmark.is_upgraded
+        self._incarnations = None if self.awaits_upgrade else incarnations
+        place = self._place
+        # 0 is also what the stream has forgotten, so then the checksum decides.
+        if place.incarnation is not None and self._incarnation_at(place.offset - 1) not in (
+            None,
+            0,
+            place.incarnation,
+        ):
+            raise StreamError(REPLACED)
 
     def number(self, message: Message) -> bool:
         """Give a delivery its identity. False: it is the one that is read again."""
@@ -84,6 +112,7 @@ class StreamCursor:
         if expected is not None and offset == self._next - 1:
             if not message.fault and _checksum(message) != expected:
                 raise StreamError(REPLACED)
+            self._bookmark.place = self._place._replace(incarnation=self._incarnation_at(offset))
             return False
         if offset is None or offset < self._next:
             offset, message.fault = self._next, f"the message at offset {self._next} has no valid {OFFSET}"
@@ -91,10 +120,9 @@ class StreamCursor:
         is_gap_a_loss = self._client.is_numbered if resumed is None else expected is not None
         missed = offset - self._next if is_gap_a_loss and not self._is_filtered else 0
         self._held.append((offset, _checksum(message), missed))
-        self._next, bookmark = offset + 1, self._bookmark
-        message.sequence, message.number = self._place.sequence, offset + 1
-        message.is_in_doubt = offset < bookmark.read_end
-        bookmark.read_end = max(bookmark.read_end, self._next)
+        message.number = self._next = offset + 1
+        message.sequence = self._place.sequence ^ incarnation_at(self._incarnations or (), offset)
+        message.is_in_doubt = self._bookmark.note_read(offset)
         return True
 
     def acked(self, messages: Sequence[Message]) -> None:
@@ -107,7 +135,16 @@ class StreamCursor:
             if missed:
                 self._bookmark.note_missed(range(offset - missed, offset), self._client.context.now_ms())
         if last is not None:
-            self._bookmark.place = Place(self._origin, self._place.sequence, last[0] + 1, last[1])
+            self._bookmark.place = Place(
+                self._origin,
+                self._place.sequence,
+                last[0] + 1,
+                last[1],
+                incarnation=self._incarnation_at(last[0]),
+            )
+
+    def _incarnation_at(self, offset: int) -> int | None:
+        return None if self._incarnations is None else incarnation_at(self._incarnations, offset)
 
     @property
     def _place(self) -> Place:

@@ -69,7 +69,7 @@ class QueueLink:
         self._start = start
         self._demand = Demand(self._consumers)
         self._source: _MeteredSource | None = None
-        self._bookmark = Bookmark(start.saved_memo)
+        self._bookmark = Bookmark(start)
         self._hop: Table = {}
         self._may_declare = True
         self._consumed_ms = context.now_ms()  # when the queue last had a consumer
@@ -83,6 +83,7 @@ class QueueLink:
                 reconnect_ms=upstream.reconnect_ms,
                 has_demand=self._has_demand,
                 complete_status=self._bookmark.complete,
+                may_send=self._bookmark.may_send,
             ),
         )
 

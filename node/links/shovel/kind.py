@@ -55,7 +55,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
     settings, context, queue = shovel.settings, start.context, _source_queue(shovel)
     is_tap = settings.source.queue is None
     setup = partial(_declare_tap, settings.source, queue) if is_tap else _declaration(settings.source)
-    bookmark = Bookmark(start.saved_memo)
+    bookmark = Bookmark(start)
     source = SourceOptions(
         settings.source.uris,
         queue,
@@ -79,6 +79,7 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         count_max = settings.delete_after
     options = LinkOptions(
         rewrite=_rewrite_of(shovel, context),
+        may_send=bookmark.may_send,
         reconnect_ms=settings.reconnect_ms,
         count_max=count_max,
         ends_with_backlog=settings.delete_after == QUEUE_LENGTH,

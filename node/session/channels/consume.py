@@ -120,7 +120,11 @@ def _start_consumer(
         command = partial(
             _attach_command, reading, exclusive=options.exclusive, priority=priority, timeout_ms=timeout_ms
         )
-        value = yield from _attach_in_turn(channel, consumer, name, command)
+        value = yield from _attach_in_turn(
+            channel, consumer, name, partial(command, is_pinned=options.is_pinned)
+        )
+        if isinstance(consumer, StreamReader):
+            consumer.incarnations = value if isinstance(value, bytes) else None
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     if name != direct_reply.QUEUE:

@@ -14,6 +14,7 @@ class ConsumerOptions(NamedTuple):
 
     `link` is the key of the link that consumes, or 0. `filter` is for a stream, beside that of the arguments.
     `bound` is the binding that a protocol has made for a subscription to an exchange.
+    `is_pinned`: the reader of a stream wants its incarnations, and ends before another one begins.
     """
 
     arguments: Table
@@ -22,6 +23,7 @@ class ConsumerOptions(NamedTuple):
     link: int = 0
     filter: RecordFilter | None = None
     bound: BindingRecord | None = None
+    is_pinned: bool = False
 
 
 class Holder(NamedTuple):

@@ -27,10 +27,14 @@ def with_offsets(data: bytes, offset: int, piece: Slice, header_bytes_max: int =
 
 
 class StreamReader(ClientConsumer):
-    """A delivery id is the offset plus one. So ids begin anywhere, may jump, and come again after a rewind."""
+    """A delivery id is the offset plus one. So ids begin anywhere, may jump, and come again after a rewind.
 
-    __slots__ = ()
+    `incarnations` are the stream's, packed, and are set from the group's reply. Only a pinned reader gets them.
+    """
 
+    __slots__ = ("incarnations",)
+
+    incarnations: bytes | None
     reads_stream = True
 
     def settled(self, count: int, *, is_returned: bool) -> None:  # noqa: ARG002 - an override

@@ -113,9 +113,9 @@ class Ledger(Reference):
         super().apply(entry)
         self._observe()
 
-    def _begin(self, now: int, version: int) -> None:
+    def _begin(self, now: int, version: int, incarnation: int) -> None:
         """An unfinished assignment goes on before the command, and may end a replay."""
-        Engine.begin(self._machine._engine, now, version)
+        Engine.begin(self._machine._engine, now, version, incarnation)
         self._observe()
 
     def _apply_each(self, meta: Meta, data: bytes, offset: int) -> list[Any]:

@@ -29,6 +29,7 @@ LINK = struct.Struct(">QI")  # key, bytes of the sequences that follow
 HAS_LINK = 16
 NAMED = struct.Struct(">?QB")  # on standby, first returned id, bytes of the name that follows
 HAS_NAME = 32
+IS_PINNED = 64
 ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
 SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
@@ -80,7 +81,9 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
 
 
 def _consumer_value(consumer: Consumer) -> bytes:
-    flags = consumer.attached | consumer.no_ack << 1 | consumer.exclusive << 2
+    flags = (
+        consumer.attached | consumer.no_ack << 1 | consumer.exclusive << 2 | consumer.is_pinned * IS_PINNED
+    )
     ahead = b""
     if consumer.read_ahead or consumer.purged or consumer.request_id:
         flags |= HAS_READ_AHEAD
@@ -117,6 +120,7 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         attached=bool(flags & 1),
         no_ack=bool(flags & 2),
         exclusive=bool(flags & 4),
+        is_pinned=bool(flags & IS_PINNED),
         priority=priority,
         timeout_ms=timeout_ms,
         number=order,

@@ -3,6 +3,7 @@
 import struct
 from collections.abc import Iterator
 
+from cluster.replication import incarnations
 from node.broker.queues.checkpoint.blocks import checked
 from node.broker.queues.checkpoint.layout import (
     HISTORY,
@@ -23,6 +24,7 @@ IS_EXTENDED = 1 << 63
 """In `END`: the fields of `Behaviour.RELEASE_1_0` come next. They are left out while all are 0."""
 EXTENSION = struct.Struct(">QQ")  # `kept_ms` and `is_ranked`; in a stream: `overtaken_end`, `overtaken_ts`
 MERGING = struct.Struct(">Qq?")  # follows in a stream: `merged_end`, `unweighed`, `is_merge_due`
+"""The stream's incarnations follow it."""
 REPLAY = struct.Struct(">6Q")  # follows in a queue that had a `Replay`, and then its user
 OFFSET_VALUE = struct.Struct(">QQ")
 
@@ -90,6 +92,7 @@ def _read_head(queue: Queue, history: History, value: bytes) -> None:
     rest = value[END.size + is_extended * EXTENSION.size :]
     if (stream := queue.stream) is not None:
         stream.merged_end, stream.unweighed, stream.is_merge_due = MERGING.unpack_from(rest)
+        stream.restore_incarnations(incarnations.unpack(rest[MERGING.size :]))
         stream.overtaken_end, stream.overtaken_ts = extension
         queue.is_timed = queue.is_timed or stream.overtaken_ts > 0
         return
@@ -106,6 +109,7 @@ def _head(queue: Queue, history: History) -> bytes:
     if (stream := queue.stream) is not None:
         extension = (stream.overtaken_end, stream.overtaken_ts)
         rest = MERGING.pack(stream.merged_end, stream.unweighed, stream.is_merge_due)
+        rest += incarnations.pack(stream.incarnations)
     elif (replay := queue.last_replay) is not None:
         extension = (history.kept_ms, replay.is_ranked)
         numbers = (replay.token, replay.start, replay.stop, replay.total, replay.remaining, replay.started_ts)

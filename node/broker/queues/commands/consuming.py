@@ -44,6 +44,7 @@ def attach(
     priority: int,
     timeout_ms: int = 0,
     in_turn: bool = False,
+    is_pinned: bool = False,
 ) -> Parts:
     """Start a consumer. The reply is None or a `Rejection`.
 
@@ -56,8 +57,10 @@ def attach(
         priority: x-priority. Consumers with a higher one are served first.
         timeout_ms: how long the consumer may hold a message; 0: as the queue says.
         in_turn: if it has a predecessor, refuse it and challenge that one's node (`Behaviour.RELEASE_0_5`).
+        is_pinned: a stream replies with its incarnations, packed, and cancels the reader before it begins another
+            (`Behaviour.RELEASE_1_0`).
     """
-    flags = no_ack | exclusive << 1 | in_turn << 2
+    flags = no_ack | exclusive << 1 | in_turn << 2 | is_pinned << 3
     limit = min(prefetch, _PREFETCH_MAX)
     clamped = max(-(1 << 31), min(priority, (1 << 31) - 1))
     return frame(
@@ -66,11 +69,11 @@ def attach(
 
 
 def decode_attach(data: bytes, body: int, end: int) -> tuple[int, int, int, int, int, int, int, int]:
-    """Flags: 1 no_ack, 2 exclusive, 4 in_turn."""
+    """Flags: 1 no_ack, 2 exclusive, 4 in_turn, 8 is_pinned."""
     request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms = decode_exact(
         ATTACH, data, body, end
     )
-    return request_id, session, consumer, uid, prefetch, flags & 7, priority, timeout_ms
+    return request_id, session, consumer, uid, prefetch, flags & 15, priority, timeout_ms
 
 
 def vouch(origin: int, newcomer: int) -> Parts:

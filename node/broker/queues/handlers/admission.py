@@ -65,6 +65,8 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
             records_bytes(data, run[OFFSET]) - sum(sizes) if engine.version >= Behaviour.RELEASE_1_0 else 0
         )
         head_bytes = -(-heads // len(sizes)) if heads > 0 else 0
+        if queue.stream.incarnation != engine.incarnation:
+            engine.begin_incarnation(queue, queue.stream)
         _append(queue, queue.stream, run, options, sizes, now, head_bytes)
         engine.follow_up(queue)
         return []

@@ -1,5 +1,6 @@
 """Applies the commands that start, resize and end consumers and their sessions."""
 
+from cluster.replication import incarnations
 from cluster.replication.state_machine import Meta
 from node.broker.effects import Challenged, Rejection, Vouched
 from node.broker.queues import commands, read_ahead
@@ -53,13 +54,16 @@ def attach(
             priority=priority,
             timeout_ms=0 if no_ack else timeout_ms or queue.settings.consumer_timeout_ms,
         )
+        reply = None
         if queue.stream is not None:
             readers.place(queue.stream, consumer, start, name, meta.ts)
+            if flags & 8 and engine.version >= Behaviour.RELEASE_1_0:
+                consumer.is_pinned, reply = True, incarnations.pack(queue.stream.own_incarnations(uid))
         if consumer.timeout_ms:
             queue.is_timed = queue.has_timeouts = True
         engine.dirty.touch(uid)
         engine.consumers.add(consumer, queue)
-        engine.effects.reply(meta, request_id)
+        engine.effects.reply(meta, request_id, reply)
         queue.consumers.attach(consumer)
         engine.follow_up(queue)
 

@@ -50,6 +50,7 @@ class Consumer:
     sequences: Sequences = ()  # of a link. The last one is its own, the others are inherited
     name: bytes = b""  # under which a stream stores its offset; see streams/readers.py
     is_standby: bool = False  # it waits for another reader of that name
+    is_pinned: bool = False  # it is cancelled before its stream begins another incarnation
     returned_id: int = 0  # the first delivery that a named reader has returned; 0: none
     chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
     dirty_chunks: dict[int, None] = field(default_factory=dict)

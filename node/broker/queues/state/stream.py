@@ -3,8 +3,12 @@
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from cluster.replication.incarnations import Incarnation
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
+
+INCARNATIONS_MAX = 64
+"""A stream forgets older ones."""
 
 
 class StoredOffset(NamedTuple):
@@ -23,6 +27,9 @@ class Stream:
         unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
         overtaken_end, overtaken_ts: at this time, readers lose the messages before this offset. 0: they have.
+        incarnations: those of its group in which it has taken messages, each with its first offset. After a restore or
+            a recovery an offset is given out again, but in another incarnation.
+        incarnation: the id of the last one; 0: there is none.
         to_wake: the readers that have left the rotations since the stream last grew, by their numbers. None: any may
             have. It is not saved, because to wake the others changes nothing.
     """
@@ -36,6 +43,19 @@ class Stream:
     overtaken_end: int = 0
     overtaken_ts: int = 0
     to_wake: dict[int, Consumer] | None = None
+    incarnations: tuple[Incarnation, ...] = ()
+    incarnation: int = 0
+
+    def begin_incarnation(self, incarnation: int) -> None:
+        earlier = [each for each in self.incarnations if each[0] < self.history.end]
+        self.restore_incarnations((*earlier[1 - INCARNATIONS_MAX :], (self.history.end, incarnation)))
+
+    def own_incarnations(self, uid: int) -> list[Incarnation]:
+        """With ids that no other stream has, not even one that takes its name in the same incarnation."""
+        return [(offset, incarnation ^ uid or 1) for offset, incarnation in self.incarnations]
+
+    def restore_incarnations(self, incarnations: tuple[Incarnation, ...]) -> None:
+        self.incarnations, self.incarnation = incarnations, incarnations[-1][1] if incarnations else 0
 
     def store(self, name: bytes, offset: int, now: int) -> None:
         self.offsets[name] = StoredOffset(offset, now)

@@ -11,7 +11,7 @@ from node.message.channel_events import Disposition
 from node.protocols.amqp091.session import links
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire import methods
-from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT, LinkPublishes, LinkRelease
+from node.protocols.amqp091.wire.link_methods import INCARNATIONS_ARGUMENT, LinkPublishes, LinkRelease
 from node.session import declare
 from node.session.channels import consume, settle
 from node.session.channels.commit import commit
@@ -115,10 +115,14 @@ def _qos(channel: AmqpChannel, method: methods.BasicQos) -> None:
 def _consume(channel: AmqpChannel, method: methods.BasicConsume) -> Script:
     name = _queue_name(channel, method.queue)
     tag = method.consumer_tag or generate_name(channel.session, CONSUMER_TAG_PREFIX)
-    arguments = {name: value for name, value in method.arguments.items() if name != LINK_ARGUMENT}
-    options = ConsumerOptions(arguments, method.no_ack, method.exclusive, links.link_of(method))
+    arguments = {name: value for name, value in method.arguments.items() if name not in links.ARGUMENTS}
+    is_pinned = method.arguments.get(INCARNATIONS_ARGUMENT) is True
+    options = ConsumerOptions(
+        arguments, method.no_ack, method.exclusive, links.link_of(method), is_pinned=is_pinned
+    )
     encoded = tag.encode()
     yield from consume.consume(channel, name, tag, options, _DELIVER + bytes((len(encoded),)) + encoded)
+    links.send_incarnations(channel, tag)
     channel.answer(methods.BasicConsumeOk(tag))
 
 

@@ -4,13 +4,23 @@ from node.broker.queues.commands.links import release_link, sequence_of
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, PreconditionFailed
 from node.protocols.amqp091.session.channel import AmqpChannel
-from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT, LinkPublishes, LinkRelease, LinkUnroutable
+from node.protocols.amqp091.wire.link_methods import (
+    INCARNATIONS_ARGUMENT,
+    LINK_ARGUMENT,
+    LinkIncarnations,
+    LinkPublishes,
+    LinkRelease,
+    LinkUnroutable,
+)
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.session.access_control import has_tag, require_access
 from node.session.channels.consume import NEEDS_UPGRADE
+from node.session.delivery.stream_reader import StreamReader
 from node.session.lookup import find_queue
 from node.session.pending_requests import Script
 from node.session.publishing.numbering import NUMBER_MAX, Numbering
+
+ARGUMENTS = (LINK_ARGUMENT, INCARNATIONS_ARGUMENT)
 
 
 def link_of(method: BasicConsume) -> int:
@@ -21,6 +31,13 @@ def link_of(method: BasicConsume) -> int:
             f"invalid arg '{LINK_ARGUMENT}': a positive integer, for a consumer with acks"
         )
     return link
+
+
+def send_incarnations(channel: AmqpChannel, tag: str) -> None:
+    """Tell a new reader of a stream what it has asked for by `INCARNATIONS_ARGUMENT`."""
+    reader = channel.consumers.get(tag)
+    if isinstance(reader, StreamReader) and channel.holders[reader.id].options.is_pinned:
+        channel.send(LinkIncarnations(reader.incarnations or b"", reader.incarnations is not None))
 
 
 def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from node.protocols.amqp091.wire.fields import Bit, Longlong, Method, Shortstr, amqp_method
+from node.protocols.amqp091.wire.fields import Bit, Longlong, Longstr, Method, Shortstr, amqp_method
 
 CAPABILITY: Final = "warren.links"
 LINK_ARGUMENT: Final = "x-warren-link"
 """Of basic.consume: the key of the link. Its deliveries are numbered, and stay reserved for it when it fails."""
+INCARNATIONS_ARGUMENT: Final = "x-warren-incarnations"
+"""Of basic.consume from a stream: send `LinkIncarnations`, and cancel the consumer before another one begins."""
 _CLASS: Final = 22_354
 
 
@@ -19,6 +21,17 @@ class LinkDeliveries(Method):
     sequence: Longlong = 0
     first: Longlong = 0
     inherited: Bit = False
+
+
+@amqp_method("link.incarnations", _CLASS, 11)
+class LinkIncarnations(Method):
+    """From the server, before basic.consume-ok: pairs of a first offset and an id, 8 bytes each, in ascending order.
+
+    Without `known`, the cluster has not finished its upgrade, and will not cancel the consumer.
+    """
+
+    incarnations: Longstr = b""
+    known: Bit = False
 
 
 @amqp_method("link.publishes", _CLASS, 20)

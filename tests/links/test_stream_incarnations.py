@@ -1,0 +1,197 @@
+"""A stream that goes back gives its offsets out again. A link from it loses no message in silence, and repeats none.
+
+All bodies are equal, so that no checksum helps. A restore, a recovery and a rollback look the same to a link.
+"""
+
+import copy
+
+import pytest
+
+from node.broker.queues.state import stream
+from node.broker.version import NEWEST, Behaviour
+from node.links.amqp.source import IDLE_POLL_MS
+from node.links.bookmark import Bookmark, place_in
+from node.protocols.amqp091.wire import methods
+from tests.links import pair
+from tests.links.federation.sites import Sites
+from tests.links.federation.test_queue import Worker, work
+from tests.links.managed import NAMES, Site
+from tests.links.test_streams import STREAM, crash, shovel, write
+
+FIRST = {"x-stream-offset": "first"}
+
+
+def snapshot(broker):
+    return copy.deepcopy(broker.disk.durable)
+
+
+def restart(broker, durable=None, version=NEWEST):
+    """With the disk as it was at a `snapshot`, or as it is."""
+    network = broker.network
+    tickers, network.tickers = network.tickers, []
+    for wire in network.wires:
+        if wire.broker is broker:
+            wire.cut()
+    network.settle()
+    network.tickers = tickers
+    broker.disk.durable = durable or broker.disk.durable
+    broker.disk.crash(0)
+    broker.start(version)
+
+
+def restart_here(site, durable=None, version=NEWEST):
+    durable = durable or snapshot(site.here)
+    site.manager.abort()
+    restart(site.here, durable, version)
+    site.metadata = site.here.core.metadata
+    site.start_manager()
+
+
+def publish(broker, count):
+    broker.queue("in", *[b"same"] * count, queue_type="stream")
+
+
+def saved_memo(site):
+    return site.metadata.links.progress(NAMES, "shovel s").memo
+
+
+def ready(broker):
+    return broker.counts("out")[0]
+
+
+@pytest.mark.parametrize("stored_by", [Behaviour.RELEASE_0_5, NEWEST])
+@pytest.mark.parametrize("is_published_first", [False, True], ids=["link first", "publisher first"])
+def test_new_messages_arrive_after_the_link_went_back_with_its_stream(
+    monkeypatch, stored_by, is_published_first
+):
+    monkeypatch.setattr(pair, "NEWEST", stored_by)
+    site = Site()
+    publish(site.here, 10)
+    site.shovel(dest_uri="amqp://there", src_consumer_args=FIRST, seconds=3)
+    earlier = snapshot(site.here)
+    publish(site.here, 20)
+    site.wait(3)
+    restart_here(site, earlier)
+    site.wait(0 if is_published_first else 3)
+    publish(site.here, 25)
+    site.wait(5)
+    assert (ready(site.there), site.row["offset"], site.row["last_error"]) == (55, 35, "")
+
+
+def test_nothing_is_repeated_after_both_ends_went_back_together():
+    site = Site()
+    publish(site.here, 10)
+    site.shovel(src_consumer_args=FIRST, seconds=3)
+    publish(site.here, 5)
+    site.network.settle()
+    assert (ready(site.here), place_in(saved_memo(site)).offset) == (15, 10)
+    restart_here(site, snapshot(site.here))
+    publish(site.here, 7)
+    site.wait(5)
+    assert (ready(site.here), site.row["doubtful"]) == (22, 0)
+
+
+def test_destination_that_went_back_takes_new_messages():
+    site = Site()
+    publish(site.here, 10)
+    site.shovel(dest_uri="amqp://there", src_consumer_args=FIRST, seconds=3)
+    earlier = snapshot(site.there)
+    publish(site.here, 20)
+    site.wait(3)
+    restart(site.there, earlier)
+    publish(site.here, 25)
+    site.wait(5)
+    assert ready(site.there) == 35
+
+
+@pytest.mark.parametrize("how", ["went back", "declared anew"])
+def test_link_fails_when_its_offset_names_another_message(how):
+    site = Site()
+    publish(site.there, 10)
+    earlier = snapshot(site.there)
+    publish(site.there, 20)
+    shovel(site)
+    site.manager.abort()
+    if how == "went back":
+        restart(site.there, earlier)
+    else:
+        write(site).call(methods.QueueDelete(queue="in"), methods.QueueDeleteOk)
+    publish(site.there, 40)
+    site.start_manager()
+    site.wait(5)
+    assert (ready(site.here), site.row["offset"]) == (30, 30)
+    assert "replaced or restored" in site.row["last_error"]
+
+
+def test_link_goes_on_when_its_stream_went_back_no_further_than_its_bookmark():
+    site = Site()
+    publish(site.there, 10)
+    shovel(site)
+    earlier = snapshot(site.there)
+    publish(site.there, 20)
+    site.network.settle()
+    assert ready(site.here) == 30
+    site.manager.abort()  # before the bookmark is saved
+    restart(site.there, earlier)
+    publish(site.there, 25)
+    site.start_manager()
+    site.wait(5)
+    assert (ready(site.here), site.row["last_error"]) == (55, "")
+
+
+def test_federated_queue_fails_when_its_stream_went_back():
+    net = Sites()
+    a, b = net.site("a").queue(arguments=STREAM), net.site("b").queue()
+    b.pull_from(a)
+    worker = Worker(b, 30)
+    net.wait(3)
+    earlier = snapshot(a.broker)
+    a.broker.client().publish("q", *[b"0"] * 5)
+    work(net, 3, worker)
+    assert len(worker.done) == 5
+    restart(a.broker, earlier)
+    a.broker.client().publish("q", *[b"0"] * 9)
+    work(net, 5, worker)
+    assert ["replaced or restored" in row["last_error"] for row in b.links()] == [True]
+
+
+def test_queue_that_went_back_gives_no_old_name_to_a_new_message():
+    site = Site()
+    site.here.queue("in", *[b"same"] * 10)
+    site.shovel(dest_uri="amqp://there", seconds=3)
+    earlier = snapshot(site.here)
+    site.here.queue("in", *[b"same"] * 20)
+    site.wait(3)
+    restart_here(site, earlier)
+    site.here.queue("in", *[b"same"] * 25)
+    site.wait(5)
+    assert ready(site.there) == 55
+
+
+@pytest.mark.parametrize("remembered", [1, stream.INCARNATIONS_MAX])
+def test_restarts_of_the_source_neither_stop_the_link_nor_repeat(monkeypatch, remembered):
+    monkeypatch.setattr(stream, "INCARNATIONS_MAX", remembered + 1)
+    site = Site()
+    publish(site.there, 3)
+    shovel(site)
+    for _ in range(3):
+        restart(site.there)
+        site.wait(3)
+        publish(site.there, 3)  # the reader is cancelled before the first of them
+        site.network.settle()
+        crash(site)
+        site.wait(3)
+    assert (ready(site.here), site.row["state"], site.row["last_error"]) == (12, "running", "")
+
+
+def test_link_takes_up_incarnations_once_its_own_cluster_is_upgraded(monkeypatch):
+    monkeypatch.setattr(Bookmark, "is_upgraded", False)
+    site = Site()
+    publish(site.there, 3)
+    shovel(site)
+    memo = saved_memo(site)
+    assert "incarnation" not in memo and "sent_end" not in memo, "an owner of 0.5.0 could not read it"
+    monkeypatch.undo()
+    site.wait(IDLE_POLL_MS / 1000 + 2)
+    assert place_in(saved_memo(site)).incarnation
+    assert (ready(site.here), site.row["last_error"]) == (3, "")
