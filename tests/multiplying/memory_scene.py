@@ -149,7 +149,6 @@ class Result(NamedTuple):
 
 
 def measure(row: Row, classes: tuple[type, ...]) -> Result:
-    gc.collect()
     gc.freeze()  # or each collection would look at the whole test suite
     try:
         scene = Scene()
