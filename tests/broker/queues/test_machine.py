@@ -85,10 +85,10 @@ def test_attach_replies_before_it_delivers(driver: Driver) -> None:
     assert driver.attach(1) == [Reply(REQUEST_ID, None), Deliver(1, [Slice(2, HEADER_BYTES, 0, 2, 1, False)])]
 
 
-def test_no_ack_consumer_has_a_fixed_window(driver: Driver) -> None:
+def test_no_ack_consumer_has_a_bounded_window(driver: Driver) -> None:
     """The session settles what it has written; prefetch means nothing to a no-ack consumer."""
     driver.publish(NO_ACK_WINDOW + 5)
-    assert len(records_of(driver.attach(1, no_ack=True, prefetch=1), 1)) == NO_ACK_WINDOW
+    assert len(records_of(driver.attach(1, no_ack=True, prefetch=0), 1)) == NO_ACK_WINDOW
 
 
 def test_duplicate_settle_is_ignored(driver: Driver) -> None:
