@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import IO, NamedTuple
 
 from node.config.settings import ConfigError
+from node.system.tls_client import verifying_context
 
 
 class RequestError(Exception):
@@ -100,7 +101,7 @@ def open_request(
         login = f"{target.user}:{target.password}".encode()
         request.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
     # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), _Redirects)
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), _Redirects, _Https)
     try:
         try:
             response = opener.open(request, timeout=timeout_s)
@@ -114,6 +115,11 @@ def open_request(
         # The text may come from another program on that port, and end with a line feed.
         reason = str(getattr(error, "reason", error)).strip()
         raise Unavailable(f"no node answers at {target.where}: {reason}") from error
+
+
+class _Https(urllib.request.HTTPSHandler):
+    def https_open(self, req: urllib.request.Request) -> http.client.HTTPResponse:
+        return self.do_open(http.client.HTTPSConnection, req, context=verifying_context())
 
 
 class _Redirects(urllib.request.HTTPRedirectHandler):

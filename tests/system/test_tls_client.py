@@ -4,8 +4,12 @@ import datetime as dt
 import os
 import re
 import ssl
+import threading
 from collections.abc import Callable
 from contextlib import suppress
+from http import HTTPStatus
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 import node
 from node.auth.oauth import key_sources
 from node.auth.remote import backend
+from node.cli.http_client import Target, send_request
 from node.links.uri import parse_uri
 from node.net.outbound.tls_options import client_tls
 from node.system.tls_client import verifying_context
@@ -59,7 +64,7 @@ def make_server(folder: Path) -> ssl.SSLContext:
 
     folder.mkdir(exist_ok=True)
     (folder / "ca.pem").write_bytes(sign(issuer, ca_key, x509.BasicConstraints(ca=True, path_length=None)))
-    names = x509.SubjectAlternativeName([x509.DNSName(NAME)])
+    names = x509.SubjectAlternativeName([x509.DNSName(NAME), x509.IPAddress(ip_address("127.0.0.1"))])
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -95,6 +100,19 @@ def test_plain_ca_is_taken_and_the_server_is_verified(
     ):
         with pytest.raises(ssl.SSLCertVerificationError):
             shake_hands(*refused)
+
+
+def test_command_line_takes_a_plain_ca(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    tls = make_server(tmp_path)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    monkeypatch.setattr(ssl, "_create_default_https_context", ssl.create_default_context)
+    with HTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler) as server:
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
+        serving = threading.Thread(target=server.handle_request, daemon=True)
+        serving.start()
+        target = Target.parse(f"https://127.0.0.1:{server.server_port}", "--url")
+        assert send_request(target, "GET", "/", timeout_s=30).status == HTTPStatus.NOT_IMPLEMENTED
+        serving.join()
 
 
 def test_no_other_module_takes_the_default_context() -> None:
