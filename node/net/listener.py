@@ -20,6 +20,7 @@ from node.session.interfaces import (
     Abort,
     CheckAccess,
     CheckLogin,
+    ClientsClosed,
     Close,
     EventsDropped,
     Fault,
@@ -37,6 +38,7 @@ logger = logging.getLogger(__name__)
 
 OVERFULL_PAUSE_S = 0.05
 """A node over its bound reads `READ_BYTES_MAX` of all clients together in this time."""
+CLOSED = "%d clients are closed, and told: %s. Check the network, and whether this machine is short of processor time"
 MOVED = "queue %r in vhost %r has moved from shard %d to shard %d"
 NOT_MOVED = (
     "queue %r in vhost %r stays in shard %d and does not move to shard %d: it did not drain in time, a transaction "
@@ -209,19 +211,8 @@ class Listener:
             if isinstance(output, CheckLogin | CheckAccess):
                 self._check(output)
                 continue
-            if isinstance(output, EventsDropped):
-                logger.warning(
-                    "%d events of amq.rabbitmq.event are dropped: their queues did not store them in time, or a node "
-                    "is low on disk or memory",
-                    output.events,
-                )
-                continue
-            if isinstance(output, QueueMoved):
-                text = MOVED if output.is_done else NOT_MOVED
-                logger.info(text, output.queue, output.vhost, output.source, output.target)
-                continue
-            if isinstance(output, Fault):
-                logger.error("a client's connection ends by a fault of this node", exc_info=output.error)
+            if isinstance(output, EventsDropped | ClientsClosed | QueueMoved | Fault):
+                _log(output)
                 continue
             client = self._sockets.get(output.conn)
             if client is None:
@@ -263,3 +254,20 @@ class Listener:
             self._failed_logins.note(output.user, client.peer, output.reason)
         else:
             self._refusals.log(f"a request from {client.peer}", output.reason)
+
+
+def _log(output: EventsDropped | ClientsClosed | QueueMoved | Fault) -> None:
+    match output:
+        case EventsDropped():
+            logger.warning(
+                "%d events of amq.rabbitmq.event are dropped: their queues did not store them in time, or a node "
+                "is low on disk or memory",
+                output.events,
+            )
+        case ClientsClosed():
+            logger.warning(CLOSED, output.clients, output.reason)
+        case QueueMoved():
+            text = MOVED if output.is_done else NOT_MOVED
+            logger.info(text, output.queue, output.vhost, output.source, output.target)
+        case Fault():
+            logger.error("a client's connection ends by a fault of this node", exc_info=output.error)

@@ -104,13 +104,14 @@ class NodeCounters:
         exchanges: by vhost and name.
         queues: by uid.
         churn: how often something was opened or closed, declared or deleted here.
+        forced_closes: clients that the node has closed because of its own state, by cause.
         sizes: of the published messages, with their headers, in bytes. Those of a run count with their mean.
         publishers: open channels that have published something, by `protocol_label`.
     """
 
     __slots__ = (
         "_collect_routes", "_labelled", "_next_ms", "_now_ms", "_samples_per_tick", "_unsampled", "churn", "exchanges",
-        "protocols", "publishers", "queues", "sizes", "vhosts",
+        "forced_closes", "protocols", "publishers", "queues", "sizes", "vhosts",
     )  # fmt: skip
 
     def __init__(self, now_ms: int, collect: Callable[[], None]) -> None:
@@ -118,6 +119,7 @@ class NodeCounters:
         self.exchanges: dict[tuple[str, str], Traffic] = {}
         self.queues: dict[int, Traffic] = {}
         self.churn = Churn(now_ms)
+        self.forced_closes = {"cut_off": 0, "session_expired": 0}
         self.sizes = Histogram(SIZES_BYTES)
         self.protocols: dict[str, Counter[str]] = {}
         self.publishers: Counter[str] = Counter()

@@ -41,6 +41,7 @@ from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
 from node.session.interfaces import (
     NO_SOCKET,
+    ClientsClosed,
     Close,
     LocalEnd,
     NodeInterface,
@@ -280,6 +281,8 @@ class Frontend:
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:
         """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
+        if is_cut_off and not self._is_cut_off:
+            self._report_closes(self._sessions.values(), "cut_off", CUT_OFF)
         self._is_cut_off = is_cut_off
         if is_cut_off and self._sessions:
             self.lag_control.release_all()
@@ -295,6 +298,7 @@ class Frontend:
         revoked = {
             each.conn: each for each in sessions if each is not None and each.consumes and not each.ended
         }
+        self._report_closes(revoked.values(), "session_expired", GROUP_RESET)
         for session in revoked.values():  # at once: nothing may follow the gap in their output
             session.fail(ConnectionForced(GROUP_RESET))
         return [output for output in outputs if not (isinstance(output, Write) and output.conn in revoked)]
@@ -473,6 +477,7 @@ class Frontend:
                     affected[session.id] = session
                 else:
                     idle.append(session)
+        self._report_closes([*affected.values(), *idle], "session_expired", GROUP_RESET)
         for connection in affected.values():
             connection.fail(ConnectionForced(GROUP_RESET))
         self._force_close(idle, GROUP_RESET)
@@ -564,6 +569,14 @@ class Frontend:
         elif isinstance(effect, LimitsChanged):
             count_open(session for session in self._sessions.values() if session.vhost)
             self._context.throttles.changed(effect.scope, effect.name)
+
+    def _report_closes(self, sessions: Iterable[ClientConnection], cause: str, text: str) -> None:
+        count = sum(
+            [not (each.ended or each.is_internal or each.conn in self._condemned) for each in sessions]
+        )
+        if count:
+            self._context.counters.forced_closes[cause] += count
+            self._context.outputs.append(ClientsClosed(count, text))
 
     def _force_close(self, sessions: Iterable[ClientSession], text: str) -> None:
         for session in list(sessions):

@@ -288,6 +288,14 @@ class EventsDropped(NamedTuple):
     conn: int = 0
 
 
+class ClientsClosed(NamedTuple):
+    """The node closes clients because of its own state. Write it to the log: it may be over before any alarm."""
+
+    clients: int
+    reason: str
+    conn: int = 0
+
+
 class QueueMoved(NamedTuple):
     """A queue has moved between shards, or (not `is_done`) its move was aborted. Write it to the log."""
 
@@ -311,5 +319,6 @@ Output = (
     | LoginRefused
     | RequestRefused
     | EventsDropped
+    | ClientsClosed
     | QueueMoved
 )

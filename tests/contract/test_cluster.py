@@ -3,6 +3,7 @@
 from functools import partial
 
 from cluster.membership import roster_changes
+from cluster.types import METADATA_GROUP
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, WAITING
 
@@ -20,6 +21,28 @@ def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> No
     broker.wait_until(lambda: not broker.cores[3].host.health.availability.readiness.is_cut_off)
     broker.wait(500)
     assert (broker.client(node=3).publish(body=b"again"), subscriber.bodies[-1]) == (DONE, b"again")
+
+
+def test_clients_of_a_moment_without_the_cluster_are_logged_and_counted(broker: Broker, caplog) -> None:
+    """It is over before the alarms are checked."""
+    clients, frontend = [broker.client(), broker.subscriber()], broker.cores[1].frontend
+    for is_cut_off in (True, True, False):
+        frontend.set_cut_off(is_cut_off=is_cut_off)
+    broker.change()
+    assert not any(client.is_open for client in clients)
+    assert caplog.text.count("2 clients are closed, and told: the node is cut off") == 1
+    assert frontend.counters.forced_closes == {"cut_off": 2, "session_expired": 0}
+
+
+def test_clients_of_an_expired_session_are_logged_and_counted(broker: Broker, caplog) -> None:
+    client, frontend = broker.subscriber(), broker.cores[1].frontend
+    for group in (METADATA_GROUP, *broker.cores[1].shards):
+        frontend.on_group_reset(group)
+    broker.change()
+    counted = frontend.counters.forced_closes["session_expired"]
+    assert (
+        counted == caplog.text.count("1 clients are closed, and told: the node lost") == (not client.is_open)
+    )
 
 
 def test_stalled_disk_keeps_no_publisher_waiting(start, sees) -> None:

@@ -27,6 +27,7 @@ from node.session.interfaces import (
     BAD_CREDENTIALS,
     Abort,
     CheckLogin,
+    ClientsClosed,
     Close,
     EventsDropped,
     Fault,
@@ -320,6 +321,8 @@ class Loopback:
     def _output(self) -> bool:
         outputs = self.frontend.take_output()
         for output in outputs:
+            if isinstance(output, ClientsClosed):
+                continue
             if isinstance(output, EventsDropped):
                 self.dropped_events.append(output.events)
                 continue

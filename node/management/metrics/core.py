@@ -81,6 +81,12 @@ def _node(core: NodeCore) -> list[Metric]:
             core.usage_reports.overflowed,
         ),
         Metric(
+            "clients_closed",
+            "Clients that this node closed, by cause: it was cut_off, or the others gave it up (session_expired).",
+            "counter",
+            [({"cause": cause}, count) for cause, count in core.frontend.counters.forced_closes.items()],
+        ),
+        Metric(
             "queue_moves",
             "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
             "counter",
