@@ -300,7 +300,7 @@ def test_a_node_that_lags_shows_what_another_has_confirmed(cluster: Cluster) -> 
     for node in cluster.apis.keys() - {slow}:
         world.rules[(node, slow)].delay_ms = (150, 150)
     assert cluster.apis[leader]("PUT", "vhosts/new").status == 201
-    assert cluster.sim.cores[slow].metadata.topology.exchange("new", "") is None
+    assert cluster.sim.cores[slow].metadata.topology.exchange("new", "") is not None
     assert cluster.apis[slow]("GET", "vhosts/new").status == 200
 
 
