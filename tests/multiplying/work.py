@@ -71,7 +71,7 @@ def worst_ms(row: Row, replica: Replica) -> float:
 def main() -> None:
     gc.disable()  # as in a node, which collects rarely
     print(f"| scene | items | worst turn, ms | turns of {SHOWN_MS_MIN} ms or more |\n|---|---|---|---|")
-    for scene in (*SHARD_SCENES, *METADATA_SCENES):
+    for scene in sorted((*SHARD_SCENES, *METADATA_SCENES), key=lambda each: each.usual):
         if scene.name in sys.argv[1:] or not sys.argv[1:]:
             replica = scene.build(10 * scene.usual).copy()
             gc.collect()
