@@ -86,7 +86,7 @@ def test_attach_replies_before_it_delivers(driver: Driver) -> None:
 
 
 def test_no_ack_consumer_has_a_bounded_window(driver: Driver) -> None:
-    """The session settles what it has written; prefetch means nothing to a no-ack consumer."""
+    """The session settles what it has written; its node may ask for a smaller window."""
     driver.publish(NO_ACK_WINDOW + 5)
     assert len(records_of(driver.attach(1, no_ack=True, prefetch=0), 1)) == NO_ACK_WINDOW
 
