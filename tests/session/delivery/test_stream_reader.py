@@ -8,7 +8,7 @@ import pytest
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.metadata import changes
-from node.broker.queues.streams import readers
+from node.broker.queues.streams import overtaking, readers
 from node.message.field_types import Timestamp
 from node.protocols.amqp091.wire import methods as m
 from node.session.queue_creation import arguments_command
@@ -292,3 +292,21 @@ def test_size_policy_cuts_a_stream_and_a_filtered_reader_gets_the_rest(broker: L
     broker.submit(record.group, arguments_command(broker.metadata, record.uid, 0))
     assert offsets(reader(broker, offset="first")) == [3, 4, 5]
     assert drain(broker, slow) == [0, 3, 5]
+
+
+@pytest.mark.parametrize("arguments", [{}, {"filter": "any", "match_unfiltered": True}])
+def test_reader_that_hangs_keeps_no_dropped_message_and_goes_on_at_the_oldest(
+    broker: Loopback, arguments: dict[str, Any]
+) -> None:
+    client = writer(broker, 2, **{"x-max-length-bytes": 3})
+    reading = reader(broker, 100, offset="first", **arguments)
+    assert offsets(reading) == [0, 1]
+    broker.writable(reading, is_writable=False)
+    for _ in range(10):
+        client.publish("s", b"m")
+    for _ in range(3):
+        broker.tick(overtaking.GRACE_MS)
+    held = [index for machine in broker.machines.values() for index in machine.live()]
+    broker.writable(reading, is_writable=True)
+    broker.tick(100)
+    assert (len(held), offsets(reading)) == (3, [9, 10, 11])
