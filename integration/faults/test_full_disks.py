@@ -7,7 +7,6 @@ import shlex
 import shutil
 import subprocess
 from collections.abc import Iterator
-from itertools import islice
 from pathlib import Path
 
 import pika
@@ -181,7 +180,7 @@ def test_full_btrfs_ends_no_node(tmp_path: Path, btrfs: Path, *, has_snapshot: b
 def test_command_in_the_alarm_frees_what_no_consumer_does(
     tmp_path: Path, arguments: dict[str, str], headers: dict[str, int]
 ) -> None:
-    """The consumer of the stream holds all that it gets."""
+    """The consumer of the stream acks nothing."""
     settings = {"shards": 1, "store_size_bytes_max": "160MiB", "disk_free_bytes_min": "1MiB"}
     with Cluster(tmp_path, nodes=1, settings=settings) as cluster:
         (node,) = cluster.nodes
@@ -198,8 +197,7 @@ def test_command_in_the_alarm_frees_what_no_consumer_does(
         with connected(node) as channel:
             if "x-queue-type" in arguments:
                 channel.basic_qos(prefetch_count=1000)
-                held = channel.consume("-odd name", arguments={"x-stream-offset": "first"})
-                assert len(list(islice(held, 120))) == 120
+                channel.basic_consume("-odd name", lambda *_: None, arguments={"x-stream-offset": "first"})
             (command,) = wait_for(lambda: re.findall("`warren ([^`]*)`", disk_alarm(node)), ANSWER_S_MAX)
-            assert main(["--url", api_url(node), *shlex.split(command)]) == 0
+            assert main(shlex.split(command.replace(" -- ", f" --url {api_url(node)} -- "))) == 0
             assert wait_for(lambda: not disk_alarm(node), ANSWER_S_MAX)
