@@ -43,7 +43,7 @@ class HealthMonitor:
         self.stalls = StallDetector(detector.grace_ms, usual_ms=self.usual_ms, processor_ms=processor_ms)
         self.leases = Leases(replicas.handles, detector)
         metadata = replicas.groups[METADATA_GROUP]
-        self.metadata_lease = MetadataLease(metadata, detector, self.leases, clock, open_turn)
+        self.metadata_lease = MetadataLease(metadata, detector, self.leases, clock, open_turn.note_lease_news)
         self.availability = Availability(
             replicas.handles, detector, self.leases, self.metadata_lease, clock.now_ms
         )

@@ -224,7 +224,12 @@ class Host:
         self.balancer = LeaderBalancer(self.node, groups, peers, detector)
         self.lease = self.health.metadata_lease
         self.invalidations = Invalidations(
-            groups[METADATA_GROUP], self.lease, detector, self.clock, self.messenger, self.open
+            groups[METADATA_GROUP],
+            self.lease,
+            detector,
+            self.clock,
+            self.messenger,
+            self.open.note_lease_news,
         )
         self.upgrade = Upgrade(options.version, groups, peers)
         self._session_expiry = SessionExpiry(groups, peers, self.transients.links, detector)

@@ -97,6 +97,9 @@ class OpenTurn:
     def persisted(self, number: int) -> None:
         self.durable = max(self.durable, number)
 
+    def note_lease_news(self) -> None:
+        self.turn.has_lease_news = True
+
     def close(self) -> None:
         if self.turn.writes:
             self.written = self.turn.number

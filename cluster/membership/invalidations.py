@@ -8,12 +8,12 @@ replied, or when their last promise to it has run out. The change is settled onc
 that peer are too few for a lease. So a broken link costs a detour, and a dead node delays changes once.
 """
 
+from collections.abc import Callable
 from typing import NamedTuple
 
 from cluster.cluster_time import Clock
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.metadata_lease import MetadataLease
-from cluster.open_turn import OpenTurn
 from cluster.replication import version
 from cluster.replication.envelope import HealthReport, Invalidate, InvalidateReply
 from cluster.replication.group import Group
@@ -31,7 +31,7 @@ class _Asked(NamedTuple):
 
 
 class Invalidations:
-    """Both ends of the exchange. The turn has `has_lease_news` when `settled` rises.
+    """Both ends of the exchange. It calls `on_news` when `settled` rises.
 
     Attributes:
         settled: no node can act on a state of the metadata that is older than this entry.
@@ -45,14 +45,14 @@ class Invalidations:
         detector: FailureDetector,
         clock: Clock,
         messenger: Messenger,
-        open_turn: OpenTurn,
+        on_news: Callable[[], None],
     ) -> None:
         self._group = group
         self._lease = lease
         self._node, self._peers = detector.node, detector.peers
         self._clock = clock
         self._messenger = messenger
-        self._open = open_turn
+        self._on_news = on_news
         self.settled = 0
         self.is_busy = False
         self._wanted: list[int] = []  # the indexes that are not settled yet, ascending
@@ -121,7 +121,7 @@ class Invalidations:
         self.settled = index
         if self._wanted:
             self._wanted = [each for each in self._wanted if each > index]
-            self._open.turn.has_lease_news = True
+            self._on_news()
 
     # -- its peers -------------------------------------------------------------------------------------
 

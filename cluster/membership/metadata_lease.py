@@ -10,11 +10,12 @@ Whoever has changed the metadata answers only when no lease is left that allows 
 Invariant: while `is_valid`, this replica has every change that any node has answered.
 """
 
+from collections.abc import Callable
+
 from cluster.cluster_time import TICK_MS, Clock
 from cluster.interfaces import Compacted, DamagedRow, RepairPending
 from cluster.membership.failure_detector import CONTACTS_PER_GRACE, NEVER_MS, FailureDetector
 from cluster.membership.leases import Leases
-from cluster.open_turn import OpenTurn
 from cluster.raft.quorum import joint_value
 from cluster.replication import version
 from cluster.replication.envelope import Health, HealthReport
@@ -33,7 +34,7 @@ def binding_ms(lease_ms: int) -> int:
 
 
 class MetadataLease:
-    """One node's lease, and its promises to the others. The turn has `has_lease_news` when the lease becomes valid.
+    """One node's lease, and its promises to the others. It calls `on_news` when the lease becomes valid.
 
     Attributes:
         ends_ms: when `check` is due.
@@ -42,14 +43,19 @@ class MetadataLease:
     """
 
     def __init__(
-        self, group: Group, detector: FailureDetector, leases: Leases, clock: Clock, open_turn: OpenTurn
+        self,
+        group: Group,
+        detector: FailureDetector,
+        leases: Leases,
+        clock: Clock,
+        on_news: Callable[[], None],
     ) -> None:
         self._group = group
         self._detector = detector
         self._peers = detector.peers
         self._leases = leases
         self._clock = clock
-        self._open = open_turn
+        self._on_news = on_news
         self._lease_ms = detector.grace_ms // CONTACTS_PER_GRACE
         self._configuration = group.configuration
         self.is_valid = False
@@ -122,7 +128,7 @@ class MetadataLease:
         is_promised = now_ms < ends_ms and self._has_caught_up and not self.is_stopping
         is_valid = is_promised and applied >= self._expected
         if is_valid and not self.is_valid:
-            self._open.turn.has_lease_news = True
+            self._on_news()
         self.is_valid, self.ends_ms = is_valid, ends_ms if is_valid else NEVER_MS
         is_lacking = not is_valid and (not is_promised or self._group.machine.serves())
         self.lacking_ms = (self.lacking_ms or now_ms) if is_lacking else 0
