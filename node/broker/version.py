@@ -26,7 +26,12 @@ class Behaviour(IntEnum):
     node of its predecessor, and a connection for the owner of its stored session. The times of messages can be
     columns of an enqueue command, and consumers share its runs as one."""
     RELEASE_1_0 = version.RELEASE_1_0
-    """A change of the metadata is answered when no node can act on the older state."""
+    """A change of the metadata is answered when no node can act on the older state, and a node that joins the
+    subscribers again gets a new uid. The outbox of a queue outlives it, with a tombstone in the metadata. Retained
+    messages outlive their setting, have a limit of bytes, and are replayed in the order of their first acks. A stream
+    counts headers, takes dropped messages from its readers, and notes the incarnations of its log. Consumers without
+    acks can have small windows, a sync point can ask for the end of a drain, and x-order-by takes group-id. A full
+    queue takes messages whose node did not know that it refuses."""
 
 
 NEWEST = max(Behaviour)
