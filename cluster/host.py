@@ -458,6 +458,7 @@ class Host:
         self.quiescence.drop_peer(node)
         self.health.update()
         self._runner.peer_up(node)
+        self.transients.own.repeat_reply(node)
 
     def peer_down(self, node: int, *, refused: bool) -> None:
         """The link broke. `refused`: the peer's address refuses connections, so its process has ended."""

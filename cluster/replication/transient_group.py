@@ -108,6 +108,12 @@ class TransientGroup:
             self._replies[node] = replies
         return [effect for effect in effects if type(effect) is not RemoteReply]
 
+    def repeat_reply(self, node: int) -> None:
+        """A link to the peer is new. The last reply may be lost, and the peer's stream would wait for its resend."""
+        if self._origins.get(node)[0]:
+            self._replies_due.setdefault(node, node)
+            self.dirty = True
+
     def collect(self, ts: int) -> tuple[list[Any], list[tuple[int, Expect]]]:
         """This turn's effects, and the replies for other nodes."""
         self._close()
