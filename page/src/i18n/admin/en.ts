@@ -120,7 +120,7 @@ export const admin = {
       "dead-letter-routing-key": "Replaces the routing key of dead letters. If empty, they keep theirs.",
       "dead-letter-strategy": "With at-least-once, dead letters are kept until a queue accepts them.",
       "max-age": "How long a stream keeps a message, such as 12h or 7D.",
-      "order-by": "routing-key or header:NAME. The messages of one key are processed one at a time, in order.",
+      "order-by": "routing-key, group-id or header:NAME. The messages of one key are processed one at a time, in order.",
       "retain-acked": "How long acknowledged messages are kept for a replay, such as 24h. An operator policy only shortens it.",
       "retain-acked-bytes": "Maximum size of the acknowledged messages that are kept.",
       "consumer-timeout": "Milliseconds that a consumer may leave a message unacked.",

@@ -122,7 +122,7 @@ export const admin: AdminTexts = {
       "dead-letter-routing-key": "데드 레터의 라우팅 키. 비어 있으면 원래 키를 유지합니다.",
       "dead-letter-strategy": "at-least-once: 큐가 받을 때까지 기다립니다.",
       "max-age": "스트림이 메시지를 보관하는 기간. 예: 12h, 7D.",
-      "order-by": "routing-key 또는 header:NAME. 같은 키의 메시지는 순서대로 하나씩 처리됩니다.",
+      "order-by": "routing-key, group-id 또는 header:NAME. 같은 키의 메시지는 순서대로 하나씩 처리됩니다.",
       "retain-acked": "확인된 메시지를 리플레이용으로 보관하는 기간. 예: 24h. 운영자 정책은 이 기간을 줄이기만 합니다.",
       "retain-acked-bytes": "보관하는 확인된 메시지 전체의 최대 크기.",
       "consumer-timeout": "소비자가 메시지를 가지고 있을 수 있는 시간(밀리초).",
