@@ -29,6 +29,7 @@ test("a long time and many bytes are shown in a readable unit", () => {
 test("an operator policy has limits only", () => {
   assert.deepEqual(settingsFor("operator-policies", "queues").map(({ key }) => key), [
     "max-length", "max-length-bytes", "overflow", "message-ttl", "expires", "delivery-limit",
+    "retain-acked", "retain-acked-bytes",
   ]);
   assert.deepEqual(settingsFor("policies", "exchanges").map(({ key }) => key), ["alternate-exchange"]);
 });
