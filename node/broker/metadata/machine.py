@@ -155,6 +155,7 @@ class MetadataMachine(MetadataParts):
 
     def origin_gone(self, meta: Meta) -> list[Any]:
         """End all sessions of `meta.origin`."""
+        self._context.version = self.version
         if self.topology.has_event_bindings:
             self._context.rows.change_log = []
         change_count = self._context.rows.change_count

@@ -1,0 +1,21 @@
+"""Which deletions leave a tombstone."""
+
+import pytest
+
+from cluster.replication.state_machine import Meta
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.version import Behaviour
+from tests.broker.metadata.driver import NODE, MetadataDriver
+
+
+@pytest.mark.parametrize("version", [Behaviour.RELEASE_0_5, Behaviour.RELEASE_1_0])
+def test_end_of_a_node_goes_by_the_version_of_its_own_entry(version: Behaviour) -> None:
+    """One replica has applied commands at the older version before, and the other has just loaded its rows."""
+    driver, restored = MetadataDriver(), MetadataMachine(NODE)
+    driver.machine.version = Behaviour.RELEASE_0_5
+    uid = driver.queue("q", exclusive=True).uid
+    restored.restore(driver.machine.checkpoint(full=True))
+    for machine in (driver.machine, restored):
+        machine.version = version
+        machine.origin_gone(Meta(100, 0, NODE))
+        assert (machine.tombstones.get(uid) is not None) == (version >= Behaviour.RELEASE_1_0)
