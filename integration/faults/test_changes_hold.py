@@ -6,6 +6,8 @@ import pytest
 
 from integration.changes import AllProtocols, run
 
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
 
 @pytest.mark.parametrize(
     ("nodes", "changes", "has_faults"),
