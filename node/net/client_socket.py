@@ -56,6 +56,7 @@ class ClientSocket(asyncio.Protocol):
         "_has_eof",
         "_is_behind",
         "_is_ending",
+        "_large_writes",
         "_listener",
         "_pause_timer",
         "_read_bytes",
@@ -78,6 +79,7 @@ class ClientSocket(asyncio.Protocol):
         self._is_ending = False  # True: the node sends no more, and drops what still comes
         self._has_eof = False  # True: the client has closed its side
         self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
+        self._large_writes: tuple[range, ...] = ()  # while it is behind: their places in all that was sent
         self._read_bytes = 0
         self._read_s = 0.0
         self._pause_timer: asyncio.TimerHandle | None = None  # see `pause_for`
@@ -180,13 +182,19 @@ class ClientSocket(asyncio.Protocol):
         self._listener.unread(self, self.unread_bytes)
 
     def resume_writing(self) -> None:
-        self._is_behind = False
+        self._is_behind, self._large_writes = False, ()
         self._listener.unread(self, 0)
 
     @property
     def unread_bytes(self) -> int:
         """Bytes that wait in this process until the client reads. The kernel takes them as fast as the client reads."""
         return self._transport.get_write_buffer_size() if self._transport is not None else 0
+
+    @property
+    def pinned_bytes(self) -> int:
+        """Bytes that the kernel has taken and that are still in memory: a transport frees a write only as a whole."""
+        taken_bytes = self._sent.total - self.unread_bytes
+        return sum([taken_bytes - write.start for write in self._large_writes if taken_bytes in write])
 
     def eof_received(self) -> bool:
         """The socket stays open while the session has bytes to handle: the client may still read the answers."""
@@ -212,10 +220,19 @@ class ClientSocket(asyncio.Protocol):
     def write(self, chunks: list[bytes]) -> None:
         """Send chunks in order, with one system call where that is possible."""
         if self._transport is not None and not self._is_ending and not self._transport.is_closing():
-            self._sent.add(sum(map(len, chunks)))
+            size_bytes = sum(map(len, chunks))
+            self._sent.add(size_bytes)
             self._transport.writelines(chunks)
             if self._is_behind:
+                if size_bytes > BEHIND_BYTES:
+                    self._note_large_write(size_bytes)
                 self._listener.unread(self, self.unread_bytes)
+
+    def _note_large_write(self, size_bytes: int) -> None:
+        end = self._sent.total
+        taken_bytes = end - self.unread_bytes
+        unfinished = [write for write in self._large_writes if write.stop > taken_bytes]
+        self._large_writes = (*unfinished, range(end - size_bytes, end))
 
     def pause_reading(self) -> None:
         if self.is_paused or self._is_ending or self._transport is None:

@@ -175,7 +175,7 @@ class Listener:
             self._behind[client.conn] = client
         else:
             self._behind.pop(client.conn, None)
-        self._frontend.unread(client.conn, size_bytes)
+        self._frontend.unread(client.conn, size_bytes, client.pinned_bytes if size_bytes else 0)
         self._notice()
 
     def name_of(self, conn: int) -> str:

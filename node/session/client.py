@@ -227,9 +227,9 @@ class ClientSession(ClientConnection):
             self._reply_bytes += size_bytes
             self.charge(size_bytes)
 
-    def set_unread(self, size_bytes: int) -> None:
-        """Record how many bytes of output wait in the socket."""
-        self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms())
+    def set_unread(self, size_bytes: int, pinned_bytes: int = 0) -> None:
+        """Record how many bytes of output wait in the socket, and how many sent ones they keep in memory."""
+        self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms(), pinned_bytes)
         self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not self.is_ending
         if self.writable and self.stalled:
             self.context.stalled[self.conn] = self

@@ -93,6 +93,7 @@ class ClientConnection(ABC):
         partial_bytes: bytes reserved in `InputBudget` for a message that it has begun to send.
         received_bytes: bytes that it has sent since the last check of `InputBudget`.
         unread_bytes: bytes that were sent to it, and that it has not read yet.
+        pinned_bytes: the sent part of a write whose rest is unread. It is still in memory.
         read_ms: when it last read some of them.
         writable: it reads fast enough to be sent more.
         stalled: its consumers that wait for the socket, by id.
@@ -105,8 +106,9 @@ class ClientConnection(ABC):
 
     __slots__ = (
         "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "is_ending", "node",
-        "partial_bytes", "pause_count", "peer", "pending_bytes", "read_ms", "received_bytes", "slowed_until_ms",
-        "stalled", "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user", "vhost", "writable",
+        "partial_bytes", "pause_count", "peer", "pending_bytes", "pinned_bytes", "read_ms", "received_bytes",
+        "slowed_until_ms", "stalled", "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user",
+        "vhost", "writable",
     )  # fmt: skip
 
     publishes_by_credit = False
@@ -129,7 +131,7 @@ class ClientConnection(ABC):
         self.ended = self.is_ending = False
         self.submitted_bytes = self.pending_bytes = self.transaction_bytes = 0
         self.partial_bytes = self.received_bytes = 0
-        self.unread_bytes = self.read_ms = 0
+        self.unread_bytes = self.pinned_bytes = self.read_ms = 0
         self.budget_bytes = budget_bytes
         self.writable = True
         self.stalled: dict[int, Flushable] = {}

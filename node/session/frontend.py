@@ -212,11 +212,11 @@ class Frontend:
         error.__cause__ = cause
         session.fail(error)
 
-    def unread(self, conn: int, size_bytes: int) -> None:
-        """Record how many bytes wait in the socket's write buffer."""
+    def unread(self, conn: int, size_bytes: int, pinned_bytes: int = 0) -> None:
+        """Record how many bytes wait in the socket's write buffer, and how many sent ones they keep in memory."""
         session = self._sessions.get(conn)
         if session is not None:
-            session.set_unread(size_bytes)
+            session.set_unread(size_bytes, pinned_bytes)
 
     @property
     def context(self) -> SessionContext:
@@ -392,7 +392,7 @@ class Frontend:
 
     @property
     def unread_bytes(self) -> int:
-        """Bytes that were sent to clients and that they have not read yet."""
+        """Bytes of output that stay in memory until clients have read on."""
         return self._context.output_budget.size_bytes
 
     @property

@@ -59,6 +59,12 @@ class Link(asyncio.Transport):
         self._is_client_reading = is_reading
         self._world.after(1, self._feed_client)
 
+    def read_all_but(self, left_bytes: int) -> None:
+        """For a client that does not read otherwise, and stays behind."""
+        if data := bytes(self._to_client[:-left_bytes]):
+            del self._to_client[:-left_bytes]
+            self._on_data(data)
+
     @property
     def unsent_bytes(self) -> int:
         """What the node has not read."""

@@ -57,6 +57,28 @@ def test_clients_that_read_nothing_hold_up_no_other(start) -> None:
 
 
 @pytest.mark.parametrize("dialect", main_dialects(), ids=str)
+def test_message_that_is_partly_read_makes_no_room_for_others(start) -> None:
+    """A transport frees a write only with its last byte."""
+    broker = start(**SMALL_NODE)
+    clients = [broker.subscriber() for _ in range(10)]
+    for client in clients:
+        client.link.set_reading(is_reading=False)
+    broker.client().publish(body=LARGE)
+    served = [client for client in clients if client.link.get_write_buffer_size() > len(LARGE)]
+    assert 0 < len(served) < len(clients)
+    for client in served:
+        client.link.read_all_but(len(LARGE) // 3)
+    broker.shells[1].listener.poll()
+    broker.wait()
+    assert [client for client in clients if client.link.get_write_buffer_size()] == served
+    for client in clients:
+        client.link.set_reading(is_reading=True)
+    broker.wait()
+    assert [client.bodies for client in clients] == [[LARGE]] * len(clients)
+    assert broker.cores[1].frontend.unread_bytes == 0
+
+
+@pytest.mark.parametrize("dialect", main_dialects(), ids=str)
 def test_unfinished_handshake_ends_however_it_trickles(broker: Broker, sees) -> None:
     silent, trickling = broker.open(), broker.open()
     trickling.driver.connect(broker.login())

@@ -33,6 +33,7 @@ class Recorder:
         self.calls: list[tuple[object, ...]] = []
         self.received = bytearray()
         self.unread_bytes: list[int] = []
+        self.pinned_bytes = 0
         self.is_overfull = False
 
     def connect(self, _speaks: object, conn: int, peer: str, *, loopback: bool, **_socket: object) -> None:
@@ -49,8 +50,9 @@ class Recorder:
     def failed_at(self, conn: int, cause: Exception) -> None:
         self.calls.append(("failed_at", conn, str(cause)))
 
-    def unread(self, conn: int, size_bytes: int) -> None:
+    def unread(self, conn: int, size_bytes: int, pinned_bytes: int) -> None:
         self.unread_bytes.append(size_bytes)
+        self.pinned_bytes = pinned_bytes
 
     def hang_up(self, _conn: int) -> bool:
         return False
@@ -182,11 +184,14 @@ async def _slow_readers_are_reported() -> None:
     server.listener.execute([Write(1, [b"x" * size]), Write(1, [b"x" * size])])
     reported = server.frontend.unread_bytes
     await server.until(lambda: bool(reported) and reported[-1] > size)
+    assert reported[-1] + server.frontend.pinned_bytes == 2 * size
     assert len(await reader.readexactly(size)) == size
     server.listener.poll()
     assert BEHIND_BYTES < reported[-1] < size
+    assert reported[-1] + server.frontend.pinned_bytes == size
     assert len(await reader.readexactly(size)) == size
     await server.until(lambda: reported[-1] == 0)
+    assert server.frontend.pinned_bytes == 0
     writer.close()
     await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
     server.listener.close()

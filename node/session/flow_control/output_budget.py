@@ -33,7 +33,7 @@ class OutputBudget:
         outputs: gets Abort.
 
     Attributes:
-        size_bytes: unread bytes of all clients.
+        size_bytes: unread bytes of all clients, and the bytes that these pin.
         built_bytes: bytes of deliveries that go out with this turn. They are not in `size_bytes` yet.
     """
 
@@ -66,12 +66,13 @@ class OutputBudget:
         if is_more:
             self._retry_waiting()
 
-    def set(self, session: ClientConnection, size_bytes: int, now_ms: int) -> None:
+    def set(self, session: ClientConnection, size_bytes: int, now_ms: int, pinned_bytes: int = 0) -> None:
+        """A write that is partly sent counts whole: its `pinned_bytes` are freed only with its last byte."""
         is_less = size_bytes < session.unread_bytes
         if is_less or not session.unread_bytes:
             session.read_ms = now_ms
-        self.size_bytes += size_bytes - session.unread_bytes
-        session.unread_bytes = size_bytes
+        self.size_bytes += size_bytes + pinned_bytes - session.unread_bytes - session.pinned_bytes
+        session.unread_bytes, session.pinned_bytes = size_bytes, pinned_bytes
         if size_bytes:
             self._behind[session.conn] = session
         else:

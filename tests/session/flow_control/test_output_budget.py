@@ -110,6 +110,17 @@ def test_who_reads_nothing_is_cut_off_and_its_messages_go_to_others() -> None:
     assert ready_count(watched(broker)) == 1
 
 
+def test_who_reads_one_large_write_slowly_stays_although_it_frees_nothing() -> None:
+    broker = Loopback(budget_bytes_max=BOUND)
+    slow = _consumer(broker)
+    for left in range(9, 0, -1):
+        broker.frontend.unread(slow.conn, left * BOUND, (10 - left) * BOUND)
+        broker.tick(STALL_TIMEOUT_MS - 1000)
+        assert (slow.is_closed, broker.frontend.unread_bytes) == (False, 10 * BOUND)
+    broker.frontend.disconnect(slow.conn)
+    assert broker.frontend.unread_bytes == 0
+
+
 def test_who_reads_slowly_stays() -> None:
     broker = Loopback(budget_bytes_max=BOUND)
     slow = _consumer(broker)

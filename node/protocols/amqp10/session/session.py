@@ -208,7 +208,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
         """Frames that wait for a session window take memory like those that wait for the socket."""
         if self.core.held_bytes != self.held_bytes and not self.ended:
             socket_bytes, self.held_bytes = self.unread_bytes - self.held_bytes, self.core.held_bytes
-            self.set_unread(socket_bytes)
+            self.set_unread(socket_bytes, self.pinned_bytes)
 
     # Stats
 
