@@ -61,8 +61,11 @@ def test_the_first_join_fixes_the_shard_count_and_a_join_ends_with_its_epoch(dri
     assert driver.error(mqtt_changes.join_mqtt(1, 0)).startswith("406")
     first = driver.one(mqtt_changes.join_mqtt(1, 4))
     driver.run(mqtt_changes.join_mqtt(1, 8), origin=2)
+    driver.machine.version = Behaviour.RELEASE_0_5
     assert driver.one(mqtt_changes.join_mqtt(1, 8)) == first
     assert (mqtt.shard_count, list(mqtt.nodes)) == (4, [1, 2])
+    driver.machine.version = Behaviour.RELEASE_1_0
+    assert driver.one(mqtt_changes.join_mqtt(1, 8)) == mqtt.nodes[1] > first
     for node in (1, 2, 3):
         driver.machine.origin_gone(Meta(driver.index, 0, node))
     assert (mqtt.shard_count, mqtt.nodes) == (4, {})
