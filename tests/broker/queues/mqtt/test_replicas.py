@@ -87,7 +87,7 @@ def check_deliveries(machine: QueueMachine) -> None:
     """Each live message is in a queue, and each holder is of a session that lives."""
     engine = machine._engine
     stored = sum(
-        [each.ready_count + each.unacked_count + each.outbox.message_count for each in engine.queues.values()]
+        [each.ready_count + each.unacked_count + each.outbox.message_count for each in engine.stored.values()]
     )
     assert stored == sum(machine.live().values())
     for (node, uid), (holder, queue) in engine.consumers.by_key.items():
