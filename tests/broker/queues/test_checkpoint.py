@@ -123,8 +123,8 @@ def test_deleted_queue_leaves_no_rows() -> None:
     assert driver.store == before
 
 
-def test_deleted_queue_takes_delayed_messages_and_dead_letters_along() -> None:
-    """Nothing of it stays alive or in the store."""
+def test_deleted_queue_takes_delayed_messages_along_and_keeps_its_outbox() -> None:
+    """Once that is dropped too, nothing of it stays alive or in the store."""
     driver = Driver()
     driver.queue(8)
     driver.checkpoint()
@@ -136,6 +136,8 @@ def test_deleted_queue_takes_delayed_messages_and_dead_letters_along() -> None:
     driver.wait(10)
     driver.run(enqueue_with([7], 1, delay_ms=2000))
     driver.run(commands.delete_queue(REQUEST_ID, 7, if_unused=False, if_empty=False))
+    assert sum(driver.machine.live().values()) == 2, "only the dead letters outlive it"
+    driver.run(commands.drop_outbox(7))
     driver.checkpoint()
     assert driver.store == before
     assert not driver.machine.live()

@@ -137,4 +137,5 @@ def test_replicas_agree_and_release_each_message_under_any_mix_of_features(seed)
             case _:
                 scene.do(random_command(rng, scene))
     scene.do(commands.delete_queue(0, UID, if_unused=False, if_empty=False))
+    scene.do(commands.drop_outbox(UID))
     assert not scene.machine.live()
