@@ -15,8 +15,8 @@ from node.cli.migrate.probe import TITLE, Probe
 from node.cli.migrate.settings import by_rabbitmq, by_warren
 from node.cli.output import Item, find
 from node.links.uri import Uri
+from node.management.definitions.files import ONLINE_ARGUMENTS
 from node.management.definitions.rabbitmq_policies import major_of
-from node.management.definitions.topology import ONLINE_ARGUMENTS
 
 SHOVEL_PREFIX: Final = "migrate:"
 _DOWN: Final = ("down", "crashed", "stopped", "minority")

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from node.cli.migrate.decisions import Queue, Shovel, Survey
-from node.links.amqp.stream_cursor import ORIGINAL_OFFSET
+from node.links.amqp.stream_tail import ORIGINAL_OFFSET
 
 NOT_BACK: Final = "a stream: it is not copied back, because RabbitMQ still has its first part"
 UNREADABLE: Final = (

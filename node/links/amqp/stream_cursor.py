@@ -14,14 +14,13 @@ from typing import Final
 from cluster.replication.incarnations import Incarnation, incarnation_at
 from node.broker.queue_arguments import age_ms
 from node.links.amqp.client import AmqpClient
-from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, TailSearch, offset_of
+from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, ORIGINAL_OFFSET, TailSearch, offset_of
 from node.links.bookmark import Bookmark, Place
 from node.links.ends import Message
 from node.message.field_types import Long, Table, Timestamp
 from node.message.properties import decode_header, encode_header
 from node.protocols.amqp091.wire.link_methods import INCARNATIONS_ARGUMENT
 
-ORIGINAL_OFFSET: Final = "x-original-stream-offset"
 REPLACED: Final = (
     "the stream no longer has the last message that was read, so it was replaced or restored: "
     f"set another {OFFSET}, or delete the link and add it again"

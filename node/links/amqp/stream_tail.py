@@ -15,6 +15,7 @@ from node.protocols.amqp091.wire import methods
 
 OFFSET: Final = "x-stream-offset"
 """An argument of a consumer, and a header of its deliveries."""
+ORIGINAL_OFFSET: Final = "x-original-stream-offset"
 OFFSET_MAX: Final = 1 << 61
 WAIT_MS: Final = 5_000
 EMPTY_WAIT_MS: Final = 1_000

@@ -9,6 +9,9 @@ from node.config.textfile import TextError, decode
 from node.limits import JSON_DEPTH_MAX
 from node.message.nesting import is_deeper
 
+ONLINE_ARGUMENTS = "warren_changed_arguments"
+"""The arguments of a queue that were changed while it ran. Clients keep declaring it with `arguments`."""
+
 REPEATED = "warren_repeated_keys"
 """The field that `note_repeated` adds. It travels with the definitions from the CLI to the node."""
 

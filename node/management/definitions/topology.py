@@ -24,6 +24,7 @@ from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
 from node.management.definitions.field_tables import exact_table, read_table, write_table
+from node.management.definitions.files import ONLINE_ARGUMENTS
 from node.management.definitions.section import (
     EXACT_KEYS,
     Command,
@@ -42,8 +43,6 @@ from node.management.definitions.unsupported import (
     ignored_queue_arguments,
 )
 
-ONLINE_ARGUMENTS = "warren_changed_arguments"
-"""The arguments of a queue that were changed while it ran. Clients keep declaring it with `arguments`."""
 TYPE = "x-queue-type"
 _TABLES = ("arguments", EXACT_KEYS["arguments"])
 _DECLARED = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_TABLES})
