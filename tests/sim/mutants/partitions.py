@@ -52,7 +52,7 @@ def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
     patch.setattr(FailureDetector, "shortages", lambda links: {})
 
 
-MUTANTS = [(a_refusal_stays_with_the_owner, 49), (a_change_waits_for_no_peer, 1), (a_promise_binds_nobody, 1)]
+MUTANTS = [(a_refusal_stays_with_the_owner, 49), (a_change_waits_for_no_peer, 1), (a_promise_binds_nobody, 3)]
 LIVENESS_MUTANTS = [
     (a_node_that_is_cut_off_keeps_its_clients, 5),
     (a_leader_stays_at_a_broken_link, 1),
