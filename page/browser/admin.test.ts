@@ -150,7 +150,7 @@ test("a queue leads to the policy that its settings come from", async () => {
   await row.getByRole("link").click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   assert.equal(await page.getByLabel("message-ttl").inputValue(), "3600000");
-  await page.getByLabel("retain-acked").fill("1h");
+  await page.getByLabel("retain-acked", { exact: true }).fill("1h");
   await page.getByRole("button", { name: "Save" }).click();
   await page.getByText("Saved.").waitFor();
   await page.getByRole("button", { name: "Delete policy" }).click();
