@@ -7,7 +7,7 @@ from libc.stdint cimport int16_t, int32_t, int64_t, uint8_t, uint16_t, uint32_t,
 from libc.string cimport memcpy
 
 from node.message import field_types
-from node.message.content_header import ORIGINAL, header_fault
+from node.message.content_header import ORIGINAL, ORIGINAL_PRIORITY, header_fault
 
 include "_stored_form.pxi"
 
@@ -94,7 +94,7 @@ def split(list pieces not None):
     return records
 
 
-def option_columns(list pieces not None, uint8_t priority_max):
+def option_columns(list pieces not None, uint8_t priority_max, uint8_t default_priority=0):
     """The priority and the time to live of each record; see reference.option_columns."""
     cdef list priorities = None, ttls_ms = None
     cdef bytes data
@@ -112,6 +112,9 @@ def option_columns(list pieces not None, uint8_t priority_max):
             exrk_bytes = exrk_size(raw + offset + 8, head_bytes)
             if exrk_bytes < 0 or header_kind(raw + offset + 8 + exrk_bytes, head_bytes - exrk_bytes) == MALFORMED:
                 raise ValueError("malformed content header")
+            priority = default_priority
+            if priority_max and has_original(raw, offset):
+                priority = ORIGINAL_PRIORITY
             ttl_ms = priority_and_ttl(raw + offset + 8 + exrk_bytes, &priority)
             priority = min(priority, priority_max)
             if priority and priorities is None:
@@ -128,10 +131,9 @@ def option_columns(list pieces not None, uint8_t priority_max):
 
 
 cdef int64_t priority_and_ttl(const uint8_t* header, uint8_t* priority) noexcept nogil:
-    """Set the priority of a valid content header, and return its expiration; see content_header.priority_and_ttl."""
+    """Set the priority if a valid content header has one, and return its expiration; see content_header.py."""
     cdef uint32_t flags = get16(header + 12), flag = 0x8000
     cdef const uint8_t* at = header + HEADER_BYTES_MIN
-    priority[0] = 0
     while flag > 0x0100:
         if flags & flag:
             if flag == 0x0800:
@@ -198,6 +200,16 @@ cdef bint find_headers(const uint8_t* raw, int64_t offset, Headers* at) noexcept
 
 cdef inline bint is_named(const uint8_t* field, bytes name) noexcept:
     return field[0] == PyBytes_GET_SIZE(name) and memcmp(field + 1, PyBytes_AS_STRING(name), field[0]) == 0
+
+
+cdef bint has_original(const uint8_t* raw, int64_t offset) except -1:
+    cdef Headers at
+    if not find_headers(raw, offset, &at):
+        return False
+    cdef int64_t pos = at.fields
+    while pos < at.end and not is_named(raw + pos, ORIGINAL):
+        pos = skip_value(raw, pos + 1 + raw[pos], at.end, 1)
+    return pos < at.end
 
 
 cdef inline uint8_t* append(uint8_t* to, const uint8_t* source, int64_t size) noexcept nogil:

@@ -29,6 +29,8 @@ _VALID_EXPIRATION: Final = re.compile(rb"[+-]?0*([0-9]{1,18})")
 REPLY_TO: Final = b"amq.rabbitmq.reply-to"
 """The name that a client writes into `reply-to` to get direct replies."""
 ORIGINAL: Final = b"x-amqp10"
+ORIGINAL_PRIORITY: Final = 4
+"""A message of AMQP 1.0 that leaves its priority out has this one (3.2.1). It selects a level, and is never stored."""
 DIRECTIVE_HEADERS: Final = frozenset((b"CC", b"BCC", b"x-delay", b"x-deliver-at", b"x-dedup-id", ORIGINAL))
 
 _VALUE_SIZES: Final = {
@@ -72,10 +74,11 @@ def is_special(payload: bytes) -> bool:
     return bool(flags & 0x8000 >> _HEADERS) and not _header_names(payload).isdisjoint(DIRECTIVE_HEADERS)
 
 
-def priority_and_ttl(payload: bytes) -> tuple[int, int]:
+def priority_and_ttl(payload: bytes, default_priority: int = 0) -> tuple[int, int]:
     """The priority in a valid content header, and its expiration in ms or -1. A wrong one was refused before."""
     flags = payload[12] << 8 | payload[13]
-    priority = payload[_skip_properties(payload, _PRIORITY)] if flags & 0x8000 >> _PRIORITY else 0
+    has_priority = flags & 0x8000 >> _PRIORITY
+    priority = payload[_skip_properties(payload, _PRIORITY)] if has_priority else default_priority
     match = _VALID_EXPIRATION.fullmatch(_expiration(payload)) if flags & 0x8000 >> _EXPIRATION else None
     return priority, int(match[1]) if match else -1
 

@@ -11,7 +11,9 @@ from typing import Final
 from node.errors import AmqpError
 from node.message.content_header import (
     ORIGINAL,
+    ORIGINAL_PRIORITY,
     check_header,
+    find_header,
     header_fields,
     is_special,
     is_valid_header,
@@ -81,9 +83,12 @@ def split(pieces: list[bytes]) -> list[bytes]:
     return records
 
 
-def option_columns(pieces: list[bytes], priority_max: int) -> tuple[list[int], list[int]] | None:
+def option_columns(
+    pieces: list[bytes], priority_max: int, default_priority: int = 0
+) -> tuple[list[int], list[int]] | None:
     """The priority, up to `priority_max`, and the time to live of each record; see `priority_and_ttl`.
 
+    A record without a priority has `ORIGINAL_PRIORITY` if it has the header ORIGINAL, and else `default_priority`.
     A column is empty if no record has such a value. None: both are. Raises ValueError if a record is malformed.
     """
     priorities, ttls_ms = [], []
@@ -92,7 +97,9 @@ def option_columns(pieces: list[bytes], priority_max: int) -> tuple[list[int], l
         header = record[exrk_end(record, start, body) : body]
         if not is_valid_header(header):
             raise ValueError("malformed content header")
-        priority, ttl_ms = priority_and_ttl(header)
+        priority, ttl_ms = priority_and_ttl(
+            header, ORIGINAL_PRIORITY if priority_max and find_header(header, ORIGINAL) else default_priority
+        )
         priorities.append(min(priority, priority_max))
         ttls_ms.append(ttl_ms)
     columns = priorities if any(priorities) else [], ttls_ms if max(ttls_ms, default=-1) >= 0 else []

@@ -23,7 +23,9 @@ from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, w
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.topics.names import SHARE_HEADER
 from node.limits import NAME_BYTES_MAX
+from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Long
+from node.message.properties import ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
 from node.session.outbox_sender import BatchScript, OutboxSender, Outcome
@@ -62,10 +64,17 @@ class Arrival(NamedTuple):
     Args:
         is_dead_letter: as dead letters of another queue.
         bcc: with these BCC keys; see `MessageOptions`.
+        has_priority: with a priority above 0, which only AMQP 1.0 gives to a message that states none.
     """
 
     is_dead_letter: bool
     bcc: bytes
+    has_priority: bool
+
+    def priority_of(self, properties: BasicProperties) -> int:
+        if properties.priority is not None:
+            return properties.priority
+        return ORIGINAL_PRIORITY if self.has_priority or ORIGINAL_HEADER in (properties.headers or ()) else 0
 
 
 class Prepared(NamedTuple):
@@ -175,8 +184,9 @@ class DeadLetterForwarder:
             self._skip(end - 1)
             return is_whole
         data, command_offset, offset = found.data, found.command_offset, found.offset
+        came_with = commands.options_of(data, command_offset)
         arrival = Arrival(
-            commands.is_dead_letter(data, command_offset), commands.bcc_of(data, command_offset)
+            commands.is_dead_letter(data, command_offset), came_with.bcc, came_with.priority > 0
         )
         batch: DeadLetterBatch | None = None
         more = True
@@ -280,7 +290,7 @@ class DeadLetterForwarder:
         head, encoded, _, _ = parts_of(packed, 0)
         plan = self._plans.to(targets, inboxes)
         is_cacheable = bool(reached or inboxes) and not view.is_drawn
-        return Prepared(plan, properties.priority or 0, -1, bcc, head, encoded, is_cacheable)
+        return Prepared(plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable)
 
     def _route(self, vhost: str, exchange: str, keys: list[str], view: DecodedMessage) -> Targets:
         topology, topics = self._context.node.metadata.topology, self._context.topics
@@ -315,7 +325,7 @@ class DeadLetterForwarder:
         ttl_ms = int(properties.expiration) if properties.expiration else -1
         return Prepared(
             plan,
-            properties.priority or 0,
+            arrival.priority_of(properties),
             ttl_ms,
             arrival.bcc,
             head,

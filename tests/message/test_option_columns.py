@@ -7,6 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.message import codec, reference
+from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.protocols.amqp091.wire.streams import PROPERTIES
@@ -24,7 +25,8 @@ def test_columns_agree_with_the_decoded_properties(
     for properties, text in messages:
         properties.expiration = text
         records.append(pack_record("x", "key", properties, b"body"))
-        priorities.append(min(properties.priority or 0, priority_max))
+        default = 4 if "x-amqp10" in (properties.headers or {}) else 0
+        priorities.append(min(default if properties.priority is None else properties.priority, priority_max))
         ttl_ms = abs(int(text)) if text and re.fullmatch(r"[+-]?[0-9]+", text) else -1
         ttls_ms.append(ttl_ms if ttl_ms < 10**18 else -1)
     expected = (priorities if any(priorities) else [], ttls_ms if set(ttls_ms) - {-1} else [])
@@ -32,6 +34,16 @@ def test_columns_agree_with_the_decoded_properties(
     for module in (codec, reference):
         assert module.option_columns(pieces, priority_max) == (expected if any(expected) else None)
         assert module.split(pieces) == records
+
+
+@pytest.mark.parametrize(("default", "expected"), [(0, [0, 0, 4, 0, 0]), (4, [4, 4, 4, 0, 0])])
+def test_missing_priority_is_the_default_or_that_of_an_original(default: int, expected: list[int]) -> None:
+    original: Table = {"a": 1, "x-amqp10": b""}
+    messages = [(None, None), ({"a": "x-amqp10"}, None), (original, None), (original, 0), (None, 0)]
+    records = [pack_record("", "", BasicProperties(headers=h, priority=p), b"") for h, p in messages]
+    for module in (codec, reference):
+        assert module.option_columns(records, 9, default) == (expected, [])
+        assert module.option_columns(records, 0, default) is None
 
 
 def test_damaged_record_is_an_error() -> None:

@@ -21,7 +21,6 @@ REASONS = {
     "long value": r"amqp091>amqp10 long-value header:a = b'v.* / 'v.*",
     "long name": r"(amqp10>mqtt|mqtt>amqp10) long-name header:n.* / -",
     "transient": r"amqp10>amqp091 empty delivery_mode = - / 1",
-    "default priority": r"amqp10>\w+ \S+ (\w+:)?priority = - / (4|'4'|Ubyte 4)",
     "no body": r"amqp10>\w+ no-body failure = refused / -",
     "bad string": r"amqp10>\w+ not-utf8 failure = .* / refused",
 }

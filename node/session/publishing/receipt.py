@@ -49,7 +49,7 @@ class Receipt:
         for bundle in self.bundles:
             if bundle.count > 1 and bundle.packed_bytes < JOINED_PIECE_BYTES_MAX * len(bundle.packed):
                 bundle.packed = [b"".join(bundle.packed)]
-            columns = codec.option_columns(bundle.packed, bundle.plan.priority_max)
+            columns = codec.option_columns(bundle.packed, bundle.plan.priority_max, session.default_priority)
             if bundle.header_options:
                 self._only = 0
             if columns or bundle.header_options:

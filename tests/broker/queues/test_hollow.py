@@ -57,7 +57,7 @@ def test_no_copy_is_made_of_an_entry_that_lacks_a_live_message(span):
 
 def test_a_message_keeps_what_routes_its_dead_letter():
     found = commands.find(HOLLOW, SECOND, 8, 1)
-    assert (commands.is_dead_letter(*found[:2]), commands.bcc_of(*found[:2])) == (True, b"bcc")
+    assert (commands.is_dead_letter(*found[:2]), commands.options_of(*found[:2]).bcc) == (True, b"bcc")
 
 
 def test_a_backfill_finds_traits_at_the_numbers_of_the_batch():

@@ -306,11 +306,11 @@ def is_dead_letter(data: bytes, command_offset: int) -> bool:
     return bool(source_uid) and not source_uid & NUMBERED
 
 
-def bcc_of(data: bytes, command_offset: int) -> bytes:
-    """Return `MessageOptions.bcc` of an enqueue command that was applied."""
+def options_of(data: bytes, command_offset: int) -> MessageOptions:
+    """Return the options of an enqueue command that was applied."""
     kind, length = HEAD.unpack_from(data, command_offset)
     body = command_offset + HEAD.size
-    return decode_enqueue_with(data, body, body + length)[3].bcc if kind != KIND_ENQUEUE else b""
+    return decode_enqueue_with(data, body, body + length)[3] if kind != KIND_ENQUEUE else MessageOptions()
 
 
 def body_sizes(data: bytes, offset: int, count: int) -> list[int]:

@@ -7,6 +7,7 @@ from typing import Any
 
 from node.errors import AmqpError, ResourceError
 from node.message.channel_events import ChannelClosed, ChannelClosing
+from node.message.content_header import ORIGINAL_PRIORITY
 from node.message.field_types import Table
 from node.protocols.amqp10.connection.connection import Connection, State
 from node.protocols.amqp10.connection.events import (
@@ -58,6 +59,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel]):
 
     core: Connection
     keeps_original = publishes_by_credit = renews_tokens = True
+    default_priority = ORIGINAL_PRIORITY
     protocol_label = "amqp10"
 
     def __init__(

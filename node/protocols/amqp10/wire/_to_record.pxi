@@ -17,7 +17,6 @@ cdef enum:
     URN_BYTES = 45
 
 cdef int64_t HEADERS_BYTES_MAX = to_record.HEADERS_BYTES_MAX
-cdef uint8_t DEFAULT_PRIORITY = to_record.DEFAULT_PRIORITY
 cdef uint64_t TIME_MS_MAX = field_values.TIME_MS_MAX
 cdef uint8_t[256] TAGS_BY_CODE = [field_values.TAGS_BY_CODE.get(number, 0) for number in range(256)]
 cdef const char* LOWER_HEX = b"0123456789abcdef"
@@ -59,8 +58,9 @@ cdef bint write_properties(Buffer out, Published* published) except -1:
         return False
     set_flag(out, BASIC_DELIVERY_MODE)
     out.octet(1 + flag_of(header[0]))
-    set_flag(out, BASIC_PRIORITY)
-    out.octet(header[1][1] if header[1][0] == UBYTE else DEFAULT_PRIORITY)
+    if header[1][0] == UBYTE:
+        set_flag(out, BASIC_PRIORITY)
+        out.octet(header[1][1])
     put_property(out, BASIC_CORRELATION_ID, id_text(fields[CORRELATION_ID], text))
     cdef Span queue = reply_queue(text_of(fields[REPLY_ADDRESS]), text)
     published.is_special |= equals(queue, REPLY_TO + 1)

@@ -19,8 +19,6 @@ properties and deaths."""
 ENCODED_TYPE: Final = b"amqp-1.0"
 """The property `type` of a record whose body is encoded sections."""
 QUEUES: Final = b"/queues/"
-DEFAULT_PRIORITY: Final = 4
-"""Of a message whose header, or its field, is left out (3.2.1). In a record, a missing priority would mean 0."""
 JMS_DESTINATION: Final = b"x-opt-jms-dest"
 """The annotation that says whether `to` is a queue or a topic."""
 
@@ -111,11 +109,7 @@ def _header(section: bytes) -> tuple[bytes, bytes, bytes | None]:
     ):
         raise DecodeError("durable, priority or ttl in the header has a wrong type")
     expiration = None if ttl == NULL else b"%d" % encoded.unsigned(ttl)
-    return (
-        b"\x02" if encoded.FLAGS[durable] else b"\x01",
-        priority[1:] or DEFAULT_PRIORITY.to_bytes(),
-        expiration,
-    )
+    return b"\x02" if encoded.FLAGS[durable] else b"\x01", priority[1:], expiration
 
 
 def _headers(annotations: dict[bytes, bytes], application: dict[bytes, bytes]) -> dict[bytes, bytes]:

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node.protocols.amqp10.wire import performatives as p
-from node.protocols.amqp10.wire.sections import Header, Message, Properties, value_body
+from node.protocols.amqp10.wire.sections import Header, Message, Properties, data_body, value_body
 from node.protocols.amqp10.wire.types import Byte, Symbol, Ubyte
 from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.topology.application import Application, refusal, terminus, values
@@ -107,7 +107,24 @@ def test_message_without_a_priority_has_4(header: Header) -> None:
         5: Header(priority=Ubyte(5)),
     }
     outcomes(app, app.sender("q"), *[Message(each, body=value_body(key)) for key, each in headers.items()])
-    assert values(app.receiver("q")) == [5, 4, 3, 0]
+    receiver = app.receiver("q")
+    assert values(receiver) == [5, 4, 3, 0]
+    assert [each.message.header.priority for each in receiver.deliveries] == [5, None, 3, 0]
+
+
+@pytest.mark.parametrize(
+    ("body", "first"), [(value_body(b"none"), {}), (data_body(b"none"), {"x-max-priority": 9})]
+)
+def test_default_priority_outlasts_a_detour_of_dead_letters(body: Any, first: dict[str, int]) -> None:
+    app = Application()
+    app.request("PUT", "/queues/c", {"arguments": {"x-max-priority": 9}})
+    for name, target, more in (("a", "b", first), ("b", "c", {})):
+        onward = {"x-max-length": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target}
+        app.request("PUT", f"/queues/{name}", {"arguments": onward | more})
+    outcomes(app, app.sender("c"), *[Message(Header(priority=Ubyte(each)), body=body) for each in (3, 5)])
+    outcomes(app, app.sender("a"), Message(body=body))
+    app.broker.pass_time(1000)
+    assert [each.message.header.priority for each in app.receiver("c").deliveries] == [5, None, 3]
 
 
 def test_temporary_topic_reaches_no_wildcard() -> None:

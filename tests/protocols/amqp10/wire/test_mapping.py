@@ -102,10 +102,7 @@ def test_a_record_has_the_converted_properties(codec: Any) -> None:
 
 
 def test_only_data_needs_no_original(codec: Any) -> None:
-    assert unpack(store(codec, Message(body=data_body(b"a")))) == (
-        BasicProperties(delivery_mode=1, priority=4),
-        b"a",
-    )
+    assert unpack(store(codec, Message(body=data_body(b"a")))) == (BasicProperties(delivery_mode=1), b"a")
 
 
 def test_the_stored_form_stays_readable(codec: Any) -> None:
