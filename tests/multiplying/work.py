@@ -10,14 +10,17 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import NamedTuple
 
+from node.system.memory import tune_gc
 from tests.counting import counted
 from tests.multiplying.work_scenes import METADATA_SCENES, SHARD_SCENES, Meter, Replica, Scene
 from tests.multiplying.work_table import METADATA_ROWS, SHARD_ROWS, Row
 
 LATER_TURNS_MAX = 3
 """Of the turns that follow a command. Later ones repeat these, with less left to do."""
-SHOWN_MS_MIN = 50
+SHOWN_MS_MIN = 100
+ROUNDS = 3
 
 
 def rows_of(scene: Scene) -> tuple[Row, ...]:
@@ -45,39 +48,66 @@ def worst_lines(row: Row, built: Replica) -> int:
     return max(turns)
 
 
-def worst_ms(row: Row, replica: Replica) -> float:
-    """With a checkpoint that becomes due. A child process takes the turns: that copies a large state fastest."""
+class Turn(NamedTuple):
+    """Processor time, and the garbage collector's part of it."""
+
+    ms: float
+    collector_ms: float
+
+
+def worst_turn(row: Row, replica: Replica) -> Turn:
+    """With a checkpoint that becomes due."""
     turns = []
 
     @contextmanager
     def meter() -> Iterator[None]:
+        marks_s: list[float] = []  # the begin and the end of each collection
+        gc.callbacks.append(lambda *_: marks_s.append(time.process_time()))
         began_s = time.process_time()
         yield
-        turns.append(1000 * (time.process_time() - began_s))
+        took_s = time.process_time() - began_s
+        gc.callbacks.pop()
+        turns.append(Turn(1000 * took_s, 1000 * (sum(marks_s[1::2]) - sum(marks_s[::2]))))
+
+    if play(row, replica, meter, LATER_TURNS_MAX).machine.is_save_due:
+        replica.save()
+    return max(turns)
+
+
+def may_be_long(row: Row, replica: Replica) -> bool:
+    """A child process copies a large state fastest. Its times are too high: it pays for each page that it touches."""
 
     def take_turns() -> None:
-        if play(row, replica, meter, LATER_TURNS_MAX).machine.is_save_due:
-            replica.save()
-        worst.value = max(turns)
+        worst.value = worst_turn(row, replica).ms
 
     context = multiprocessing.get_context("fork")
     worst, child = context.RawValue("d"), context.Process(target=take_turns)
     child.start()
     child.join()
     assert child.exitcode == 0, row.name
-    return float(worst.value)
+    return bool(worst.value >= SHOWN_MS_MIN)
+
+
+def median_turn(row: Row, built: Replica) -> Turn:
+    turns = []
+    for _ in range(ROUNDS):
+        gc.collect()
+        turns.append(worst_turn(row, built.copy()))
+    return sorted(turns)[ROUNDS // 2]
 
 
 def main() -> None:
-    gc.disable()  # as in a node, which collects rarely
-    print(f"| scene | items | worst turn, ms | turns of {SHOWN_MS_MIN} ms or more |\n|---|---|---|---|")
+    tune_gc()
+    print(
+        f"| scene | items | turns of {SHOWN_MS_MIN} ms or more (of which the garbage collector) |\n|---|---|---|"
+    )
     for scene in sorted((*SHARD_SCENES, *METADATA_SCENES), key=lambda each: each.usual):
         if scene.name in sys.argv[1:] or not sys.argv[1:]:
             replica = scene.build(10 * scene.usual).copy()
-            gc.collect()
-            times = sorted([(worst_ms(row, replica), row.name) for row in rows_of(scene)], reverse=True)
-            shown = ", ".join([f"{name} {ms:.0f}" for ms, name in times if ms >= SHOWN_MS_MIN])
-            print(f"| {scene.name} | {10 * scene.usual:,} | {times[0][0]:.0f} | {shown} |", flush=True)
+            rows = [row for row in rows_of(scene) if may_be_long(row, replica)]
+            turns = sorted([(median_turn(row, replica), row.name) for row in rows], reverse=True)
+            shown = [f"{name} {ms:.0f} ({part:.0f})" for (ms, part), name in turns if ms >= SHOWN_MS_MIN]
+            print(f"| {scene.name} | {10 * scene.usual:,} | {', '.join(shown)} |", flush=True)
 
 
 if __name__ == "__main__":
