@@ -47,7 +47,7 @@ def test_each_kind_of_command_has_a_row() -> None:
 
 def test_no_command_lets_a_backlog_cost_more_than_its_blocks() -> None:
     backlogs = [scene for scene in SHARD_SCENES if scene.unit == "backlog"]
-    assert max(row.bound(scene) for row in SHARD_ROWS for scene in backlogs if row.kind) == BLOCKS
+    assert max(row.bound(scene) for row in SHARD_ROWS for scene in backlogs) == BLOCKS
 
 
 def test_command_of_each_row_is_applied_and_accepted_in_some_scene() -> None:

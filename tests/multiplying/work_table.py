@@ -260,7 +260,7 @@ SHARD_ROWS = (
     Row(
         None,
         Replica.start,
-        dict.fromkeys(scenes.SIZES, LOAD) | {"backlog": BLOCKS, "parked": SCAN},
+        dict.fromkeys(scenes.SIZES, LOAD) | {"backlog": BLOCKS},
         "a start",
     ),
 )

@@ -76,7 +76,7 @@ class QueuePart(ShardPart):
     def take_rows(self, version: int, *, full: bool) -> list[Row]:
         engine, is_new_format = self._engine, version >= Behaviour.RELEASE_0_4
         take = engine.dirty.all_rows if full else engine.dirty.changed_rows
-        rows: list[Row] = [*take(engine.stored, engine.expired, in_blocks=is_new_format)]
+        rows: list[Row] = [*take(engine.stored, engine.expired, version)]
         if is_new_format:
             origins = engine.effects.unreported_overflows
             nodes = sorted(origins if full else origins ^ self._saved_overflows)

@@ -7,7 +7,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import dispatch
-from node.broker.queues.state import parked
+from node.broker.queues.state import key_index, parked
 from node.broker.version import NEWEST
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
@@ -40,6 +40,7 @@ class KeyOrder(Plain):
         run.history.unordered[self.name] = None
         run.limits.constants += [
             (parked, "BLOCK_POSITIONS", rng.choice((2, 5, 256))),
+            (key_index, "SEGMENT_POSITIONS", 7),
             (dispatch, "LOOK_AHEAD_RUNS", rng.choice((1, 1024))),
             (reconfigure, "RUNS_MAX", rng.choice((20, 8192))),
         ]

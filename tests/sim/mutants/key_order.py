@@ -57,6 +57,7 @@ def a_lost_consumer_keeps_its_keys(patch: Patch) -> None:
 def parked_messages_are_not_saved(patch: Patch) -> None:
     original = key_orders.values_of
     patch.setattr(key_orders, "values_of", lambda order: original(order) | {key_orders.PARKED_RUNS: {}})
+    patch.setattr(key_orders, "index_of", lambda _: {})
 
 
 def a_backlog_keeps_its_old_keys(patch: Patch) -> None:

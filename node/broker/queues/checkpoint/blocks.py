@@ -18,6 +18,7 @@ from node.broker.queues.checkpoint.layout import (
 from node.broker.queues.state import columns, dead_letter_outbox, packed
 from node.broker.queues.state.delayed import DUE, Remainder
 from node.broker.queues.state.queue import Queue
+from node.broker.version import Behaviour
 
 TAKEN = struct.Struct(">I")
 
@@ -28,9 +29,9 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
             yield LANE_KEY.pack(b"Q", queue.uid, *section, number), value
 
 
-def add_changes(queue: Queue, rows: Rows) -> None:
+def add_changes(queue: Queue, rows: Rows, version: int) -> None:
     """Compare all blocks with those in the store. That is quick: a block that has not changed is the same object."""
-    saved, present = queue.saved_blocks, pack(queue)
+    saved, present = queue.saved_blocks, pack(queue, version)
     for section in {**saved, **present}:
         before, now = saved.get(section, {}), present.get(section, {})
         changed = [number for number in before if number not in now]
@@ -44,7 +45,7 @@ def saved_keys(queue: Queue) -> list[bytes]:
     return [key for key, _ in all_rows(queue)]
 
 
-def pack(queue: Queue) -> dict[tuple[int, int], dict[int, bytes]]:
+def pack(queue: Queue, version: int) -> dict[tuple[int, int], dict[int, bytes]]:
     """Pack the runs of a queue. Returns the values of the rows with blocks, in the form of `Queue.saved_blocks`."""
     values = {}
     for lane in queue.lanes.values():
@@ -60,6 +61,8 @@ def pack(queue: Queue) -> dict[tuple[int, int], dict[int, bytes]]:
         values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
     if queue.order is not None:
         values |= key_orders.values_of(queue.order)
+        if version >= Behaviour.RELEASE_1_0:
+            values |= key_orders.index_of(queue.order)
     return {section: by_number for section, by_number in values.items() if by_number}
 
 

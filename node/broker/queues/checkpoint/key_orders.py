@@ -8,7 +8,7 @@ from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.parked import Block
 from node.broker.queues.state.queue import Queue
 
-HEAD, SINCE, PARKED_RUNS, PARKED_SLOTS = [(ORDER, part) for part in range(4)]
+HEAD, SINCE, PARKED_RUNS, PARKED_SLOTS, KEY_SPANS, KEY_SEGMENTS = [(ORDER, part) for part in range(6)]
 HEAD_VALUE = struct.Struct(">Q?")  # the next parked position, `is_rekeying`
 
 
@@ -25,6 +25,14 @@ def values_of(order: KeyOrder) -> dict[tuple[int, int], dict[int, bytes]]:
     }
 
 
+def index_of(order: KeyOrder) -> dict[tuple[int, int], dict[int, bytes]]:
+    """Like `values_of`, for the index of parked messages. It follows from the other rows, and replicas may differ."""
+    if not order.parked.count:
+        return {}
+    spans, segments = order.parked.by_key.pack()
+    return {KEY_SPANS: {0: spans}, KEY_SEGMENTS: segments}
+
+
 def restore(queue: Queue, order: KeyOrder) -> None:
     """The queue must have its consumers and delayed runs."""
     saved = queue.saved_blocks
@@ -35,5 +43,6 @@ def restore(queue: Queue, order: KeyOrder) -> None:
     runs, slots = saved.get(PARKED_RUNS, {}), saved.get(PARKED_SLOTS, {})
     if any(columns.length(runs[number]) != len(slots.get(number, b"")) for number in runs):
         raise ValueError(f"queue {queue.uid} has parked runs without their positions")
-    order.parked.restore((number, Block(runs[number], slots[number])) for number in runs)
+    index = (saved[KEY_SPANS][0], saved[KEY_SEGMENTS]) if KEY_SPANS in saved else None
+    order.parked.restore({number: Block(runs[number], slots[number]) for number in runs}, index)
     order.index(queue.outstanding_runs())

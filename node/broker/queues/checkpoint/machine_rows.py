@@ -24,6 +24,7 @@ from node.broker.queues.checkpoint.layout import (
 )
 from node.broker.queues.state.lane import SavedLane
 from node.broker.queues.state.queue import Queue
+from node.broker.version import Behaviour
 
 
 class DirtyQueues:
@@ -48,13 +49,10 @@ class DirtyQueues:
         self.touched.pop(queue.uid, None)
 
     def changed_rows(
-        self, queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+        self, queues: Mapping[int, Queue], expired: Mapping[int, None], version: int
     ) -> list[Row]:
-        """Return the rows that differ from the store. The caller must write them.
-
-        Args:
-            in_blocks: every member of the group can read blocks.
-        """
+        """Return the rows that differ from the store, in the layout of a version. The caller must write them."""
+        in_blocks = version >= Behaviour.RELEASE_0_4
         # If a uid was dropped and created again, its new rows replace the deletions: each key is there once.
         rows: Rows = dict.fromkeys(self._gone)
         if not self._is_started:
@@ -66,17 +64,18 @@ class DirtyQueues:
             if in_blocks and not queue.is_in_blocks:
                 rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
                 queue.is_in_blocks = True
-            _add_changes(queue, rows)
+            _add_changes(queue, rows, version)
         self._reset()
         return list(rows.items())
 
     def all_rows(
-        self, queues: Mapping[int, Queue], expired: Mapping[int, None], *, in_blocks: bool
+        self, queues: Mapping[int, Queue], expired: Mapping[int, None], version: int
     ) -> list[tuple[bytes, bytes]]:
         """Return all rows in the order of their keys. The caller must replace the rows in the store by them."""
+        in_blocks = version >= Behaviour.RELEASE_0_4
         for queue in queues.values():
             queue.is_in_blocks = in_blocks
-            queue.saved_blocks = blocks.pack(queue) if in_blocks else {}
+            queue.saved_blocks = blocks.pack(queue, version) if in_blocks else {}
             _mark_saved(queue)
         rows = _all_rows(queues, expired, in_blocks=in_blocks)
         self._reset()
@@ -193,9 +192,14 @@ def _head_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED), b""
 
 
-def _add_changes(queue: Queue, rows: Rows) -> None:
+def _add_changes(queue: Queue, rows: Rows, version: int) -> None:
     rows.update(_head_rows(queue))
-    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
+    returned.add_changes(queue, rows)
+    if queue.is_in_blocks:
+        blocks.add_changes(queue, rows, version)
+    else:
+        unpacked.add_changes(queue, rows)
+    for part in (consumers, duplicates, histories):
         part.add_changes(queue, rows)
     _mark_saved_parts(queue)
 

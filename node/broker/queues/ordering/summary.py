@@ -44,7 +44,7 @@ def busy_keys(queue: Queue, order: KeyOrder, count: int) -> list[BusyKey]:
         key = key_of(run)
         if key in chosen and key not in found:
             found[key] = BusyKey(
-                run[:COUNT], run[RETURNS], since[key], order.parked.count_of(key), holder, retry_at_ms
+                run[:COUNT], run[RETURNS], since[key], order.parked.by_key.count_of(key), holder, retry_at_ms
             )
 
     for consumer in queue.consumers.by_key.values():

@@ -34,8 +34,9 @@ class KeyOrder:
         """Build what is not stored, after a restore or a backfill."""
         for run in outstanding:
             self.lock(run)
-        for key in list(self.parked.by_key):
-            self._list(key)
+        for key in self.parked.by_key:
+            if key not in self.busy:
+                self._list(key)
 
     def delivered(self, run: Run, now: int) -> None:
         self.lock(run)
@@ -83,7 +84,7 @@ class KeyOrder:
         free = self._free
         while free:
             listed_at, key = free[0]
-            position = self.parked.first_of(key)
+            position = self.parked.by_key.first_of(key)
             if position < 0 or key in self.busy:
                 self._listed.remove(heappop(free)[1])
             elif position != listed_at:
@@ -93,10 +94,6 @@ class KeyOrder:
         return -1
 
     def _list(self, key: int) -> None:
-        if (
-            key in self.parked.by_key
-            and key not in self._listed
-            and (position := self.parked.first_of(key)) >= 0
-        ):
+        if key not in self._listed and (position := self.parked.by_key.first_of(key)) >= 0:
             self._listed.add(key)
             heappush(self._free, (position, key))

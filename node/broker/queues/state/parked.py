@@ -4,21 +4,16 @@ They stay in one sequence, so the oldest is at hand for expiry and length limits
 a key. Each is a run of its own and has a position, which also names its block. So all replicas have the same blocks.
 """
 
-import struct
-from array import array
-from bisect import bisect_left
-from collections import OrderedDict, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator
-from functools import partial
-from itertools import repeat
-from operator import add, attrgetter, rshift
+from collections import OrderedDict
+from collections.abc import Callable, Iterator, Mapping
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.key_index import KeyIndex
 from node.broker.queues.state.runs import KEY_SHIFT, LOG_INDEX, PRIORITY, TRAITS, Run, key_of
 
 BLOCK_POSITIONS: Final = 256
-_POSITION: Final = struct.Struct("Q")  # as in an array
 
 
 class Block(NamedTuple):
@@ -29,53 +24,34 @@ class Block(NamedTuple):
 
 
 class ParkedRuns:
-    """Invariant: `by_key` has the position of each message in `packed` and `_tail`, and no empty value.
-
-    It may also have positions before `_start`. Their blocks have left whole, and a key forgets them at its next use.
+    """Invariant: `by_key` has the position of each message in `packed` and `_tail`.
 
     Attributes:
         end: the next position. It begins again at 0 when nothing is parked.
         packed: by ascending numbers. The block of `end` is not among them: its runs are loose.
-        by_key: ascending positions. A bytearray takes 8 bytes for each, and drops the first in constant time.
     """
 
-    __slots__ = ("_start", "_tail", "by_key", "count", "end", "packed")
+    __slots__ = ("_tail", "by_key", "count", "end", "packed")
 
     def __init__(self) -> None:
         self.clear()
 
     def clear(self) -> None:
-        self.end = self.count = self._start = 0
+        self.end = self.count = 0
         self.packed: OrderedDict[int, Block] = OrderedDict()
-        self.by_key: dict[int, bytearray] = {}
+        self.by_key = KeyIndex()
         self._tail: dict[int, Run] = {}  # by slot
 
     def append(self, run: Run) -> None:
         index, offset, first, count, returns, failures, traits = run
-        if self._start:
-            self.first_of(key_of(run))
-        positions = self.by_key.setdefault(key_of(run), bytearray())
         self.count += count
         for record in range(first, first + count):
             number, slot = divmod(self.end, BLOCK_POSITIONS)
             self._tail[slot] = (index, offset, record, 1, returns, failures, traits)
-            positions += _POSITION.pack(self.end)
+            self.by_key.add(traits[PRIORITY] >> KEY_SHIFT, self.end)
             self.end += 1
             if slot == BLOCK_POSITIONS - 1:
                 self.packed[number], self._tail = self._packed_tail(), {}
-
-    def first_of(self, key: int) -> int:
-        """The position of the oldest message of a key. -1: it has none."""
-        if key not in self.by_key:
-            return -1
-        position: int = _POSITION.unpack_from(self.by_key[key])[0]
-        if position >= self._start:
-            return position
-        self._unlist(key, 0, self._count_before(key, self._start))
-        return self.first_of(key)
-
-    def count_of(self, key: int) -> int:
-        return len(self.by_key[key]) // _POSITION.size if self.first_of(key) >= 0 else 0
 
     def take_at(self, position: int) -> Run:
         number, slot = divmod(position, BLOCK_POSITIONS)
@@ -90,22 +66,11 @@ class ParkedRuns:
                 self.packed[number] = Block(rest, slots[:at] + slots[at + 1 :])
         else:
             run = self._tail.pop(slot)
-        key = key_of(run)
-        self._unlist(key, 0 if self.first_of(key) == position else self._count_before(key, position), 1)
+        self.by_key.remove(key_of(run), position)
         self.count -= 1
         if not self.count:
             self.clear()
         return run
-
-    def _count_before(self, key: int, position: int) -> int:
-        positions = self.by_key[key]
-        offsets = range(0, len(positions), _POSITION.size)
-        return bisect_left(offsets, (position,), key=partial(_POSITION.unpack_from, positions))
-
-    def _unlist(self, key: int, skipped: int, count: int) -> None:
-        del self.by_key[key][skipped * _POSITION.size : (skipped + count) * _POSITION.size]
-        if not self.by_key[key]:
-            del self.by_key[key]
 
     # --- the oldest messages; see `Lane` ---
 
@@ -132,7 +97,7 @@ class ParkedRuns:
 
     def take_block(self) -> bytes:
         number, block = self.packed.popitem(last=False)
-        self._start = (number + 1) * BLOCK_POSITIONS
+        self.by_key.drop_before((number + 1) * BLOCK_POSITIONS)
         self.count -= len(block.slots)
         if not self.count:
             self.clear()
@@ -168,20 +133,22 @@ class ParkedRuns:
         tail = {self.end // BLOCK_POSITIONS: self._packed_tail()} if self._tail else {}
         return {**self.packed, **tail}
 
-    def restore(self, blocks: Iterable[tuple[int, Block]]) -> None:
-        """Take the items of `all_blocks`, in their order. `end` must be set."""
-        by_key: defaultdict[int, array[int]] = defaultdict(partial(array, "Q"))
-        for number, block in blocks:
-            if number == self.end // BLOCK_POSITIONS:
-                self._tail = dict(zip(block.slots, packed.unpack(block.runs), strict=True))
-            else:
-                self.packed[number] = block
-            self.count += len(block.slots)
-            # Iterators instead of a loop: this runs for each of millions of messages.
-            keys = map(rshift, columns.column(block.runs, TRAITS + PRIORITY), repeat(KEY_SHIFT))
-            positions = map(add, block.slots, repeat(number * BLOCK_POSITIONS))
-            deque(map(array.append, map(by_key.__getitem__, keys), positions), maxlen=0)
-        self.by_key = {key: bytearray(by_key.pop(key)) for key in list(by_key)}
+    def restore(self, blocks: Mapping[int, Block], index: tuple[bytes, Mapping[int, bytes]] | None) -> None:
+        """Take the results of `all_blocks` and `KeyIndex.pack`. `end` must be set. None: the index is built anew."""
+        self.packed.update(blocks)
+        self.count = sum([len(block.slots) for block in blocks.values()])
+        if (tail := self.packed.pop(self.end // BLOCK_POSITIONS, None)) is not None:
+            self._tail = dict(zip(tail.slots, packed.unpack(tail.runs), strict=True))
+        if index is not None:
+            self.by_key.restore(*index, start=min(blocks) * BLOCK_POSITIONS)
+        else:
+            self.by_key.build(
+                (
+                    [value >> KEY_SHIFT for value in columns.column(runs, TRAITS + PRIORITY)],
+                    [number * BLOCK_POSITIONS + slot for slot in slots],
+                )
+                for number, (runs, slots) in blocks.items()
+            )
 
     def _packed_tail(self) -> Block:
         return Block(packed.pack(self._tail.values()), bytes(self._tail))

@@ -3,10 +3,11 @@
 import pytest
 
 from node.broker.queues import engine
-from node.broker.queues.state import parked
+from node.broker.queues.state import key_index, parked
 
 
 @pytest.fixture
 def _small(monkeypatch):
     monkeypatch.setattr(parked, "BLOCK_POSITIONS", 3)
+    monkeypatch.setattr(key_index, "SEGMENT_POSITIONS", 4)
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 9)

@@ -1,0 +1,157 @@
+"""Finds the parked messages of a key. The same bytes serve in memory and as rows, so a start looks at no message.
+
+The positions are cut into segments. Each has the key and the slot of its messages, in two columns that are sorted by
+key and then by slot. Messages come and go mostly at the ends of a backlog, so a checkpoint writes few segments.
+
+Unlike those of other rows, the numbers are little-endian: `bisect` searches them where they are.
+"""
+
+from array import array
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+SEGMENT_POSITIONS = 32_768
+"""A change moves up to 320 KiB in memory, and a search may ask each segment."""
+_RECORD_BYTES: Final = 10
+_SPAN_BYTES: Final = 24
+
+
+class KeyIndex:
+    """Invariant: it has exactly the parked messages from `_start` on, and maybe some before. No segment is empty.
+
+    The messages of a key lie between its `_firsts` and `_lasts`. The first is exact unless it is before `_start`.
+    """
+
+    __slots__ = ("_firsts", "_lasts", "_numbers", "_segments", "_start")
+
+    def __init__(self) -> None:
+        self._start = 0
+        self._firsts: dict[int, int] = {}
+        self._lasts: dict[int, int] = {}  # in the same order
+        self._segments: dict[int, bytes | tuple[array[int], array[int]]] = {}  # open if it has changed
+        self._numbers: list[int] = []  # of the segments, ascending
+
+    def __iter__(self) -> Iterator[int]:
+        """The keys, in no order. The messages of some may have left by `drop_before`."""
+        return iter(list(self._firsts))
+
+    def first_of(self, key: int) -> int:
+        """The position of the oldest message of a key. -1: it has none."""
+        first = self._firsts.get(key, -1)
+        return self._seek(key, self._start) if 0 <= first < self._start else first
+
+    def count_of(self, key: int) -> int:
+        first = self.first_of(key)
+        return sum([count for _, count in self._find(key, first)]) if first >= 0 else 0
+
+    def add(self, key: int, position: int) -> None:
+        """The position must be behind all others."""
+        number, slot = divmod(position, SEGMENT_POSITIONS)
+        keys, slots = self._open(number)
+        at = bisect_right(keys, key)
+        keys.insert(at, key)
+        slots.insert(at, slot)
+        self._firsts.setdefault(key, position)
+        self._lasts[key] = position
+
+    def remove(self, key: int, position: int) -> None:
+        number, slot = divmod(position, SEGMENT_POSITIONS)
+        keys, slots = self._open(number)
+        at = bisect_left(slots, slot, bisect_left(keys, key), bisect_right(keys, key))
+        del keys[at], slots[at]
+        if not keys:
+            del self._segments[number], self._numbers[bisect_left(self._numbers, number)]
+        if position == self._firsts[key]:
+            self._seek(key, position + 1)
+
+    def drop_before(self, position: int) -> None:
+        """Remove all messages before a position, without looking at them."""
+        self._start = position
+        while self._numbers and self._numbers[0] < position // SEGMENT_POSITIONS:
+            del self._segments[self._numbers.pop(0)]
+
+    def _seek(self, key: int, position: int) -> int:
+        """Like `first_of`, for a key that has no message before a position any more."""
+        for first, _ in self._find(key, position):
+            self._firsts[key] = first
+            return first
+        del self._firsts[key], self._lasts[key]
+        return -1
+
+    def _find(self, key: int, position: int) -> Iterator[tuple[int, int]]:
+        """For each segment with messages of a key from a position on: the first one's position, and their number."""
+        numbers = self._numbers
+        for at in range(
+            bisect_left(numbers, position // SEGMENT_POSITIONS),
+            bisect_right(numbers, self._lasts[key] // SEGMENT_POSITIONS),
+        ):
+            segment, base = self._segments[numbers[at]], numbers[at] * SEGMENT_POSITIONS
+            keys, slots = _columns_of(segment) if isinstance(segment, bytes) else segment
+            high = bisect_right(keys, key)
+            if high and keys[high - 1] == key:
+                low = bisect_left(slots, position - base, bisect_left(keys, key, 0, high), high)
+                if low < high:
+                    yield base + slots[low], high - low
+
+    def _open(self, number: int) -> "tuple[array[int], array[int]]":
+        segment = self._segments.get(number, b"")
+        if isinstance(segment, bytes):
+            if not segment:
+                self._numbers.append(number)
+            cut = len(segment) // _RECORD_BYTES * 8
+            segment = self._segments[number] = array("Q", segment[:cut]), array("H", segment[cut:])
+        return segment
+
+    # --- checkpoints ---
+
+    def pack(self) -> tuple[bytes, dict[int, bytes]]:
+        """Return the keys with their first and last positions, and the segments by number."""
+        segments = {
+            number: segment if isinstance(segment, bytes) else b"".join(segment)
+            for number, segment in self._segments.items()
+        }
+        self._segments.update(segments)
+        return array("Q", [*self._firsts, *self._firsts.values(), *self._lasts.values()]).tobytes(), segments
+
+    def restore(self, spans: bytes, segments: Mapping[int, bytes], start: int) -> None:
+        """Take what `pack` has returned. `start` is the position of the oldest message."""
+        if len(spans) % _SPAN_BYTES or not all(
+            each and not len(each) % _RECORD_BYTES for each in segments.values()
+        ):
+            raise ValueError("a row of the index of parked messages is cut short")
+        values, count = array("Q", spans), len(spans) // _SPAN_BYTES
+        keys = values[:count].tolist()
+        self._firsts = dict(zip(keys, values[count : 2 * count], strict=True))
+        self._lasts = dict(zip(keys, values[2 * count :], strict=True))
+        self._segments, self._numbers, self._start = dict(segments), sorted(segments), start
+
+    def build(self, blocks: Iterable[tuple[Sequence[int], Sequence[int]]]) -> None:
+        """Like `add` for the keys and positions of each block, in an empty index, but faster."""
+        keys: list[int] = []
+        positions: list[int] = []
+        for more_keys, more_positions in blocks:
+            keys += more_keys
+            positions += more_positions
+            while positions[0] // SEGMENT_POSITIONS < positions[-1] // SEGMENT_POSITIONS:
+                cut = bisect_left(positions, (positions[0] // SEGMENT_POSITIONS + 1) * SEGMENT_POSITIONS)
+                self._add_segment(keys[:cut], positions[:cut])
+                del keys[:cut], positions[:cut]
+        if positions:
+            self._add_segment(keys, positions)
+
+    def _add_segment(self, keys: list[int], positions: list[int]) -> None:
+        number = positions[0] // SEGMENT_POSITIONS
+        order = sorted(range(len(keys)), key=keys.__getitem__)
+        slots = array("H", [positions[at] % SEGMENT_POSITIONS for at in order])
+        self._segments[number] = array("Q", map(keys.__getitem__, order)), slots
+        self._numbers.append(number)
+        lasts = dict(zip(keys, positions, strict=True))
+        firsts = dict(zip(reversed(keys), reversed(positions), strict=True))
+        self._firsts.update({key: firsts[key] for key in lasts if key not in self._firsts})
+        self._lasts.update(lasts)
+
+
+def _columns_of(segment: bytes) -> tuple[Sequence[int], Sequence[int]]:
+    view, cut = memoryview(segment), len(segment) // _RECORD_BYTES * 8
+    return view[:cut].cast("Q"), view[cut:].cast("H")

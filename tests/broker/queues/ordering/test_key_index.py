@@ -1,0 +1,85 @@
+"""The index of parked messages answers like a plain list, and is stored from `Behaviour.RELEASE_1_0` on."""
+
+import random
+
+import pytest
+
+from node.broker.queues.checkpoint import key_orders
+from node.broker.queues.checkpoint.layout import LANE_KEY
+from node.broker.queues.state.key_index import KeyIndex
+from node.broker.queues.state.parked import ParkedRuns
+from node.broker.queues.state.runs import KEY_SHIFT, key_of
+from node.broker.version import Behaviour
+from tests.counting import counted
+from tests.multiplying.work_scenes import SHARD_SCENES, Q
+from tests.sweeps import sweep
+
+KEYS = (1, 2, 3, (1 << 56) - 1)
+(PARKED,) = [scene for scene in SHARD_SCENES if scene.name == "parked"]
+
+
+def restored(parked: ParkedRuns, *, with_index: bool) -> ParkedRuns:
+    other = ParkedRuns()
+    other.end = parked.end
+    other.restore(parked.all_blocks(), parked.by_key.pack() if with_index and parked.count else None)
+    return other
+
+
+@pytest.mark.usefixtures("_small")
+@pytest.mark.parametrize("seed", sweep(range(40), sample=range(8)))
+def test_index_finds_what_a_search_of_all_messages_finds(seed: int) -> None:
+    draw, parked = random.Random(seed), ParkedRuns()
+    for index in range(1, 200):
+        chance = draw.random()
+        if chance < 0.4 or not parked.count:
+            (key,) = draw.choices(KEYS, (10, 4, 1, 1))
+            parked.append((index, 0, 0, draw.randint(1, 3), 0, 0, (key << KEY_SHIFT, 0, 0)))
+        elif chance < 0.6:
+            parked.take_at(draw.choice([position for position, _ in parked.items()]))
+        elif chance < 0.8:
+            if (position := parked.by_key.first_of(draw.choice(KEYS))) >= 0:
+                parked.take_at(position)
+        elif chance < 0.88 and parked.packed:
+            parked.take_block()
+        else:
+            parked = restored(parked, with_index=chance < 0.96)
+        key = draw.choice(KEYS)  # not all: a key forgets dropped blocks when it is asked for
+        positions = [position for position, run in parked.items() if key_of(run) == key]
+        assert parked.by_key.count_of(key) == len(positions)
+        assert parked.by_key.first_of(key) == min(positions, default=-1)
+
+
+def test_rows_of_the_last_release_have_no_index_and_give_the_same_one() -> None:
+    shard = PARKED.build(640)
+    with_index = shard.machine._queues[Q].order.parked.by_key
+    shard.machine.version = Behaviour.RELEASE_0_5
+    older = shard.machine.checkpoint(full=True)
+    added = [LANE_KEY.unpack(key)[2:4] for key, _ in set(shard.rows) - set(older)]
+    assert sorted(added) == [key_orders.KEY_SPANS, key_orders.KEY_SEGMENTS]
+    shard.rows = older
+    shard.start()
+    built = shard.machine._queues[Q].order.parked.by_key
+    assert len(list(built)) == 128
+    assert {key: (built.first_of(key), built.count_of(key)) for key in built} == {
+        key: (with_index.first_of(key), with_index.count_of(key)) for key in with_index
+    }
+    assert set(shard.machine.checkpoint(full=True)) > set(older)
+
+
+def test_key_without_further_messages_is_forgotten_without_a_search(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.broker.queues.state.key_index.SEGMENT_POSITIONS", 2)
+    index = KeyIndex()
+    for position in range(1_000):
+        index.add(min(position, 1), position)
+    with counted() as work:
+        index.remove(0, 0)
+    assert (list(index), work.lines < 50) == ([1], True)
+
+
+def test_row_that_is_cut_short_is_refused() -> None:
+    index = KeyIndex()
+    index.add(1, 0)
+    spans, segments = index.pack()
+    for rows in ((spans[:-8], segments), (spans, {0: segments[0][:-1]})):
+        with pytest.raises(ValueError, match="cut short"):
+            KeyIndex().restore(*rows, start=0)
