@@ -316,7 +316,7 @@ class Node:
             flushes_ms=self._writer.flushes_ms,
             warnings=self._guest.active,
         )
-        self._administration = Administration(core, self._driver.wake)
+        self._administration = Administration(core, self._driver.wake, self._queries)
         managed = ManagedNode(
             core,
             self._status,

@@ -53,13 +53,17 @@ Change = tuple[Wanted | None, Wanted | None]
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    """`search` yields the steps that it has taken. `topology`: the version at which it began."""
+    """`search` yields the steps that it has taken. `topology`: the version at which it began.
+
+    `index`: the entry of the metadata by which `links` were found.
+    """
 
     parameter: Parameter
     record: LinkRecord | None
     links: list[LinkId] = field(default_factory=list)
     search: Iterator[int] | None = None
     topology: Hashable = None
+    index: int = 0
 
 
 class Catalog:
@@ -71,9 +75,15 @@ class Catalog:
         self._changes: list[Change] = []
         self._parameters: Hashable = None
         self._topology: Hashable = None
+        self._applied = 0
 
-    def step(self) -> list[Change]:
-        """Follow the metadata, for a bounded time."""
+    def has_reached(self, index: int) -> bool:
+        """Whether the changes that `step` has returned cover this entry of the metadata."""
+        return index <= min([self._applied, *[each.index for each in self._searching if each.search]])
+
+    def step(self, applied: int) -> list[Change]:
+        """Follow the metadata, which is applied up to this entry, for a bounded time."""
+        self._applied = applied
         if (version := self._metadata.parameters_version) != self._parameters:
             self._parameters = version
             self._read_parameters()
@@ -120,6 +130,7 @@ class Catalog:
         _, vhost, component, name, _ = entry.parameter
         kind, record, entry.topology = KINDS[component], entry.record, self._topology
         found: dict[LinkId, Wanted] = {}
+        index = self._applied
         yield LINK_STEPS
         try:
             settings = kind.parse(vhost, entry.parameter.value)
@@ -134,6 +145,7 @@ class Catalog:
             # Its links stay listed, or they would count as deleted.
             links = entry.links or [LinkId(vhost, component, name, kind.type, name)]
             found = {link: Wanted(link, record, None, error=f"invalid parameter: {cause}") for link in links}
+        entry.index = index
         self._replace(entry, found)
 
     def _replace(self, entry: _Entry, found: dict[LinkId, Wanted]) -> None:

@@ -112,6 +112,11 @@ class Instance:
             self._guard.call(self._link.abort)
 
     @property
+    def is_draining(self) -> bool:
+        """Whether it was told to stop, and may still move messages."""
+        return self.stop_reason is not None and self.sample().is_connected and self._link is not None
+
+    @property
     def is_over(self) -> bool:
         """Whether another may take its place."""
         if self._ended_ms is None or self._is_finished:
@@ -165,6 +170,7 @@ class Instance:
             local_login=self._local_login,
             message_bytes_max=node.message_bytes_max,
             budget=node.budget,
+            has_lease=lambda: core.lease.is_valid,
         )
         progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)
         self._link = spec.build(LinkStart(context, core, progress(), is_cleanup, lambda: progress().memo))

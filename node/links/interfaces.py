@@ -44,6 +44,7 @@ class LinkContext:
         now_ms: since 1970, and never falling.
         local_login: a user and a password for one login at a local end, with the rights of the link's creator.
         message_bytes_max: the largest body that a source may deliver.
+        has_lease: whether the node has its metadata lease. Without it, the link may have been paused or deleted.
     """
 
     key: int
@@ -55,6 +56,7 @@ class LinkContext:
     local_login: Callable[[], tuple[str, str]]
     message_bytes_max: int = 128 << 20
     budget: Budget = field(default_factory=Budget)
+    has_lease: Callable[[], bool] = lambda: True
 
 
 class Stop(Enum):
@@ -89,6 +91,7 @@ class Status:
         stalled_ms: for how long messages have waited, or the source has been out of reach, and none has arrived.
         remaining: messages until the link ends by itself. None: there is no such limit, or it is not known yet.
         is_exactly_once: both ends are open, and know numbered messages.
+        is_connected: its source is open, so it may take or hold messages.
         memo: what its next owner must know, also under other settings. It is saved within a second; "" keeps the last.
     """
 
@@ -105,6 +108,7 @@ class Status:
     stalled_ms: int = 0
     remaining: int | None = None
     is_exactly_once: bool = False
+    is_connected: bool = False
     memo: str = ""
 
 

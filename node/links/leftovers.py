@@ -54,6 +54,9 @@ class Leftovers:
             instance.stop(Stop.DELETED)
         self._leftovers[_Leftover(wanted, self._node.core.now_ms(), self._owns(wanted), instance)] = None
 
+    def instances(self) -> list[Instance]:
+        return [each.instance for each in self._leftovers if each.instance is not None]
+
     def busy(self) -> set[LinkId]:
         """The links whose successors must wait, which is for the first attempt only."""
         return {each.wanted.id for each in self._leftovers if each.is_fresh}

@@ -163,6 +163,7 @@ class Link:
             pending=len(self._held),
             backlog=None if source is None else source.backlog,
             stalled_ms=max(self._waited_ms - self._content_ms, 0),
+            is_connected=source is not None and source.is_open,
             is_exactly_once=all(end is not None and end.is_numbered for end in (source, destination)),
         )
         return self._options.complete_status(status)
@@ -358,7 +359,7 @@ class Link:
 
     def _send(self) -> None:
         destination = self._destination
-        if destination is None or not destination.is_open:
+        if destination is None or not destination.is_open or not self._context.has_lease():
             return
         if self._must_rewind:
             if self._in_flight or not self._refusals.is_due(self._context.now_ms()):

@@ -10,6 +10,7 @@ from collections.abc import Callable, Container, Hashable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
+from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.links import rights
 from node.links.budget import Budget
@@ -76,7 +77,8 @@ class LinkManager:
         now_ms = self._core.now_ms()
         self._leftovers.tick(now_ms)
         self._serve_budget(now_ms)
-        if self._waiting and self._core.frontend.metadata_sync.need():
+        # Also for running links: a lazy follower would lose its lease at each change.
+        if self._core.frontend.metadata_sync.need() and self._waiting:
             self._start_some()
         for link, instance in list(self._instances.items()):
             instance.tick(now_ms)
@@ -97,6 +99,14 @@ class LinkManager:
         for link, wanted in list(self._catalog.links.items()):
             if link not in reported:
                 yield link_row(self._core.metadata, wanted, None, Status(reason=NO_OWNER))
+
+    def is_behind(self, index: int) -> bool:
+        """Whether a link here may still move messages by a state of the metadata that is older than this entry."""
+        self._follow()
+        instances = [*self._instances.values(), *self._leftovers.instances()]
+        if (instances or self._waiting) and not self._catalog.has_reached(index):
+            return True
+        return any(each.is_draining for each in instances)
 
     def stop(self) -> None:
         """Hand over all links, because the node stops. It needs ticks and its clients until it `is_stopped`."""
@@ -147,7 +157,7 @@ class LinkManager:
     # -- what should run here
 
     def _follow(self) -> None:
-        changes = self._catalog.step()
+        changes = self._catalog.step(self._core.host.groups[METADATA_GROUP].applied)
         if not (changes or self._catalog.links or self._leftovers):
             return
         self._shards = self._led_shards()

@@ -27,6 +27,8 @@ from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
 from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, UnansweredError
+from node.management.links import await_stopped
+from node.management.queries import Queries
 from node.session.flow_control import charges
 from node.session.pending_requests import NoReply, Runner, Script
 from node.session.queue_creation import arguments_command, create_command
@@ -63,11 +65,12 @@ NO_SESSION = 0
 class Administration:
     """Changes on behalf of callers that are no clients. Methods raise AmqpError and UnansweredError.
 
-    `wake` makes the driver process what was submitted.
+    `wake` makes the driver process what was submitted. With `queries`, a change waits for the owners of links.
     """
 
-    def __init__(self, core: NodeCore, wake: Callable[[], None]) -> None:
+    def __init__(self, core: NodeCore, wake: Callable[[], None], queries: Queries | None = None) -> None:
         self._core = core
+        self._queries = queries
         self._wake = wake
         self.drain_watch = DrainWatch(core.host.membership, core.host.clock)
 
@@ -115,7 +118,7 @@ class Administration:
             await asyncio.sleep(POLL_S)
 
     async def change(self, caller: Caller, text: str, command: Callable[[int], commands.Parts]) -> Any:
-        """Commit a metadata command and return its reply. A changed policy has reached its queues by then.
+        """Commit a metadata command and return its reply. By then it has reached the queues and links that it concerns.
 
         Args:
             text: describes the change, for the log.
@@ -128,11 +131,14 @@ class Administration:
         size_bytes = sum(map(len, parts))
         charge = charges.SETTING if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SETTING
         await self._admit(charge.times(1, size_bytes))
+        had_links = bool(self._core.metadata.links)
         value = await self.submit(caller, text, METADATA_GROUP, command)
         if isinstance(value, AmqpError):
             raise value
         if isinstance(value, PolicyChanged):
             await self._apply_policies(value.policies)
+        if had_links:
+            await self._await_links()
         return value
 
     async def change_all(
@@ -149,6 +155,7 @@ class Administration:
         """
         logger.info("user %r requested a change: %s", caller.name, text[:LOGGED_MAX])
         await self._confirm_rights(caller)
+        had_links = bool(self._core.metadata.links)
         replies: list[Any] = []
         for start in range(0, len(batch), SUBMIT_BATCH_MAX):
             if is_growth:
@@ -164,7 +171,14 @@ class Administration:
         await self._apply_policies(
             [policy for reply in replies if isinstance(reply, PolicyChanged) for policy in reply.policies]
         )
+        if had_links:
+            await self._await_links()
         return replies
+
+    async def _await_links(self) -> None:
+        """Parameters, policies, rights and vhosts all decide which links run, so any change may have stopped one."""
+        if self._queries is not None:
+            await await_stopped(self._queries, self._core.host.groups[METADATA_GROUP].applied)
 
     async def _admit(self, charge: charges.Charge, note: str = "") -> None:
         """Raises ResourceError if the memory guard refuses the charge."""

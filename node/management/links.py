@@ -1,8 +1,10 @@
 """Links, for the HTTP API and the definitions: their rows in the whole cluster, and the commands of a caller."""
 
+import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from cluster.types import METADATA_GROUP, Query
 from node.broker.events import INTERNAL_USER
@@ -15,7 +17,8 @@ from node.links.catalog import LinkId
 from node.links.federation.rights import check_selection
 from node.links.federation.upstreams import UPSTREAM_SET, selections
 from node.links.kinds import COMPANIONS, KINDS
-from node.links.manager import LinkManager
+from node.links.link import STOP_MS
+from node.links.manager import TICK_MS, LinkManager
 from node.links.rights import check_creator
 from node.management.interfaces import Caller
 from node.management.queries import Queries, Reported
@@ -23,9 +26,30 @@ from node.system.cooperative import map_cooperatively
 
 Command = Callable[[int], changes.Parts]
 
+POLL_S: Final = 0.02
+STOP_S_MAX: Final = (STOP_MS + 4 * TICK_MS) / 1000
+"""By then an owner has aborted a link that does not stop."""
+
 
 class ListLinks(Query, about="links"):
     """The rows of the links that a node owns: node/links/rows.py."""
+
+
+class LinksBehind(Query, about="links behind"):
+    """One row if `LinkManager.is_behind` holds for this entry of the metadata, and else none."""
+
+    index: int
+
+
+async def await_stopped(queries: Queries, index: int) -> None:
+    """Wait until the owners have stopped the links that a change, up to this entry, has ended or replaced.
+
+    An owner that is cut off does not respond, but it has lost its lease by now, and so its links send nothing.
+    """
+    with suppress(TimeoutError):
+        async with asyncio.timeout(STOP_S_MAX):
+            while (await queries.ask_all(LinksBehind(index))).rows:  # noqa: ASYNC110 - other nodes have the state
+                await asyncio.sleep(POLL_S)
 
 
 async def cluster_links(queries: Queries, manager: LinkManager | None) -> Reported:

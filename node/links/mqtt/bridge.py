@@ -108,6 +108,7 @@ class Bridge:
             pending=sum([each.pending for each in links])
             + sum([len(each.source.inbox) for each in sessions]),
             stalled_ms=max(self._unreached_ms, *[each.stalled_ms for each in links]),
+            is_connected=any(each.is_connected for each in links),
             memo=json.dumps([each.memo for each in sessions], ensure_ascii=False),
         )
 

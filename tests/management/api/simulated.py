@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, cast
 
+from node.links.manager import LinkManager
 from node.management.administration import Administration
 from node.management.api.request import ManagedNode
 from node.management.backups import Backups
@@ -51,7 +52,13 @@ class SimulatedLoop(asyncio.SelectorEventLoop):
 class SimulatedApi(ApiDriver):
     """It has no internal AMQP client. `queries`: the nodes that it has asked, in order."""
 
-    def __init__(self, cluster: SimCluster, node: int, others: dict[int, "SimulatedApi"]) -> None:
+    def __init__(
+        self,
+        cluster: SimCluster,
+        node: int,
+        others: dict[int, "SimulatedApi"],
+        links: LinkManager | None = None,
+    ) -> None:
         self.cluster, self._others = cluster, others
         self.core = core = cluster.cores[node]
         self.queries: list[int] = []
@@ -69,9 +76,9 @@ class SimulatedApi(ApiDriver):
         stats = ClusterStats(self.here, queries)
         status = status_of(cluster, node, {}, stats)
         backups = Backups(core.host.backups, wake, cluster_id="c1", cluster_name="warren")
-        changes = Administration(core, wake)
+        changes = Administration(core, wake, queries)
         self.node = ManagedNode(
-            core, status, changes, core.names, cast("Any", None), [], queries, stats, backups
+            core, status, changes, core.names, cast("Any", None), [], queries, stats, backups, links=links
         )
         serve_queries(self.node, wake)
 

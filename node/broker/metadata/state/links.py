@@ -43,6 +43,9 @@ class Links(MetadataPart):
         self._entries: dict[Names, _Entry] = {}
         parameters.on_replaced.append(self._drop)
 
+    def __len__(self) -> int:
+        return len(self._entries)
+
     def get(self, vhost: str, component: str, name: str) -> LinkRecord | None:
         entry = self._entries.get((vhost, component, name))
         return None if entry is None else entry.record
