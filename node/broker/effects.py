@@ -23,7 +23,7 @@ class Rejection(Enum):
     TOO_MANY_NAMES = "too many names"  # attach_reader or store_offset: the stream stores no more offsets
 
 
-class Outlook(IntEnum):
+class Pending(IntEnum):
     """What a consumer may expect of its queue, beyond what is assigned to it."""
 
     NOTHING = 0

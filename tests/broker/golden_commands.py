@@ -32,7 +32,7 @@ from node.broker.queues.commands import (
     links,
     pause_queue,
 )
-from node.broker.queues.commands.internal import ask_outlook
+from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
@@ -291,7 +291,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     ),
     (2, lambda _: commands.tick()),
     (1, lambda _: commands.sync_point(1)),
-    (2, lambda rng: ask_outlook(1, rng.randint(1, CONSUMERS))),
+    (2, lambda rng: query_pending(1, rng.randint(1, CONSUMERS))),
     (1, lambda rng: commands.vouch(rng.randint(1, 3), rng.randint(1, CONSUMERS))),
 )
 """How often each comes, relative to the others."""

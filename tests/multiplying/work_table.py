@@ -25,7 +25,7 @@ from node.broker.queues.commands import (
     replay,
     streams,
 )
-from node.broker.queues.commands.internal import ask_outlook
+from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.commands.streams import Seek, Whence
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.mqtt import commands as mqtt
@@ -211,7 +211,7 @@ SHARD_ROWS = (
     Row(K.TICK, lambda _: commands.tick()),
     Row(K.TICK, _wait, {"backlog": BLOCKS, "with timeouts": EACH, "queues": EACH}, "when all is due"),
     Row(K.SYNC_POINT, lambda _: commands.sync_point(1)),
-    Row(K.SYNC_POINT, lambda _: ask_outlook(1, FIRST), {}, "for a drain"),
+    Row(K.SYNC_POINT, lambda _: query_pending(1, FIRST), {}, "for a drain"),
     Row(K.DEAD_LETTERS_DONE, lambda _: commands.dead_letters_done(Q, 300)),
     Row(K.DROP_OUTBOX, lambda _: _DELETE + internal.drop_outbox(Q), {**_DROP, "consumers": EACH}),
     Row(K.DROP_SOURCE, lambda _: commands.drop_source(SOURCE), {"queues": SCAN}),

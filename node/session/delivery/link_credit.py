@@ -8,9 +8,9 @@ a client that soon renews its credit costs the group nothing, and one that does 
 from collections.abc import Generator
 from typing import Any, Final, Protocol
 
-from node.broker.effects import Outlook, QueueState
+from node.broker.effects import Pending, QueueState
 from node.broker.queues import commands
-from node.broker.queues.commands.internal import ask_outlook
+from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.streams.readers import TURN_SLICES
 from node.broker.version import Behaviour
 from node.limits import NEVER_MS
@@ -23,7 +23,7 @@ from node.session.pending_requests import Runner, Script
 POLL_MS: Final = SLOW_MS // 2
 """A consumer is parked when it has had no credit from one poll to the next."""
 DRAIN_POLLS_MAX: Final = AGE_MS_MAX // POLL_MS
-"""A drain waits so often at `Outlook.HELD`. A dead node may have read messages ahead, or the queue may be paused."""
+"""A drain waits so often at `Pending.HELD`. A dead node may have read messages ahead, or the queue may be paused."""
 ASSIGNED_MAX: Final = NARROW_WINDOW
 """Of a larger credit, the group learns only so much at a time."""
 
@@ -184,30 +184,30 @@ class LinkCredit:
         can_tell = self._session.node.has_version(group, Behaviour.RELEASE_1_0)
         self._session.context.consumers.submit_settlements(group)
         self._is_syncing = True
-        outlook = yield from (self._ask_outlook if can_tell else self._guess_outlook)(runner, consumer)
+        pending = yield from (self._query_pending if can_tell else self._guess_pending)(runner, consumer)
         self._is_syncing = False
         if consumer.writer is None:
             return
         is_current = (group, flows) == (consumer.group, self._flows) and not consumer.is_rewinding
         # In an ordered queue, the acks of presettled messages release further keys.
         may_go_on = consumer.assigned_count > before and (
-            outlook is not Outlook.NOTHING or consumer.is_ordered
+            pending is not Pending.NOTHING or consumer.is_ordered
         )
         if may_go_on or consumer.read_ahead.count or not (self._link.is_draining and is_current):
             self._advance(consumer)
-        elif outlook is Outlook.COMING:
+        elif pending is Pending.COMING:
             self._poll()
-        elif outlook is Outlook.HELD and self._drain_polls < DRAIN_POLLS_MAX:
+        elif pending is Pending.HELD and self._drain_polls < DRAIN_POLLS_MAX:
             self._drain_polls += 1
             self._poll()
         else:
             self._end_drain(consumer)
 
-    def _ask_outlook(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Outlook]:
-        self._session.node.submit(consumer.group, ask_outlook(runner.request(consumer.group), consumer.id))
-        return Outlook((yield))
+    def _query_pending(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
+        self._session.node.submit(consumer.group, query_pending(runner.request(consumer.group), consumer.id))
+        return Pending((yield))
 
-    def _guess_outlook(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Outlook]:
+    def _guess_pending(self, runner: Runner, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
         """For a group of release 0.5. More may come unless a round brings nothing.
 
         In a busy queue none does. There a later round is enough that has filled neither the window nor an entry.
@@ -227,8 +227,8 @@ class LinkCredit:
             state = next((each for each in replies if isinstance(each, QueueState)), QueueState(0, 0))
             has_ready = state.ready > 0 and not (record.settings.single_active and state.consumers > 1)
         if consumer.assigned_count - before >= few:
-            return Outlook.COMING
-        return Outlook.HELD if has_ready else Outlook.NOTHING
+            return Pending.COMING
+        return Pending.HELD if has_ready else Pending.NOTHING
 
     def _end_drain(self, consumer: ClientConsumer) -> None:
         consumer.close_window()

@@ -14,8 +14,8 @@ def sync_point(request_id: int) -> Parts:
     return frame(CommandKind.SYNC_POINT, U64.pack(request_id))
 
 
-def ask_outlook(request_id: int, consumer: int) -> Parts:
-    """A `sync_point` whose reply is the number of an `Outlook` (`Behaviour.RELEASE_1_0`)."""
+def query_pending(request_id: int, consumer: int) -> Parts:
+    """A `sync_point` whose reply is the number of a `Pending` (`Behaviour.RELEASE_1_0`)."""
     return frame(CommandKind.SYNC_POINT, U64_PAIR.pack(request_id, consumer))
 
 

@@ -4,7 +4,7 @@ from cluster.replication.state_machine import Meta
 from node.broker.queues.commands.framing import U64_PAIR, decode_one, decode_pair
 from node.broker.queues.commands.internal import decode_announce
 from node.broker.queues.engine import Engine
-from node.broker.queues.outlook import outlook_of
+from node.broker.queues.pending import pending_of
 from node.broker.version import Behaviour
 
 
@@ -51,7 +51,7 @@ def _drop_source(engine: Engine, uid: int) -> None:
 def sync_point(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     if end - body == U64_PAIR.size and engine.version >= Behaviour.RELEASE_1_0:
         request_id, consumer = decode_pair(data, body, end)
-        engine.effects.reply(meta, request_id, int(outlook_of(engine, (meta.origin, consumer))))
+        engine.effects.reply(meta, request_id, int(pending_of(engine, (meta.origin, consumer))))
     else:
         engine.effects.reply(meta, decode_one(data, body, end))
 

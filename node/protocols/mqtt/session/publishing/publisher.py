@@ -4,7 +4,7 @@ A batch passes these steps together: permissions, the retained store, the number
 
 There is no transaction across groups. So a kept session gives each message at QoS 2 a number, and commits it with the
 packet id in its home shard before the message goes anywhere. If the client repeats the packet, on whichever node, it
-has the same number again, and each queue and inbox takes a number once. `OpenNumbers` keeps a repeat from arriving
+has the same number again, and each queue and inbox takes a number once. `LowWatermark` keeps a repeat from arriving
 behind newer messages.
 """
 
@@ -27,7 +27,7 @@ from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.publishing.ack_order import AckOrder
 from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, UNNUMBERED, Batch, Run
-from node.protocols.mqtt.session.publishing.open_numbers import OpenNumbers
+from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
 from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.publishing.tapping import show_to
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
@@ -64,8 +64,8 @@ class Publishing:
     """
 
     __slots__ = (
-        "_acks", "_allowed", "_bundler", "_groups", "_is_storing", "_kept", "_next_number", "_numbers", "_received",
-        "_router", "_wake_id", "free_rate", "in_flight", "is_superseded", "session", "traffic", "unnoted_count",
+        "_acks", "_allowed", "_bundler", "_groups", "_is_storing", "_kept", "_next_number", "_received", "_router",
+        "_wake_id", "_watermark", "free_rate", "in_flight", "is_superseded", "session", "traffic", "unnoted_count",
     )  # fmt: skip
 
     reply_to = ""
@@ -87,12 +87,12 @@ class Publishing:
         self._allowed = ("", 0)  # the last topic that was permitted, and the version of the routes then
         self._received: dict[int, int] = {}  # the numbers of the packet ids that wait for PUBREL
         self._next_number = 1
-        self._numbers: OpenNumbers | None = None  # from a kept session's first message at QoS 2 on
+        self._watermark: LowWatermark | None = None  # from a kept session's first message at QoS 2 on
         self._wake_id = 0  # of the request by which the script waits for the groups
 
     def resume(self, next_number: int, received: dict[int, int]) -> None:
         self._next_number, self._received = next_number, received
-        self._numbers = OpenNumbers(received) if received else None
+        self._watermark = LowWatermark(received) if received else None
 
     def close(self) -> None:
         """The connection has ended. Confirms that still come go nowhere."""
@@ -316,11 +316,11 @@ class Publishing:
         except QueueMoving:
             return Wait.MOVE
         if run.number != UNNUMBERED:
-            numbers = self._numbers = self._numbers or OpenNumbers({})
+            watermark = self._watermark = self._watermark or LowWatermark({})
             routes = session.node.metadata.routes_version, session.context.topics.version
-            if numbers.must_wait(routes):
+            if watermark.must_wait(routes):
                 return Wait.CONFIRMS
-            low = max(low, numbers.route(run, routes, is_sent=bool(plan.groups)))
+            low = max(low, watermark.route(run, routes, is_sent=bool(plan.groups)))
         is_delivered = not session.is_kept and session.service.fan_out.deliver(
             session.vhost, header, run.payloads, run.size_bytes, session
         )
@@ -386,8 +386,8 @@ class Publishing:
             self._ack_order.answer(run.header.qos, run.packet_ids, reason)
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
-        if not ok and self._numbers is not None:
-            self._numbers.refused()
+        if not ok and self._watermark is not None:
+            self._watermark.refused()
         for first, last in ranges:
             self._ack_order.finish(
                 first, last, Reason.SUCCESS if ok else Reason.IMPLEMENTATION_SPECIFIC_ERROR
@@ -415,16 +415,16 @@ class Publishing:
     def _forget(self, qos: int, packet_ids: list[int]) -> None:
         for packet_id in packet_ids if qos == EXACTLY_ONCE else ():
             self._received.pop(packet_id, None)
-        if qos == EXACTLY_ONCE and self._numbers is not None and self._numbers.inherited:
-            self._numbers.settle(packet_ids)
+        if qos == EXACTLY_ONCE and self._watermark is not None and self._watermark.inherited:
+            self._watermark.settle(packet_ids)
 
     def return_unroutable(self, _count: int, _packed: bytes) -> None:
         raise AssertionError  # no message is mandatory
 
     def answer_received(self) -> None:
         self.in_flight -= 1
-        if self._numbers is not None and not self.in_flight:
-            self._numbers.all_answered()
+        if self._watermark is not None and not self.in_flight:
+            self._watermark.all_answered()
         if self._wake_id and not self.in_flight:
             request_id, self._wake_id = self._wake_id, 0
             self.session.requests.answer(request_id, None)

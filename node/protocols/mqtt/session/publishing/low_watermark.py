@@ -17,7 +17,7 @@ Routes = tuple[int, int]
 """The versions of the bindings and of the subscriptions."""
 
 
-class OpenNumbers:
+class LowWatermark:
     """Of one connection.
 
     Attributes:

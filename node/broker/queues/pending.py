@@ -1,20 +1,20 @@
 """Whether a queue has more messages for one of its consumers. A drain of AMQP 1.0 ends when it has none."""
 
-from node.broker.effects import Outlook
+from node.broker.effects import Pending
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 
 
-def outlook_of(engine: Engine, key: ConsumerKey) -> Outlook:
+def pending_of(engine: Engine, key: ConsumerKey) -> Pending:
     consumer, queue = engine.consumers.by_key.get(key, (None, None))
     if consumer is None or queue is None or not _has_messages_for(consumer, queue):
-        return Outlook.NOTHING
+        return Pending.NOTHING
     if not (consumer.has_credit or consumer.has_read_ahead_credit):
-        return Outlook.HELD
+        return Pending.HELD
     if queue.uid in engine.unfinished or (queue.order is not None and queue.order.is_rekeying):
-        return Outlook.COMING
-    return Outlook.HELD if queue.order is None else Outlook.NOTHING  # there, all their keys are busy
+        return Pending.COMING
+    return Pending.HELD if queue.order is None else Pending.NOTHING  # there, all their keys are busy
 
 
 def _has_messages_for(consumer: Consumer, queue: Queue) -> bool:
