@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from cluster.directory import GroupDirectory
 from cluster.timeouts import SESSION_GRACE_MS
-from cluster.types import METADATA_GROUP
+from cluster.types import METADATA_GROUP, owner_of
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
@@ -60,8 +60,13 @@ class EndedQueues:
                 self._gone_ms[group] = self._drop_sources(group, machine, gone_ms.get(group, {}))
         if directory[METADATA_GROUP].leads:
             for group in metadata.tombstones.groups:
-                if group not in directory:  # the transient group of a node that has left the cluster
+                if self._is_ownerless(group):
                     self._drop_tombstones(metadata.tombstones.uids_in(group, metadata.revision))
+
+    def _is_ownerless(self, group: int) -> bool:
+        """Whether it is the transient group of a node that has left. The directory keeps those that it has known."""
+        roster, owner = self._directory.groups[METADATA_GROUP].register.roster, owner_of(group)
+        return group not in self._directory or bool(owner and roster and owner not in roster.members)
 
     def _drop_outboxes(self, group: int, machine: QueueMachine) -> None:
         """Those that are empty, and those that have no tombstone: their vhost is deleted."""

@@ -16,6 +16,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.session.dead_lettering import DeadLetterForwarder
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.limits import Limits
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, started, wait
 from tests.sim.scenarios.test_queue_moves import record_of, until
@@ -236,3 +237,14 @@ def test_mandatory_message_is_returned_once_a_client_knows_that_its_queue_has_en
     publisher.amqp.publish(1, "", "q", b"late", mandatory=True)
     step(cluster, publisher, 200)
     assert bodies_of(publisher) == [b"late"]
+
+
+def test_no_tombstone_stays_of_the_exclusive_queues_of_a_removed_node() -> None:
+    cluster = SimCluster(1, 4, shards=1, limits=Limits(silent_ms_max=1_000, dead_node_ms=2_000))
+    wait(cluster, 1_500)
+    client = client_of(cluster, 4)
+    client.amqp.declare(1, "q", exclusive=True)
+    step(cluster, client, 200)
+    cluster.crash(4)
+    until(cluster, lambda: 4 not in cluster.roster.members)
+    until(cluster, lambda: is_gone(cluster) and is_clean(cluster))
