@@ -283,3 +283,41 @@ def test_qos_2_that_a_full_queue_has_refused_is_taken_behind_a_newer_message(fle
     device = fleet.kept("p")
     assert kinds(device.send(packets[1]) + device.send(packets[0])) == [("PUBREC", 0)] * 2
     assert consumed(fleet, worker) == [("t", b"2"), ("t", b"1")]
+
+
+@pytest.mark.parametrize("is_kept", [False, True])
+@pytest.mark.parametrize("reads", [1, 3])
+def test_repeated_qos_2_does_not_follow_a_newer_retained_value(
+    fleet: Fleet, is_kept: bool, reads: int
+) -> None:
+    old, device = fleet.subscriber("t", node=3), fleet.kept("p")
+    packets = [wire.publish("t", b"%d" % each, qos=2, packet_id=each, retain=each > 1) for each in (1, 2, 3)]
+    for read in [packets] if reads == 1 else [[each] for each in packets]:
+        device.socket.send(*read)
+        fleet.wait(400)
+    assert kinds(device.take()) == [("PUBREC", 0)] * 3
+    device.drop()
+    new = fleet.kept("new", node=2) if is_kept else fleet.connect(node=2)
+    new.subscribe(("t", 0))
+    assert kinds(fleet.kept("p", node=3).send(*packets)) == [("PUBREC", 0)] * 3
+    assert old.messages() == [("t", b"1"), ("t", b"2"), ("t", b"3")]
+    assert set(new.messages()) == {("t", b"3")}
+
+
+def test_retained_qos_2_waits_for_the_confirms_of_its_own_topic_only(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fleet.subscriber("#", node=3)
+    device, held = fleet.kept("p"), []
+    packets = [
+        wire.publish(topic, b"%d" % each, qos=2, packet_id=each, retain=True)
+        for each, topic in enumerate("aba", 1)
+    ]
+    with monkeypatch.context() as patch:
+        patch.setattr(Receipt, "answered", lambda *reply: held.append(reply))
+        device.send(*packets)
+    new = fleet.subscriber("#", node=2)
+    assert new.messages() == [("a", b"1"), ("b", b"2")]
+    for reply in held:
+        Receipt.answered(*reply)
+    assert (kinds(device.send(wire.PINGREQ)).count(("PUBREC", 0)), new.messages()) == (3, [("a", b"3")])

@@ -3,13 +3,17 @@
 Each message tells its queues the lowest such number, and they drop repeats below it. So a subscriber that has got a
 message gets no older one that had gone out before it subscribed. For that, a message that goes by new routes waits
 until those that went by the old ones are stored.
+
+A new subscriber also reads the retained store, which knows no numbers. So a retained message is stored only when no
+earlier message of its topic can be routed again.
 """
 
 from collections import OrderedDict
+from collections.abc import Iterator
 from operator import itemgetter
 from typing import Final
 
-from node.protocols.mqtt.session.publishing.batch import Run
+from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, ROUTED, Run
 
 _NONE: Final = 1 << 63
 
@@ -22,15 +26,40 @@ class LowWatermark:
 
     Attributes:
         inherited: by packet id, ascending, the numbers of earlier connections that are neither repeated nor released.
+        repeatable: by packet id, the hash of the topic of each message of this connection that a repeat would route.
     """
 
-    __slots__ = ("_refused_low", "_routes", "_sent_low", "inherited")
+    __slots__ = ("_refused_low", "_routes", "_sent_low", "inherited", "repeatable")
 
     def __init__(self, inherited: dict[int, int]) -> None:
-        self.inherited = OrderedDict(sorted(inherited.items(), key=itemgetter(1)))
+        self.inherited = OrderedDict(
+            sorted([each for each in inherited.items() if each[1] != ROUTED], key=itemgetter(1))
+        )
+        self.repeatable: dict[int, int] = {}
         self._sent_low = _NONE  # since nothing was last in flight
         self._refused_low = _NONE
         self._routes: Routes = (0, 0)
+
+    @property
+    def has_refusal(self) -> bool:
+        return self._refused_low != _NONE
+
+    def stages(self, runs: list[Run]) -> Iterator[list[Run]]:
+        """Cut before each retained message whose topic has a repeatable one. The first stage may be empty."""
+        topics, stage = set(self.repeatable.values()), list[Run]()
+        for run in runs:
+            if run.header.qos != EXACTLY_ONCE or run.reason is not None:
+                stage.append(run)
+                continue
+            topic = hash(run.header.topic)
+            is_stored = run.header.retain and not run.is_repeated
+            for part in [run.part(at, at + 1) for at in range(len(run.payloads))] if is_stored else [run]:
+                if is_stored and topic in topics:
+                    yield stage
+                    topics, stage = set(), []
+                topics.add(topic)
+                stage.append(part)
+        yield stage
 
     def must_wait(self, routes: Routes) -> bool:
         return self._sent_low != _NONE and routes != self._routes
@@ -38,18 +67,21 @@ class LowWatermark:
     def route(self, run: Run, routes: Routes, *, is_sent: bool) -> int:
         """Returns the lowest open number. `is_sent`: the run goes to some group."""
         self._routes = routes
+        self.repeatable.update(dict.fromkeys(run.packet_ids, hash(run.header.topic)))
         if is_sent:
             self._sent_low = min(self._sent_low, run.number)
         if not self.inherited:
             return min(self._sent_low, self._refused_low)
         low = min(self._sent_low, self._refused_low, next(iter(self.inherited.values())))
         if is_sent:  # a run without a route may be routed again, after a barrier
-            self.settle(run.packet_ids)
+            for packet_id in run.packet_ids:
+                self.inherited.pop(packet_id, None)
         return low
 
-    def settle(self, packet_ids: list[int]) -> None:
+    def release(self, packet_ids: list[int]) -> None:
         for packet_id in packet_ids:
             self.inherited.pop(packet_id, None)
+            self.repeatable.pop(packet_id, None)
 
     def refused(self) -> None:
         """Some message in flight must come again, on the next connection."""

@@ -8,7 +8,7 @@ has the same number again, and each queue and inbox takes a number once. `LowWat
 behind newer messages.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 from enum import Enum, auto
 from typing import Final
@@ -18,6 +18,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.version import Behaviour
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.connection.events import Publish
 from node.protocols.mqtt.message import Header
@@ -26,7 +27,7 @@ from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.publishing.ack_order import AckOrder
-from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, UNNUMBERED, Batch, Run
+from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, ROUTED, UNNUMBERED, Batch, Run
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
 from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.publishing.tapping import show_to
@@ -159,11 +160,15 @@ class Publishing:
                 if self.session.mqtt.has_reason_codes and len(self._received) > MQTT_RECEIVE_MAX:
                     text = f"more than {MQTT_RECEIVE_MAX} messages at QoS 2 wait for PUBREL"
                     raise Refusal(Reason.RECEIVE_MAXIMUM_EXCEEDED, text)
-            if batch.has_retained:
-                yield from self._store_retained(batch.runs)
-            if batch.has_qos2 and self._kept is not None:
-                yield from self._commit_numbers(batch.runs, self._kept)
-            yield from self._route(batch)
+            for number, stage in enumerate(self._stages(batch) if batch.has_retained else (batch.runs,)):
+                batch.runs = stage
+                if number:
+                    yield from self._end_repeats(batch)
+                if batch.has_retained:
+                    yield from self._store_retained(batch.runs)
+                if batch.has_qos2 and self._kept is not None:
+                    yield from self._commit_numbers(batch.runs, self._kept)
+                yield from self._route(batch)
         finally:
             self.session.release(batch.size_bytes)
         if refusal is not None:
@@ -220,10 +225,10 @@ class Publishing:
         for position, packet_id in enumerate(run.packet_ids if run.header.qos == EXACTLY_ONCE else ()):
             if packet_id not in received:
                 if run.reason is None:
-                    received[packet_id] = UNNUMBERED if is_kept else 0
+                    received[packet_id] = UNNUMBERED if is_kept else ROUTED
                 continue
             if is_kept and run.reason is not None:  # a refusal frees the id for another message
-                del received[packet_id]
+                self._forget(EXACTLY_ONCE, [packet_id])
                 forget = mqtt_commands.forget_received(0, session.id, session.uid, [packet_id])
                 session.node.submit(session.home, forget)
             if start < position:
@@ -234,6 +239,33 @@ class Publishing:
             )
         if start < len(run.payloads):
             yield run.part(start, len(run.payloads)) if start else run
+
+    def _stages(self, batch: Batch) -> Iterable[list[Run]]:
+        """A node of an older release would take `ROUTED` for a number, and route the repeat."""
+        is_numbered = batch.has_qos2 and self._kept is not None
+        if not (is_numbered and self.session.node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)):
+            return (batch.runs,)
+        self._watermark = self._watermark or LowWatermark({})
+        return self._watermark.stages(batch.runs)
+
+    def _end_repeats(self, batch: Batch) -> Script:
+        """Wait until all queues have the earlier messages, and commit that their repeats go nowhere."""
+        session, watermark = self.session, self._watermark
+        assert watermark is not None, "it has cut the stages"
+        if self.in_flight:
+            self._wake_id = session.request(METADATA_GROUP)
+            yield
+        if watermark.has_refusal or self.is_superseded:  # they come again, on the next connection
+            batch.runs = [run for run in batch.runs if run.header.qos != EXACTLY_ONCE]
+        elif packet_ids := list(watermark.repeatable):
+            watermark.release(packet_ids)
+            self._received.update(dict.fromkeys(packet_ids, ROUTED))
+            for packet_id in packet_ids:
+                request_id = session.request(session.home) if packet_id == packet_ids[-1] else 0
+                command = mqtt_commands.receive_qos2(request_id, session.id, session.uid, ROUTED, [packet_id])
+                session.node.submit(session.home, command)
+            if (yield) is Rejection.TAKEN_OVER:
+                raise taken_over()
 
     def _store_retained(self, runs: list[Run]) -> Script:
         session = self.session
@@ -268,6 +300,8 @@ class Publishing:
             if run.is_repeated:
                 run.number = received.get(run.packet_ids[0], UNNUMBERED)
                 run.reason = Reason.QUOTA_EXCEEDED if run.number == UNNUMBERED else None  # like its original
+                if run.number == ROUTED:
+                    run.reason = Reason.SUCCESS
             else:
                 run.number = first + len(packet_ids)
                 received.update(
@@ -415,8 +449,8 @@ class Publishing:
     def _forget(self, qos: int, packet_ids: list[int]) -> None:
         for packet_id in packet_ids if qos == EXACTLY_ONCE else ():
             self._received.pop(packet_id, None)
-        if qos == EXACTLY_ONCE and self._watermark is not None and self._watermark.inherited:
-            self._watermark.settle(packet_ids)
+        if qos == EXACTLY_ONCE and self._watermark is not None:
+            self._watermark.release(packet_ids)
 
     def return_unroutable(self, _count: int, _packed: bytes) -> None:
         raise AssertionError  # no message is mandatory
