@@ -6,6 +6,7 @@ from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import BasicReturn, ExchangeBind
 from node.protocols.mqtt.session.publishing import publisher
+from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.session.service import MqttService
 from node.session.publishing.receipt import Receipt
 from tests.amqp_client import Received
@@ -321,3 +322,19 @@ def test_retained_qos_2_waits_for_the_confirms_of_its_own_topic_only(
     for reply in held:
         Receipt.answered(*reply)
     assert (kinds(device.send(wire.PINGREQ)).count(("PUBREC", 0)), new.messages()) == (3, [("a", b"3")])
+
+
+@pytest.mark.parametrize(("first", "retained"), [(b"1", [b"1"]), (b"", [])])
+def test_retained_value_is_not_newer_than_the_messages_that_wait_behind_it(
+    fleet: Fleet, monkeypatch: pytest.MonkeyPatch, first: bytes, retained: list[bytes]
+) -> None:
+    device, reads = fleet.connect(), []
+    device.publish("t", b"0", retain=True)
+    with monkeypatch.context() as patch:
+        patch.setattr(Replay, "request", lambda *read: reads.append(read))
+        new = fleet.subscriber("t", node=2)
+    for payload in (first, b"2"):
+        device.publish("t", payload, retain=True)
+    Replay.request(*reads[0])
+    got = [(each.payload, each.retain) for each in new.send(wire.PINGREQ) if each.kind == "PUBLISH"]
+    assert got == [*[(each, True) for each in retained], (first, False), (b"2", False)]

@@ -1,10 +1,12 @@
 """The messages that wait for a client with a clean session: for its socket, or for its Receive Maximum.
 
 The retained messages of a new subscription have their place in this order, too. They are read page by page as the
-client takes them, and live messages wait behind them. So an older value never follows a newer one.
+client takes them, and live messages wait behind them. The store may be ahead of those, so the oldest value that waits
+takes the place of the stored one.
 """
 
 from collections import deque
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from node.broker.metadata.mqtt.subscriptions import Subscription
@@ -129,13 +131,21 @@ class Backlog:
         page = yield
         replay.is_waiting = False
         if not self.session.ended:
-            self._prepend([
-                _Waiting(header, payloads, size_of(header, payloads), options)
-                for header, payloads, options in replay.take(page)
-            ])  # fmt: skip
+            self._prepend(list(self._retained_in(replay.take(page))))
             self.flush()
             if self._is_crowded() and self._is_full():
                 self._give_up()
+
+    def _retained_in(self, page: Iterable[tuple[Header, list[bytes], Options]]) -> Iterator[_Waiting]:
+        oldest = {
+            item.header.topic: (item.header, item.payloads[:1])
+            for item in reversed(self._items or ())
+            if isinstance(item, _Waiting) and item.header.retain
+        }
+        for stored, values, options in page:
+            header, payloads = oldest.get(stored.topic, (stored, values))
+            if payloads[0]:  # an empty one has deleted the value
+                yield _Waiting(header, payloads, size_of(header, payloads), options)
 
     def _is_crowded(self) -> bool:
         service = self.session.service
