@@ -84,6 +84,7 @@ test("retained messages are browsed, counted and replayed", async () => {
   await submit("Stop replay");
   await page.getByText("stopped", { exact: true }).waitFor();
   await button("Delete retained messages").click();
+  await checkPage("retained-drop");
   await submit("Delete retained messages");
   await page.getByText("None at present.").waitFor();
 });
