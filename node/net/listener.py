@@ -142,11 +142,16 @@ class Listener:
         """The lease was compared with the clock, which was read after this `time.perf_counter`."""
         self._check_due_s = at_s + CLOCK_AGE_MS_MAX / 1000
 
-    def received(self, conn: int, data: bytes, read_s: float = 0.0) -> None:
-        """`read_s`: a `time.perf_counter` after the read. After a pause, sockets are served before the next tick."""
+    def check_lease(self, read_s: float) -> None:
+        """Compare the lease with the clock, unless that was done just before this `time.perf_counter`."""
         if read_s > self._check_due_s:
             self.lease_checked(read_s)
             self._check_lease()
+
+    def received(self, conn: int, data: bytes, read_s: float = 0.0) -> None:
+        """`read_s`: a `time.perf_counter` after the read. After a pause, sockets are served before the next tick."""
+        if read_s > self._check_due_s:
+            self.check_lease(read_s)
         try:
             self._frontend.receive(conn, data)
         except Exception as error:  # noqa: BLE001 - the event loop would close the connection without an error frame

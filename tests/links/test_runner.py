@@ -1,6 +1,7 @@
 """What the runner adds to the manager of the links: the alarm, and the log."""
 
 import logging
+from types import SimpleNamespace
 
 import pytest
 
@@ -23,7 +24,8 @@ class Scene(Network):
         self.a, self.b = self.broker("a"), self.broker("b")
         self.b.is_down = True
         monkeypatch.setattr(links, "NetworkDialer", lambda *_: self.a)
-        self.runner = links.LinkRunner(Config(), self.a.core, None, lambda: None)
+        self.listener = SimpleNamespace(check_lease=lambda _read_s: None)
+        self.runner = links.LinkRunner(Config(), self.a.core, self.listener, lambda: None)
         self.runner.start()
         self.tickers += [self.runner] * (links.TICK_MS // links.NODE_TICK_MS)
         self.changes = LinkChanges(self.a.core, None)
@@ -49,6 +51,20 @@ def test_alarm_comes_when_messages_have_waited_for_a_minute(monkeypatch, remedy)
             scene.b.is_down = False
         else:
             scene.submit(scene.changes.control(("/", "shovel", "orders"), LinkAction.PAUSE))
+
+
+def test_a_read_finds_that_the_lease_has_lapsed_while_the_process_stood_still(monkeypatch):
+    scene = Scene(monkeypatch, "orders")
+    scene.b.is_down = False
+    scene.wait(2)
+    scene.a.queue("in", b"late")
+    scene.listener.check_lease = lambda _read_s: setattr(scene.a.core.lease, "is_valid", False)
+    scene.settle()
+    assert scene.b.bodies("out") == []
+    scene.listener.check_lease = lambda _read_s: None
+    scene.a.core.lease.update()
+    scene.wait(1)
+    assert scene.b.bodies("out") == [b"late"]
 
 
 def test_log_has_a_line_for_each_state_and_none_for_a_retry(monkeypatch, caplog):
