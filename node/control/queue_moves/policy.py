@@ -184,10 +184,14 @@ class MovePolicy:
         ready, unacked, consumers = machine.counts(uid)
         if record.settings.expires_ms and not consumers:
             return False  # it might expire while a use of it waits
-        if record.settings.is_stream or record.settings.retention_ms:
-            return machine.is_drained(
-                uid
-            )  # consumers do not empty a history, so publishers would wait in vain
+        history = machine.history(uid)  # it may outlast its setting
+        if (
+            record.settings.is_stream
+            or record.settings.retention_ms
+            or (history is not None and history.count)
+        ):
+            # Consumers do not empty a history, so publishers would wait in vain.
+            return machine.is_drained(uid)
         return machine.is_drained(uid) or (
             0 < ready + unacked <= min(rate, WAITING_MAX) and not machine.waiting(uid)[0]
         )

@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
 from tests.amqp_client import Received
 from tests.sim.cluster import SimCluster
 from tests.sim.recovery import depths, recover
@@ -47,6 +49,25 @@ def test_move_policy_does_not_take_a_stream_with_fast_readers_for_a_short_queue(
     core.move_policy._revisions.append(core.metadata.revision)
     uids = [record_of(cluster, name).uid for name in "qs"]
     assert [core.move_policy._is_movable(core.shards[1], uid, 100) for uid in uids] == [True, False]
+
+
+def test_move_policy_leaves_a_queue_whose_retained_messages_have_outlived_their_setting():
+    cluster = started(1, 1)
+    client, core = client_of(cluster, 1), cluster.cores[1]
+    declare(cluster, client, "q", durable=True)
+    core.submit(METADATA_GROUP, changes.change_queue(0, "/", "q", {"x-retain-acked": "1h"}))
+    wait(cluster, 2_500)
+    publish(cluster, client, "q", 2)
+    client.amqp.get(1, "q")
+    step(cluster, client)
+    client.amqp.ack(1, 1)
+    step(cluster, client)
+    core.submit(METADATA_GROUP, changes.change_queue(0, "/", "q", {"x-retain-acked": None}))
+    wait(cluster, 2_500)
+    core.move_policy._revisions.append(core.metadata.revision)
+    record = record_of(cluster)
+    assert (record.settings.retention_ms, core.shards[1].history(record.uid).count) == (0, 1)
+    assert not core.move_policy._is_movable(core.shards[1], record.uid, 100)
 
 
 def test_message_counts_once_in_backups_and_alarms_however_many_readers_hold_it():
