@@ -14,7 +14,7 @@ export function Warnings({ of: warnings }: { of: readonly Warning[] }) {
       <ul class="plain plan">
         {warnings.slice(0, SHOWN_MAX).map(({ kind, vhost, name, reason }, number) => (
           <li key={number}>
-            <span class="hint">{kind}</span> <strong>{name}</strong>{vhost !== "/" && <small> {vhost}</small>} {reason}
+            <span class="hint">{kind}</span> <strong>{name}</strong>{vhost !== "/" && <small> {vhost}</small>}: {reason}
           </li>
         ))}
       </ul>
