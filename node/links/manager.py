@@ -128,7 +128,7 @@ class LinkManager:
     # -- memory
 
     def _borrow(self, size_bytes: int) -> bool:
-        has_room = self._guard.spare(LINK_MESSAGES) >= size_bytes
+        has_room = self._guard.available(LINK_MESSAGES) >= size_bytes
         if has_room:
             self._guard.spend(LINK_MESSAGES.times(size_bytes))
         return has_room
@@ -152,7 +152,7 @@ class LinkManager:
         guard = self._guard
         if guard.is_holding_back:
             return HELD_BACK
-        return "" if guard.spare(LINK) or len(self._instances) < guard.reserved(LINK) else NO_ROOM
+        return "" if guard.available(LINK) or len(self._instances) < guard.reserved(LINK) else NO_ROOM
 
     # -- what should run here
 

@@ -87,7 +87,7 @@ class OutOfMemory:
     def poll(self, guard: MemoryGuard, holders: str | None) -> bool:
         """Call this after each measurement, with `holders` during a memory alarm. True: the note needs a `write`."""
         before, past_s = self._note, -1 if self._ends_s is None else self._clock() - self._ends_s
-        if self._what and past_s >= 0 and guard.spare(LINK):
+        if self._what and past_s >= 0 and guard.available(LINK):
             self._what, self._ends_s, past_s = "", self._clock(), 0
         guard.is_holding_back = bool(self._what)
         if before.cause != FAILED:

@@ -100,7 +100,7 @@ class _Account:
         """Whether the next charge must wait for a measurement. The last one may have overdrawn the account."""
         return not self.is_low and self.unmeasured_bytes * self.nodes * NEEDS > self.room.free_bytes
 
-    def spare_bytes(self, *, is_urgent: bool) -> int:
+    def available_bytes(self, *, is_urgent: bool) -> int:
         if is_urgent:
             return self.room.free_bytes
         return 0 if self.is_low else self.room.free_bytes - HEADROOM_RESERVES * self.room.reserve_bytes
@@ -258,10 +258,10 @@ class MemoryGuard:
 
     # For elastic charges
 
-    def spare(self, charge: Charge, *, is_urgent: bool = False) -> int:
+    def available(self, charge: Charge, *, is_urgent: bool = False) -> int:
         """How many of them there is room for now. What `is_urgent` frees memory later, and may use the whole room."""
         account = self._account(charge)
-        share_bytes = account.spare_bytes(is_urgent=is_urgent) // (account.nodes * NEEDS)
+        share_bytes = account.available_bytes(is_urgent=is_urgent) // (account.nodes * NEEDS)
         return max((share_bytes - max(account.unmeasured_bytes, 0)) // charge.size_bytes, 0)
 
     def reserved(self, charge: Charge) -> int:
@@ -270,7 +270,7 @@ class MemoryGuard:
         return account.room.reserve_bytes // account.nodes // charge.size_bytes
 
     def spend(self, charge: Charge) -> None:
-        """Count what was found `spare`, or has been taken already. A negative size returns it."""
+        """Count what was found `available`, or has been taken already. A negative size returns it."""
         self._account(charge).spend(charge.size_bytes)
 
     @property
@@ -278,8 +278,8 @@ class MemoryGuard:
         return self._accounts[False, Need.ELASTIC].room
 
     def is_exhausted(self, charge: Charge, *, is_urgent: bool) -> bool:
-        """Whether the last measurement has found nothing `spare`, so that the next one will hardly help."""
-        return self._account(charge).spare_bytes(is_urgent=is_urgent) <= 0
+        """Whether the last measurement has found nothing `available`, so that the next one will hardly help."""
+        return self._account(charge).available_bytes(is_urgent=is_urgent) <= 0
 
     def is_measured(self, charge: Charge) -> bool:
         """Whether the last measurement covers all that was spent."""

@@ -50,7 +50,7 @@ class Windows:
 
     def begin(self, consumer: ClientConsumer) -> None:
         """Give a consumer its first cap, if it needs one. Call this before it is attached, and `add` afterwards."""
-        spare = self._guard.spare(ASSIGNED_RUN, is_urgent=_is_usual(consumer))
+        spare = self._guard.available(ASSIGNED_RUN, is_urgent=_is_usual(consumer))
         if (spare and not consumer.reads_stream) or not self._can_cap(consumer):
             return
         wanted, cap = _wanted(consumer), max(spare // FIRST_PARTS, CAP_MIN) if spare else self._share(1)
@@ -147,7 +147,9 @@ class Windows:
     def _feed(self, consumer: ClientConsumer, part: int, share: int) -> None:
         """Some room stays spare, or the next tick would take the caps back."""
         if part < CAP_MIN:
-            part = CAP_MIN * (self._guard.spare(ASSIGNED_RUN, is_urgent=_is_usual(consumer)) >= 2 * CAP_MIN)
+            part = CAP_MIN * (
+                self._guard.available(ASSIGNED_RUN, is_urgent=_is_usual(consumer)) >= 2 * CAP_MIN
+            )
         held = consumer.unacked + consumer.read_ahead.count
         cap, enough = max(consumer.cap, held) + part, _wanted(consumer) + READ_AHEAD_MAX
         if not part:
@@ -166,7 +168,7 @@ class Windows:
 
     def _spare(self) -> tuple[int, int]:
         """Runs, by `_is_usual`."""
-        return self._guard.spare(ASSIGNED_RUN), self._guard.spare(ASSIGNED_RUN, is_urgent=True)
+        return self._guard.available(ASSIGNED_RUN), self._guard.available(ASSIGNED_RUN, is_urgent=True)
 
     def _share(self, others: int) -> int:
         """The cap while there is no room: all busy consumers together may hold what a reserve has."""
