@@ -1,19 +1,28 @@
 """The leader cuts a backfill into commands that each give the replicas a bounded amount of work."""
 
+import random
+
 import pytest
 
 from cluster.types import Entry, EntryKind
 from node.broker import backfill
 from node.broker.queues import commands
-from node.broker.queues.commands import Parts, QueueConfig
+from node.broker.queues.commands import ALL_IDS, Parts, QueueConfig
 from node.broker.queues.commands.admin import decode_backfill
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.handlers import reconfigure
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
-from tests.broker.queues.driver import Driver, config, enqueue, packed
+from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
+from tests.broker.queues.whole_state import state_bytes
 
 RUNS_MAX = 300
+_ARGUMENTS: dict[str, dict[str, object]] = {
+    "ready": {},
+    "parked": {"x_order_by": "routing-key"},
+    "retained": {"x_retain_acked": "1h"},
+    "waiting for a retry": {"x_delayed_retry_type": "all", "x_delayed_retry_min": 60_000},
+}
 
 
 @pytest.fixture(autouse=True)
@@ -96,3 +105,31 @@ def test_nothing_is_added_to_commands_that_wait_until_they_seem_lost() -> None:
 
 def _record(key: bytes) -> bytes:
     return pack_record("", key.decode(), BasicProperties(), b"")
+
+
+@pytest.mark.parametrize("place", ["ready", "parked", "retained", "waiting for a retry"])
+@pytest.mark.parametrize("run_count", [1, 2])
+def test_backlog_that_became_ready_in_random_order_is_backfilled_in_pieces(
+    place: str, run_count: int
+) -> None:
+    arguments = _ARGUMENTS[place]
+    leader, draw, count = Leader(), random.Random(1), 700 // run_count
+    leader.queue(7, config(**arguments))
+    bodies = b"".join([packed(1, size) for size in (1, 2)[:run_count]])
+    for _ in range(count):
+        leader.run(enqueue_with([7], run_count, bodies, delay_ms=draw.randrange(10_000, 20_000)))
+    leader.wait(30_000)
+    if place != "ready":
+        leader.attach(1, prefetch=0)
+    if place == "retained":
+        leader.run(commands.settle(1, [(1, ALL_IDS)]))
+    if place == "waiting for a retry":
+        leader.run(commands.requeue(1, [(1, ALL_IDS)], failed=True))
+    leader.checkpoint()
+    leader.change(7, **arguments, x_max_length_bytes=1 << 30)
+    counts = leader.finish()
+    assert max(counts) <= RUNS_MAX and sum(counts) == count
+    assert leader.machine.message_bytes(7) == count * sum((1, 2)[:run_count])
+    leader.checkpoint()
+    assert state_bytes(leader.restored()) == state_bytes(leader.machine) == state_bytes(leader.machines[2])
+    assert leader.restored().message_bytes(7) == leader.machine.message_bytes(7)

@@ -4,6 +4,7 @@ Every scene of a shard has the queue `Q` with the consumer `FIRST`, an MQTT sess
 move. Every scene of the metadata has one of each kind of record. So each command finds something to act on.
 """
 
+import random
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
@@ -18,7 +19,7 @@ from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.mqtt.subscriptions import Subscription
 from node.broker.metadata.records import LinkCreator, LinkRights, Scope
 from node.broker.queues import commands
-from node.broker.queues.commands import Parts, streams
+from node.broker.queues.commands import Parts, TimeColumns, streams
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.mqtt import commands as mqtt
@@ -34,6 +35,7 @@ MANY = 100  # the first number of those that are multiplied
 VHOST, LINK, SOURCE = 1, 1, 1 << 40
 HOUR_MS = 3_600_000
 BATCH = 128
+_SCATTERED_BATCH = 8
 
 Meter = Callable[[], AbstractContextManager[Any]]
 """Measures one turn."""
@@ -212,6 +214,19 @@ def _one_by_one(shard: Shard, count: int) -> None:
     shard.run_each([enqueue([Q], 1, request_id=0)] * count)
 
 
+def _scattered(shard: Shard, count: int) -> None:
+    """The messages have become ready in a random order, so each block has some of all times."""
+    draw = random.Random(1)
+    for _ in range(count // _SCATTERED_BATCH):
+        delays = tuple([HOUR_MS + draw.randrange(HOUR_MS) for _ in range(_SCATTERED_BATCH)])
+        made = enqueue_with(
+            [Q], len(delays), records(len(delays)), request_id=0, columns=TimeColumns((), delays)
+        )
+        shard.run(made)
+    shard.ts += 2 * HOUR_MS
+    shard.follow(1 << 30)
+
+
 def _held(shard: Shard, count: int) -> None:
     shard.run(commands.resize(FIRST, commands.UNLIMITED_WINDOW))
     _publish(shard, count)
@@ -275,6 +290,7 @@ SHARD_SCENES = (
     _scene("priorities", "backlog", partial(_publish, priority=(0, 1, 2)), x_max_priority=2, **_COUNTED),
     _scene("expiring", "backlog", _publish, x_message_ttl=HOUR_MS, x_dead_letter_exchange="x", **_COUNTED),
     _scene("delayed", "backlog", partial(_publish, delay_ms=(HOUR_MS,)), **_COUNTED),
+    _scene("scattered", "backlog", _scattered),
     _scene("dead letters", "backlog", _publish, x_max_length=1, x_dead_letter_exchange="x", **_COUNTED),
     _scene("ordered", "backlog", _publish, **_ORDERED),
     _scene("parked", "backlog", _held, x_message_ttl=HOUR_MS, **_ORDERED, **_COUNTED),

@@ -43,7 +43,7 @@ def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(dead_letter_outbox, "BLOCK_DEAD_LETTERS", 2)
     monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)
     monkeypatch.setattr(refcounts, "COUNTED_RUNS_MAX", 2)
-    monkeypatch.setattr(reconfigure, "COMMANDS_MAX", 4)
+    monkeypatch.setattr(reconfigure, "RUNS_MAX", 4)
     monkeypatch.setattr(browse, "DELAYED_AT_ONCE", 4)
 
 

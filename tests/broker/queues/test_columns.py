@@ -140,7 +140,7 @@ def test_columns_do_what_a_command_for_each_message_does(seed: int, monkeypatch:
     """Also across blocks, chunks, restarts and backfills. Node 2 never saves, so its runs are packed otherwise."""
     use_tiny_blocks(monkeypatch)
     monkeypatch.setattr(consumer, "HELD_SHIFT", 2)
-    monkeypatch.setattr(reconfigure, "COMMANDS_MAX", 1000)  # both need one entry for a backfill
+    monkeypatch.setattr(reconfigure, "RUNS_MAX", 1000)  # both need one entry for a backfill
     draw, together, alone = random.Random(seed), Numbered(), Numbered()
     for driver in (together, alone):
         driver.queue(Q, CONFIGS[seed % 3])

@@ -7,7 +7,7 @@ pending. The leader reads these entries (`node.broker.backfill`), and replicates
 `backfill`. Until then a message follows the old settings.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -21,13 +21,13 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
+from node.broker.queues.state.rewrite import Floors, Rewrite
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
     FAILURES,
     FIRST,
     LOG_INDEX,
-    OFFSET,
     PRIORITY,
     RANKED,
     SIZE,
@@ -40,8 +40,10 @@ from node.broker.queues.state.runs import (
 
 RUNS_MAX = 8_192
 """About so many runs are rewritten by one backfill, on all replicas at once."""
-COMMANDS_MAX = 32_768
-"""About so many enqueue commands are read for one backfill. The leader has them all in memory."""
+BLOCK_COST_DIVISOR = 16
+"""To change any run of a block is as much work as this part of its runs."""
+CUT_BLOCK_COST_DIVISOR = 3
+"""The same, if it has runs of several messages: cutting one packs the block anew."""
 
 Recompute = Callable[[Run], list[Run]]
 """Recomputes the traits of a run by the current settings. Returns the run in parts that have equal traits."""
@@ -55,7 +57,7 @@ class Backfill(NamedTuple):
         has_sizes: the queue needs the sizes of the bodies.
         commands: log index and offset of each enqueue command to read, ascending. No command of an entry is left out.
         last: log index. After this backfill, all messages up to this entry are done.
-        run_count: the runs that the queue has of these commands, or more.
+        run_count: the runs that the queue has of these commands, and as many more as their blocks cost.
         order_by: where the keys are, if the queue needs them.
     """
 
@@ -119,53 +121,46 @@ def _enforce_delivery_limit(queue: Queue, lane: Lane, now: int) -> None:
 def to_backfill(queue: Queue, entries_max: int) -> Backfill:
     """Return what the leader must read next, of at most `entries_max` entries. Most blocks stay packed."""
     first, last = queue.backfill_pending
-    loose = [run for run in queue.loose_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last]
-    blocks = list(queue.blocks(with_dead_letters=False))
-    blocks = list(map(blocks.__getitem__, packed.referring(blocks, first, last)))
-    last = min(last, _index_after_enough(loose, blocks) or last)
-    named = [run[:2] for run in loose if run[LOG_INDEX] <= last]
-    pending, run_count = set(named), len(named)
-    for block in map(blocks.__getitem__, packed.referring(blocks, first, last)):
-        of_block = zip(columns.column(block, LOG_INDEX), columns.column(block, OFFSET), strict=True)
-        named = [command for command in of_block if first <= command[0] <= last]
-        pending.update(named)
-        run_count += len(named)
-        if len(pending) > 2 * COMMANDS_MAX:
-            commands, last = _first_commands(pending, entries_max, last)
-            pending = set(commands)
-    commands, last = _first_commands(pending, entries_max, last)
-    order_by = queue.settings.order_by if queue.order is not None and queue.order.is_rekeying else ""
-    return Backfill(queue.revision, queue.counts_bytes, commands, last, run_count, order_by)
-
-
-def _index_after_enough(loose: list[Run], blocks: list[bytes]) -> int:
-    """The lowest log index up to which there are `RUNS_MAX` runs, loose or in whole blocks. 0: it takes all.
-
-    A block is rewritten as a whole. If each has messages of all times, because they had random delays, a narrower range
-    would only rewrite them all more often.
-    """
-    ends = [(columns.bounds(block, LOG_INDEX)[1], block) for block in blocks]
-    ends += [(run[LOG_INDEX], b"") for run in loose]
-    ends.sort(key=itemgetter(0))
-    count = 0
-    for index, block in ends:
-        count += columns.length(block) if block else 1
-        if count >= RUNS_MAX and index < ends[-1][0]:
-            return index
-    return 0
-
-
-def _first_commands(
-    pending: set[tuple[int, int]], entries_max: int, last: int
-) -> tuple[list[tuple[int, int]], int]:
-    """Return the commands that fit into one backfill, and the log index up to which none is left out."""
-    commands = sorted(pending)
+    named = [run[:2] for run in queue.loose_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last]
+    work = [index for index, _ in named]  # for each run's worth of it, the entry that causes it
+    floors = sorted(_floors(queue, first).items(), key=itemgetter(1))
+    for block, floor in floors:  # what the blocks alone cost ends the range before any is read
+        if floor > last or len(work) > 2 * RUNS_MAX:
+            break
+        divisor = BLOCK_COST_DIVISOR if columns.bounds(block, COUNT)[1] == 1 else CUT_BLOCK_COST_DIVISOR
+        work += [floor] * (columns.length(block) // divisor)
+    last = _trim(work, last)
+    for block, floor in floors:
+        if floor > last:
+            break
+        runs = packed.runs_of_entries(block, first, last).values()
+        named += [run[:2] for run in runs]
+        work += [run[LOG_INDEX] for run in runs]
+        if len(work) > RUNS_MAX + RUNS_MAX // 8:
+            last = _trim(work, last)
+    last = _trim(work, last)
+    named = [command for command in named if command[0] <= last]
+    commands = sorted(set(named))
     entries = list(dict.fromkeys([index for index, _ in commands]))
     if len(entries) > entries_max:
         last = entries[entries_max - 1]
-    if len(commands) > COMMANDS_MAX:
-        last = min(last, commands[COMMANDS_MAX - 1][0])
-    return [command for command in commands if command[0] <= last], last
+        commands = [command for command in commands if command[0] <= last]
+    order_by = queue.settings.order_by if queue.order is not None and queue.order.is_rekeying else ""
+    return Backfill(queue.revision, queue.counts_bytes, commands, last, max(len(named), len(work)), order_by)
+
+
+def _trim(work: list[int], last: int) -> int:
+    """Keep the work that fits into one backfill. Returns its last entry, which is `last` if all fits."""
+    if len(work) <= RUNS_MAX:
+        return last
+    work.sort()
+    del work[RUNS_MAX:]
+    return work[-1]
+
+
+def _floors(queue: Queue, first: int) -> Mapping[bytes, int]:
+    queue.backfill_floors = queue.backfill_floors or Floors()
+    return queue.backfill_floors.of(queue.blocks(with_dead_letters=False), first)
 
 
 def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> None:
@@ -179,8 +174,13 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
         queue.backfill_pending = (0, 0)
     else:
         queue.backfill_pending = (last + 1, queue.backfill_pending[1])
-    if not entry_traits:
-        return
+    if entry_traits:
+        _rewrite(queue, entry_traits, is_rekeying=is_rekeying)
+    if not queue.backfill_pending[1]:
+        queue.backfill_floors = None
+
+
+def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: bool) -> None:
     by_command = {(one.index, one.command_offset): one for one in entry_traits}
 
     def recompute(run: Run) -> list[Run]:
@@ -196,16 +196,17 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
 
     indexes = sorted({index for index, _ in by_command})
     first, last, stored_bytes = indexes[0], indexes[-1], queue.stored_bytes
+    step = Rewrite(recompute, first, last, _floors(queue, first))
     for front in queue.fronts:
-        front.rewrite(recompute, first, last)
+        front.rewrite(step)
     queue.ready_bytes += queue.stored_bytes - stored_bytes
-    for due, run in sorted(queue.delayed.take_of(indexes)):
+    for due, run in sorted(queue.delayed.take_of(indexes, may_match=step.may_change)):
         queue.mark_undelayed(run, due)
         for part in recompute(run):
             queue.delay(part, due)
     _backfill_held(queue, recompute, first, last)
     if queue.history is not None:
-        queue.history.rewrite(lambda run: joined([*map(as_retained, recompute(run))]), first, last)
+        queue.history.rewrite(step._replace(change=lambda run: joined([*map(as_retained, recompute(run))])))
 
 
 def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]:

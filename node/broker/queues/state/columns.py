@@ -10,7 +10,7 @@ A block has at least one record.
 """
 
 import struct
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache, lru_cache
 from typing import NamedTuple
 
@@ -18,6 +18,7 @@ _HEAD = struct.Struct(">IB")
 _VALUE = struct.Struct(">Q")
 _CODES = {1: "B", 2: "H", 4: "I", 8: "Q"}
 _WIDTHS = (0, 1, 2, 4, 4, 8, 8, 8, 8)  # by the bytes that a distance needs
+_ALL_WIDTHS = bytes(_WIDTHS)
 
 
 class _Layout(NamedTuple):
@@ -59,9 +60,10 @@ def length(block: bytes) -> int:
 def is_valid(block: bytes, columns: int) -> bool:
     """Whether these bytes are a block with so many columns."""
     widths = block[_HEAD.size : _HEAD.size + columns]
-    if len(widths) != columns or block[4] != columns or not all(width in _WIDTHS for width in widths):
+    if len(widths) != columns or block[4] != columns or widths.strip(_ALL_WIDTHS):
         return False
-    return length(block) > 0 and len(block) == _layout(widths).start + length(block) * sum(widths)
+    count = length(block)
+    return count > 0 and len(block) == _layout(widths).start + count * sum(widths)
 
 
 def bounds(block: bytes, field: int) -> tuple[int, int]:
@@ -74,36 +76,71 @@ def _bounds_layout(columns: int, field: int) -> struct.Struct:
     return struct.Struct(f">{_HEAD.size + columns + field * _VALUE.size}xQ{(columns - 1) * _VALUE.size}xQ")
 
 
-def overlapping(blocks: Iterable[bytes], field: int, low: int, high: int) -> list[int]:
-    """Return the positions of the blocks whose `bounds` overlap a range. It decodes nothing: they may be many."""
-    lowest, highest, at = _VALUE.pack(low), _VALUE.pack(high), _HEAD.size + field * _VALUE.size
-    return [
-        position
-        for position, block in enumerate(blocks)
-        if block[(start := at + block[4]) : start + 8] <= highest
-        and block[(start := start + 8 * block[4]) : start + 8] >= lowest
-    ]
-
-
 def column(block: bytes, field: int) -> list[int]:
     low, distances = _distances(block, field)
     return [low + distance for distance in distances] if distances else [low] * length(block)
 
 
+def decode(block: bytes, field_count: int) -> list[list[int]]:
+    """Return the first columns."""
+    lows, lows_at, start, stored = _layout_of(block)
+    count, found = length(block), []
+    for field, low in enumerate(lows.unpack_from(block, lows_at)[:field_count]):
+        if field in stored:
+            width, before = stored[field]
+            distances = _column_layout(count, width).unpack_from(block, start + count * before)
+            found.append([low + distance for distance in distances])
+        else:
+            found.append([low] * count)
+    return found
+
+
 def total(block: bytes, field: int) -> int:
     """Return the sum of a column."""
+    count, low, high = _summary_layout(block[4], field).unpack_from(block)
+    result: int = low * count
+    return result + sum(_distances(block, field)[1]) if low < high else result
+
+
+def positions_within(block: bytes, field: int, first: int, last: int) -> Sequence[int]:
+    """Return the positions of the records whose value is in a range."""
     low, high = bounds(block, field)
-    return low * length(block) + (sum(_distances(block, field)[1]) if low < high else 0)
+    if first <= low and high <= last:
+        return range(length(block))
+    first, last = first - low, last - low
+    return [at for at, distance in enumerate(_distances(block, field)[1]) if first <= distance <= last]
+
+
+def lowest_from(block: bytes, field: int, first: int) -> int | None:
+    """Return a lower bound of the values from `first` on, which is not below it. None: there is no such value."""
+    low, high = bounds(block, field)
+    if first <= low or high < first:
+        return low if first <= low else None
+    first -= low
+    later = [distance for distance in _distances(block, field)[1] if distance >= first]
+    return low + min(later) if later else None
 
 
 def _distances(block: bytes, field: int) -> tuple[int, Sequence[int]]:
     """The lowest value of a column, and the distance of each from it. There are none if all values are equal."""
-    layout, count = _layout_of(block), length(block)
-    (low,) = _VALUE.unpack_from(block, layout.lows_at + field * _VALUE.size)
-    if field not in layout.stored:
+    count, low, high = _summary_layout(block[4], field).unpack_from(block)
+    if low == high:
         return low, ()
+    layout = _layout_of(block)
     width, before = layout.stored[field]
-    return low, struct.unpack_from(f">{count}{_CODES[width]}", block, layout.start + count * before)
+    at = layout.start + count * before
+    return low, block[at : at + count] if width == 1 else _column_layout(count, width).unpack_from(block, at)
+
+
+@cache
+def _summary_layout(columns: int, field: int) -> struct.Struct:
+    """Reads the number of records, and the bounds of a column."""
+    return struct.Struct(f">I{1 + columns + field * _VALUE.size}xQ{(columns - 1) * _VALUE.size}xQ")
+
+
+@lru_cache(maxsize=1024)
+def _column_layout(count: int, width: int) -> struct.Struct:
+    return struct.Struct(f">{count}{_CODES[width]}")
 
 
 def record(block: bytes, position: int) -> list[int]:
@@ -125,15 +162,34 @@ def select(block: bytes, ranges: Sequence[tuple[int, int]]) -> bytes:
     return b"".join(parts)
 
 
+def replaced(block: bytes, field: int, values: Mapping[int, int]) -> bytes:
+    """Give some records, by position, another value in one column. The other columns are not decoded."""
+    layout, count, columns = _layout_of(block), length(block), block[4]
+    low, old = _distances(block, field)
+    distances = list(old) or [0] * count
+    for position, value in values.items():
+        distances[position] = value - low
+    if shift := min(distances):
+        low, distances = low + shift, [distance - shift for distance in distances]
+    spread = max(distances)
+    width, widths = _WIDTHS[(spread.bit_length() + 7) >> 3], block[_HEAD.size : layout.lows_at]
+    changed, at = bytearray(block), layout.start + count * sum(widths[:field])
+    changed[at : at + count * widths[field]] = _column_layout(count, width).pack(*distances) if width else b""
+    changed[_HEAD.size + field] = width
+    _VALUE.pack_into(changed, layout.lows_at + field * _VALUE.size, low)
+    _VALUE.pack_into(changed, layout.lows_at + (columns + field) * _VALUE.size, low + spread)
+    return bytes(changed)
+
+
 def extended(block: bytes, values: Sequence[int]) -> bytes:
     """Add columns at the end, each with the same value in all records, without decoding the block."""
-    layout = _layout_of(block)
-    highs_at = layout.lows_at + layout.lows.size
-    limits = struct.pack(f">{len(values)}Q", *values)
-    head = _HEAD.pack(length(block), block[4] + len(values))
-    widths = block[_HEAD.size : layout.lows_at] + bytes(len(values))
-    lows, highs = block[layout.lows_at : highs_at], block[highs_at : layout.start]
-    return b"".join([head, widths, lows, limits, highs, limits, block[layout.start :]])
+    columns = block[4]
+    lows_at = _HEAD.size + columns
+    highs_at = lows_at + columns * _VALUE.size
+    start = highs_at + columns * _VALUE.size
+    limits = _column_layout(len(values), _VALUE.size).pack(*values)
+    head = block[:4], (columns + len(values)).to_bytes(), block[_HEAD.size : lows_at], bytes(len(values))
+    return b"".join([*head, block[lows_at:highs_at], limits, block[highs_at:start], limits, block[start:]])
 
 
 def _layout_of(block: bytes) -> _Layout:

@@ -8,7 +8,7 @@ Replicas may differ in which run is in which block: nothing depends on it.
 """
 
 from bisect import bisect_left
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from heapq import heapify, heappop, heappush, heapreplace
 from typing import Final, NamedTuple
 
@@ -127,12 +127,18 @@ class DelayedRuns:
             self.count -= item[1][COUNT]
         return item
 
-    def take_of(self, indexes: Sequence[int], dues: Container[int] | None = None) -> list[Item]:
+    def take_of(
+        self,
+        indexes: Sequence[int],
+        dues: Container[int] | None = None,
+        may_match: Callable[[bytes], bool] = bool,
+    ) -> list[Item]:
         """Remove and return the runs of some log entries, in no order.
 
         Args:
             indexes: of the entries, ascending.
             dues: only runs that are due at one of these times. None: at any time.
+            may_match: false of a `Remainder.as_block` that is known to have none of them.
         """
         index_set = set(indexes)  # never iterated: its order differs between replicas
 
@@ -148,9 +154,10 @@ class DelayedRuns:
             if bisect_left(indexes, low) == bisect_left(indexes, high + 1):
                 continue
             block = remainder.as_block()
-            marks = map(is_match, columns.column(block, DUE), columns.column(block, LOG_INDEX))
-            if positions := [at for at, is_marked in enumerate(marks) if is_marked]:
-                matches += [_item(block, at) for at in positions]
+            of_block = columns.column(block, LOG_INDEX) if may_match(block) else ()
+            found = {at: _item(block, at) for at, index in enumerate(of_block) if index in index_set}
+            if positions := [at for at, (due, run) in found.items() if is_match(due, run[LOG_INDEX])]:
+                matches += [found[at] for at in positions]
                 if rest := _without(block, positions):
                     self.blocks[number], heads[number] = Remainder(rest), _item(rest, 0)
                 else:

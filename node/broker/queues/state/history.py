@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.lane import BLOCK_RUNS
+from node.broker.queues.state.rewrite import Rewrite
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
@@ -272,22 +273,32 @@ class History:
                 return
         self.append(run, now, 0, is_even=False)
 
-    def rewrite(self, recompute: Callable[[Run], list[Run]], first: int, last: int) -> None:
-        """Replace runs by their recomputed parts. Only those of the entries from `first` to `last` may change."""
+    def rewrite(self, step: Rewrite) -> None:
+        """Replace the runs of a backfill's step by their parts."""
         self.rewrites += 1
         for number, block in reversed(list(enumerate(self._blocks))):
-            if isinstance(block, list) or packed.may_refer(block, first, last):
-                parts = []
-                for extent in self._open(number):
-                    rest = extent
-                    for run in recompute(extent.run):
-                        part, rest = rest.split(rest.start + run[COUNT])
-                        parts.append(part._replace(run=run))
-                self._count(self._open(number), -1)
-                self._count(parts, 1)
-                self._put(number, number + 1, parts)
-                for at in range(number, number - (-len(parts) // BLOCK_RUNS)):
-                    self._blocks[at] = _packed(self._blocks[at])
+            if isinstance(block, list):
+                self._cut_up(number, [step.change(extent.run) for extent in block])
+            elif step.may_change(block):
+                changed = step.apply(block)
+                if isinstance(changed, bytes):
+                    self.retained_bytes += packed.size_of(changed) - packed.size_of(block)
+                    self._blocks[number] = changed
+                else:
+                    self._cut_up(number, changed)
+
+    def _cut_up(self, number: int, runs_by_extent: list[list[Run]]) -> None:
+        parts = []
+        for extent, runs in zip(self._open(number), runs_by_extent, strict=True):
+            rest = extent
+            for run in runs:
+                part, rest = rest.split(rest.start + run[COUNT])
+                parts.append(part._replace(run=run))
+        self._count(self._open(number), -1)
+        self._count(parts, 1)
+        self._put(number, number + 1, parts)
+        for at in range(number, number - (-len(parts) // BLOCK_RUNS)):
+            self._blocks[at] = _packed(self._blocks[at])
 
     def drop_before(self, position: int) -> tuple[list[Run], list[bytes]]:
         """Remove the messages before a position. Returns their runs, and blocks with more of them."""

@@ -5,13 +5,15 @@ Each run has a position. Before version 18, the rows in the store are named by i
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, islice, repeat, starmap
+from math import ceil
 from operator import itemgetter
 from typing import Any
 
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.rewrite import Rewrite
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
@@ -220,25 +222,32 @@ class Lane:
         for number, block in enumerate(blocks):
             self.put_packed(number, block)
 
-    def rewrite(self, change: Callable[[Run], list[Run]], first: int, last: int) -> None:
-        """Replace the runs that may be of the log entries from `first` to `last` by their parts.
+    def rewrite(self, step: Rewrite) -> None:
+        """Replace the runs of a backfill's step by their parts.
 
         All runs get new positions, as if they were taken out and put in again.
         """
-        low, high = _place(self.returned, (last + 1,)), _place(self.returned, (first,))
+        low, high = _place(self.returned, (step.last + 1,)), _place(self.returned, (step.first,))
         if low < high:
             self.returned[low:high] = [
-                part for run in self.returned[low:high] for part in reversed(change(run))
+                part for run in self.returned[low:high] for part in reversed(step.change(run))
             ]
             self.returned_kept = min(self.returned_kept, low)
         self.pack()
         self.head, self.is_head_taken = self.end, True
         blocks, count = list(self.packed), len(self.packed)
-        for at in reversed(packed.referring(self.blocks(), first, last)):
+        for at in reversed(step.among(self.blocks())):
             number, block = blocks[at]
-            runs = [part for run in packed.unpack(block) for part in change(run)]
-            cuts = range(0, len(runs), BLOCK_RUNS)
-            blocks[at : at + 1] = [(number, packed.pack(runs[cut : cut + BLOCK_RUNS])) for cut in cuts]
+            changed = step.apply(block)
+            if isinstance(changed, bytes):
+                blocks[at] = (number, changed)
+                continue
+            runs = list(chain.from_iterable(changed))
+            # Into equal parts: a block that grows by a run in each step must not shed as many small ones.
+            size = ceil(len(runs) / ceil(len(runs) / BLOCK_RUNS))
+            blocks[at : at + 1] = [
+                (number, packed.pack(runs[cut : cut + size])) for cut in range(0, len(runs), size)
+            ]
             self.packed_count += len(runs) - columns.length(block)
         for at in range(1, len(blocks)) if len(blocks) > count else ():
             if blocks[at][0] <= blocks[at - 1][0]:

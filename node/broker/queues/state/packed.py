@@ -17,6 +17,8 @@ from node.broker.queues.state.runs import COUNT, EXPIRES_AT, LOG_INDEX, PLAIN, S
 
 FIELDS: Final = 9
 """Log index, command offset, first record, count, returns, failures, then the three traits."""
+_RECORD_COST: Final = 8
+"""To read one record takes as long as to unpack so many."""
 
 
 def pack(runs: Iterable[Run], *more: Sequence[int]) -> bytes:
@@ -26,7 +28,9 @@ def pack(runs: Iterable[Run], *more: Sequence[int]) -> bytes:
 
 
 def unpack(block: bytes) -> list[Run]:
-    fields = [columns.column(block, field) for field in range(FIELDS)]
+    if columns.length(block) == 1:
+        return [first_run(block)]
+    fields = columns.decode(block, FIELDS)
     traits = [PLAIN if one == PLAIN else one for one in zip(*fields[TRAITS:], strict=True)]
     return list(zip(*fields[:TRAITS], traits, strict=True))
 
@@ -75,15 +79,13 @@ def expiries(block: bytes) -> tuple[int, int]:
     return columns.bounds(block, TRAITS + EXPIRES_AT)
 
 
-def may_refer(block: bytes, first: int, last: int) -> bool:
-    """Whether a run may be of a log entry from `first` to `last`."""
-    low, high = columns.bounds(block, LOG_INDEX)
-    return low <= last and first <= high
-
-
-def referring(blocks: Iterable[bytes], first: int, last: int) -> list[int]:
-    """Return the positions of the blocks of which `may_refer` is true."""
-    return columns.overlapping(blocks, LOG_INDEX, first, last)
+def runs_of_entries(block: bytes, first: int, last: int) -> dict[int, Run]:
+    """Return by position the runs of the log entries from `first` to `last`."""
+    positions = columns.positions_within(block, LOG_INDEX, first, last)
+    if len(positions) * _RECORD_COST < columns.length(block):
+        return {at: run_of(columns.record(block, at)) for at in positions}
+    runs = unpack(block)
+    return {at: runs[at] for at in positions}
 
 
 def references(block: bytes) -> Iterable[tuple[int, int]]:

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.key_index import KeyIndex
+from node.broker.queues.state.rewrite import Rewrite
 from node.broker.queues.state.runs import KEY_SHIFT, LOG_INDEX, PRIORITY, TRAITS, Run, key_of
 
 BLOCK_POSITIONS: Final = 256
@@ -118,15 +119,15 @@ class ParkedRuns:
                 positions = [number * BLOCK_POSITIONS + slot for slot in slots]
                 yield from zip(positions, packed.unpack(runs), strict=True)
 
-    def rewrite(self, change: Callable[[Run], list[Run]], first: int, last: int) -> None:
+    def rewrite(self, step: Rewrite) -> None:
         """Like `Lane.rewrite`. The runs keep their positions, and must keep their keys."""
-        self._tail = {slot: change(run)[0] for slot, run in self._tail.items()}
+        self._tail = {slot: step.change(run)[0] for slot, run in self._tail.items()}
         numbers = list(self.packed)
-        for at in packed.referring(self.blocks(), first, last):
+        for at in step.among(self.blocks()):
             runs, slots = self.packed[numbers[at]]
-            self.packed[numbers[at]] = Block(
-                packed.pack([change(run)[0] for run in packed.unpack(runs)]), slots
-            )
+            changed = step.apply(runs)
+            assert isinstance(changed, bytes), "a run of one message is not cut"
+            self.packed[numbers[at]] = Block(changed, slots)
 
     def all_blocks(self) -> dict[int, Block]:
         """By number, with the loose runs as the last one."""

@@ -19,6 +19,7 @@ from node.broker.queues.state.key_order import KeyOrder
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.replay import Replay
+from node.broker.queues.state.rewrite import Floors
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
@@ -95,6 +96,7 @@ class Queue:
     gone_blocks: list[bytes] = field(default_factory=list)
     revision: int = 0  # of the arguments; 0: as declared
     backfill_pending: tuple[int, int] = (0, 0)  # first and last log index, see `reconfigure`; (0, 0): none
+    backfill_floors: Floors | None = None
     dirty_dead_letters: dict[int, DeadLetter | None] = field(default_factory=dict)
     dirty_sources: dict[int, None] = field(default_factory=dict)
     dirty_delayed: dict[DelayedKey, Run | None] = field(default_factory=dict)

@@ -34,3 +34,26 @@ def test_block_that_was_cut_or_has_other_columns_is_invalid(records: list[list[i
     assert columns.is_valid(block, 3)
     assert not columns.is_valid(block, 2)
     assert not any(columns.is_valid(block[:size], 3) for size in range(len(block)))
+
+
+@given(RECORDS, st.integers(0, 2), st.dictionaries(st.integers(0, 5), VALUES))
+def test_replacing_values_gives_the_bytes_that_encoding_gives(
+    records: list[list[int]], field: int, values: dict[int, int]
+) -> None:
+    by_field = [list(each) for each in zip(*records, strict=True)]
+    block = columns.encode(by_field)
+    values = {position % len(records): value for position, value in values.items()}
+    by_field[field] = [values.get(at, value) for at, value in enumerate(by_field[field])]
+    assert columns.replaced(block, field, values) == columns.encode(by_field)
+    assert columns.decode(columns.encode(by_field), 2) == by_field[:2]
+
+
+@given(RECORDS, VALUES, VALUES)
+def test_searches_find_the_values_of_a_range(records: list[list[int]], first: int, last: int) -> None:
+    values = [record[1] for record in records]
+    block = columns.encode(list(zip(*records, strict=True)))
+    within = [at for at, value in enumerate(values) if first <= value <= last]
+    assert list(columns.positions_within(block, 1, first, last)) == within
+    assert columns.lowest_from(block, 1, first) == min(
+        [each for each in values if each >= first], default=None
+    )
