@@ -327,16 +327,21 @@ class Engine:
             return
         if queue.history is not None and queue.stream is None:
             retention.enforce_age(queue, queue.history, now)
-        self.unsaved_runs += queue.release_delayed(now, self._release_budget(queue))
+        if queue.delayed.count:
+            self.unsaved_runs += queue.release_delayed(now, self._release_budget(queue))
+        if not (queue.has_timeouts and self._time_out_overdue(queue) and self.auto_delete(queue)):
+            self.follow_up(queue, allow_read_ahead=False)  # a timer alone must change nothing: see `timers`
+
+    def _time_out_overdue(self, queue: Queue) -> bool:
+        """Returns whether there were any."""
         overdue = [
             consumer
             for consumer in queue.consumers.by_key.values()
-            if consumer.timeout_ms and 0 < consumer.deadline() <= now
+            if consumer.timeout_ms and 0 < consumer.deadline() <= self._now
         ]
         for consumer in sorted(overdue, key=lambda each: each.key):
             self.time_out(consumer, queue)
-        if not (overdue and self.auto_delete(queue)):
-            self.follow_up(queue, allow_read_ahead=False)  # a timer alone must change nothing: see `timers`
+        return bool(overdue)
 
     def _release_budget(self, queue: Queue) -> int:
         """Return how many delayed runs of a queue this `apply` may make ready."""

@@ -139,7 +139,7 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
 
     All consumers are detached first. Otherwise one of them would be assigned the messages that another one returns.
     """
-    keys = sorted(key for session in sessions for key in engine.consumers.by_session.get(session, ()))
+    keys = sorted([key for session in sessions for key in engine.consumers.by_session.get(session, ())])
     touched: dict[int, list[Consumer]] = {}
     for key in keys:
         consumer, queue = engine.consumers.by_key[key]

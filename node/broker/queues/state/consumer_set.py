@@ -127,16 +127,19 @@ class ConsumerSet:
         if self._candidates is not None and len(self._candidates) > 2 * self.attached_count:
             self._candidates = None
         self.dirty[consumer.key] = None
-        self._revoke_credit(consumer)
-        self._revoke_read_ahead_credit(consumer)
+        if consumer.has_credit or consumer.has_read_ahead_credit:
+            self._revoke_credit(consumer)
+            self._revoke_read_ahead_credit(consumer)
 
     def remove(self, consumer: Consumer) -> None:
         """Remove a consumer that is detached and holds nothing."""
         del self.by_key[consumer.key]
-        self.remove_name(consumer)
+        if consumer.name:
+            self.remove_name(consumer)
         self.deactivate(consumer)
-        self.reading_ahead.pop(consumer.key, None)
-        self.pending_gets.pop(consumer.key, None)
+        if self.reading_ahead or self.pending_gets:
+            self.reading_ahead.pop(consumer.key, None)
+            self.pending_gets.pop(consumer.key, None)
         self.dirty[consumer.key] = None
 
     def resize(self, consumer: Consumer, window: int) -> None:

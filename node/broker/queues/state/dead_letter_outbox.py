@@ -83,10 +83,10 @@ class DeadLetterOutbox:
         self.next_number += dead_letter.run[COUNT]
         return first
 
-    def append_block(self, block: bytes, reason: DeathReason, ts: int) -> None:
-        """Add packed runs as new dead letters for the dead letter exchange, without unpacking them."""
+    def append_block(self, block: bytes, count: int, reason: DeathReason, ts: int) -> None:
+        """Add packed runs of `count` messages as dead letters for the dead letter exchange, without unpacking them."""
         self.add_block(self.next_number, columns.extended(block, (reason, ts, 0)))
-        self.next_number += packed.message_count(block)
+        self.next_number += count
 
     def add(self, first: int, dead_letter: DeadLetter) -> None:
         """Append dead letters that already have their numbers."""

@@ -293,7 +293,11 @@ class Lane:
 
     def requeue(self, runs: list[Run]) -> None:
         """Make runs (ascending, not empty) ready again, in their old order."""
-        batch = joined(runs)
+        batch = joined(runs) if len(runs) > 1 else runs
+        if not self.returned:
+            self.returned += batch[::-1]
+            self.returned_kept = 0
+            return
         place = _place(self.returned, batch[-1])
         if len(batch) == 1:
             place = _insert(self.returned, place, batch[0])
@@ -370,7 +374,7 @@ class Lane:
 
 def returned_runs(runs: list[Run], *, failed: bool) -> list[Run]:
     """Sort runs that have come back, and count one more return for each. If `failed`, count a failure too."""
-    return sorted([attempted(run, failed) for run in runs])
+    return sorted(map(attempted, runs, repeat(failed)))
 
 
 def _part(runs: deque[Run], start: int, count: int) -> list[Run]:

@@ -79,6 +79,12 @@ def expiries(block: bytes) -> tuple[int, int]:
     return columns.bounds(block, TRAITS + EXPIRES_AT)
 
 
+def has_expired(block: bytes, now: int) -> bool:
+    """Whether it is known that all runs expire before a time."""
+    low, high = columns.bounds(block, TRAITS + EXPIRES_AT)
+    return low > 0 and high < now
+
+
 def runs_of_entries(block: bytes, first: int, last: int) -> dict[int, Run]:
     """Return by position the runs of the log entries from `first` to `last`."""
     positions = columns.positions_within(block, LOG_INDEX, first, last)

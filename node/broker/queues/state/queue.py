@@ -217,12 +217,6 @@ class Queue:
             self.ready_bytes -= run[COUNT] * size
         return run
 
-    def _take_block(self, lane: Lane | ParkedRuns) -> bytes:
-        block = lane.take_block()
-        self.ready_count -= packed.message_count(block)
-        self.ready_bytes -= packed.size_of(block) if self.ready_bytes else 0
-        return block
-
     def drop_ready(self) -> None:
         for lane in self.fronts:
             self.gone += lane.loose_runs()
@@ -277,7 +271,9 @@ class Queue:
             self.gone += runs
             return
         settings = self.settings
-        runs = self._within_delivery_limit(returned_runs(runs, failed=failed), now)
+        runs = returned_runs(runs, failed=failed)
+        if settings.delivery_limit >= 0:
+            runs = self._within_delivery_limit(runs, now)
         if settings.retries_failed if failed else settings.retries_returned:
             wait_ms_max = max(settings.retry_ms, settings.retry_max_ms)
             for run in runs:
@@ -308,13 +304,20 @@ class Queue:
     def make_ready_again(self, runs: list[Run]) -> None:
         if self.order is not None:
             self.order.returned(runs)
+        count = size_bytes = 0
         by_priority: dict[int, list[Run]] = {}
         for run in runs:
-            self.ready_count += run[COUNT]
-            self.ready_bytes += run[COUNT] * run[TRAITS][SIZE]
-            by_priority.setdefault(run[TRAITS][PRIORITY] & PRIORITY_MASK, []).append(run)
+            priority, _, size = run[TRAITS]
+            count += run[COUNT]
+            size_bytes += run[COUNT] * size
+            if (priority := priority & PRIORITY_MASK) in by_priority:
+                by_priority[priority].append(run)
+            else:
+                by_priority[priority] = [run]
+        self.ready_count += count
+        self.ready_bytes += size_bytes
         for priority, part in by_priority.items():
-            self.lane(priority).requeue(part)
+            (self.lane(priority) if priority else self.base).requeue(part)
 
     # --- delayed messages ---
 
@@ -367,9 +370,8 @@ class Queue:
             expired: list[Run] = []
             while True:
                 block = lane.next_block() if lane.packed else None
-                if block is not None and all(0 < ts < now for ts in packed.expiries(block)):
-                    self.dead_letter(expired, DeathReason.EXPIRED, now)
-                    self._dead_letter_block(self._take_block(lane), DeathReason.EXPIRED, now)
+                if block is not None and packed.has_expired(block, now):
+                    self._dead_letter_block(lane, expired, DeathReason.EXPIRED, now)
                     expired = []
                     continue
                 run = lane.next_run()
@@ -402,8 +404,7 @@ class Queue:
             if block is not None and (
                 excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
             ):
-                self.dead_letter(dropped, DeathReason.MAXLEN, now)
-                self._dead_letter_block(self._take_block(lane), DeathReason.MAXLEN, now)
+                self._dead_letter_block(lane, dropped, DeathReason.MAXLEN, now)
                 dropped = []
                 continue
             run = lane.next_run()
@@ -435,12 +436,20 @@ class Queue:
             return
         self.send(runs, reason, 0, now)
 
-    def _dead_letter_block(self, block: bytes, reason: DeathReason, now: int) -> None:
-        """Dead-letter packed runs. They stay packed, because they may be millions."""
+    def _dead_letter_block(
+        self, lane: Lane | ParkedRuns, before: list[Run], reason: DeathReason, now: int
+    ) -> None:
+        """Dead-letter some runs, and then the next block. It stays packed, because there may be thousands."""
+        if before:
+            self.dead_letter(before, reason, now)
+        block = lane.take_block()
+        count = packed.message_count(block)
+        self.ready_count -= count
+        self.ready_bytes -= packed.size_of(block) if self.ready_bytes else 0
         if not self.settings.dead_letters:
             self.gone_blocks.append(block)
         elif self.is_in_blocks:
-            self.outbox.append_block(block, reason, now)
+            self.outbox.append_block(block, count, reason, now)
         else:
             self.send(packed.unpack(block), reason, 0, now)
 
@@ -499,11 +508,12 @@ class Queue:
 
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
-        due = self.delayed.next_due()
+        due = self.delayed.next_due() if self.delayed.count else 0
         for lane in self.fronts:
             run = lane.next_run()
-            if run is not None and run[TRAITS][EXPIRES_AT] and run[TRAITS][EXPIRES_AT] not in RANKED:
-                due = min(due or run[TRAITS][EXPIRES_AT], run[TRAITS][EXPIRES_AT])
+            expires_at = run[TRAITS][EXPIRES_AT] if run is not None else 0
+            if expires_at and not 0 < due < expires_at and expires_at not in RANKED:
+                due = expires_at
         if self.history is not None and self.history.start < self.ageing_end(self.history):
             # On whole seconds, or an idle queue would need an entry for each message that ages.
             age_ms = self.settings.retention_ms or self.history.kept_ms

@@ -95,8 +95,8 @@ def attempted(run: Run, failed: bool) -> Run:
         offset,
         first,
         count,
-        min(returns + 1, ATTEMPTS_MAX),
-        min(failures + failed, ATTEMPTS_MAX),
+        returns + (returns < ATTEMPTS_MAX),
+        failures + (failed and failures < ATTEMPTS_MAX),
         traits,
     )
 
@@ -111,7 +111,7 @@ def joined(runs: list[Run]) -> list[Run]:
     result = [runs[0]]
     for run in runs[1:]:
         last = result[-1]
-        if follows(last, run):
+        if last[TRAITS] == run[TRAITS] and follows(last, run):  # mostly their traits keep runs apart
             result[-1] = first_part(last, last[COUNT] + run[COUNT])
         else:
             result.append(run)

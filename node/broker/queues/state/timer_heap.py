@@ -47,7 +47,12 @@ class TimerHeap(Generic[K]):
 
     def pop_due(self, now: int) -> K | None:
         """Return the next key that is due. The caller must end its timer, or set a later one."""
-        return self._pop() if self.has_due(now) else None
+        while self._heap and self.next_ts <= now:
+            due_ts, key = heappop(self._heap)
+            self.next_ts = self._heap[0][0] if self._heap else TIME_MAX
+            if self._due_of(key) == due_ts:
+                return key
+        return None
 
     def trim(self, live_count: int, live_size: int = 0) -> None:
         """Drop the stale items if they may be the majority. At most `live_count` keys of `live_size` have a timer."""
