@@ -241,7 +241,8 @@ class MetadataRows:
         key = kind << 64 | uid
         if self.change_log is not None:
             self.change_log.append(RowChange(kind, self._entities.get(key), entity))
-        self._dirty.setdefault(key, key in self._entities)
+        if key not in self._dirty:
+            self._dirty[key] = key in self._entities
         self._entities[key] = entity
         self.change_counts[kind] += 1
         self.change_count += kind not in BOOKKEEPING

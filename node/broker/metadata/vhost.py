@@ -129,11 +129,12 @@ class Vhost:
         """Remove a queue and its bindings. Auto-delete exchanges that have no binding then are removed, too."""
         del self.queues[node.record.name]
         self._rows.drop(RowKind.QUEUE, node.record.uid)
-        bindings = list(node.incoming.values())
-        for binding in bindings:
-            self._remove_binding(binding)
         self._invalidate(None)
-        self._auto_delete(bindings)
+        if node.incoming:
+            bindings = list(node.incoming.values())
+            for binding in bindings:
+                self._remove_binding(binding)
+            self._auto_delete(bindings)
 
     def add_exchange(self, record: ExchangeRecord) -> ExchangeNode:
         """Add an exchange. Its name must be free."""
@@ -149,13 +150,20 @@ class Vhost:
         self._auto_delete(self._detach_exchange(node))
 
     def clear(self) -> None:
-        """Remove every exchange and binding. The queues must be gone already."""
-        for node in list(self.exchanges.values()):
-            for binding in list(node.outgoing.values()):
-                self._remove_binding(binding)
-        for node in list(self.exchanges.values()):
+        """Remove every exchange and binding, before the vhost itself goes. The queues must be gone already."""
+        for node in self.exchanges.values():
+            for binding in node.outgoing.values():
+                self._rows.drop(RowKind.BINDING, binding.uid)
+        for name, node in list(self.exchanges.items()):
+            # Nothing is left in a cycle, so the memory is free at once.
+            node.outgoing.clear()
+            node.incoming.clear()
+            node.links.clear()
+            del node.matcher
             if node.record.uid:
-                self._detach_exchange(node)
+                del self.exchanges[name]
+                self._rows.drop(RowKind.EXCHANGE, node.record.uid)
+        self.invalidate_routes()
 
     def bind(
         self,
@@ -319,6 +327,8 @@ class Vhost:
     def _invalidate(self, node: ExchangeNode | None) -> None:
         """Drop the cached routes that a change of this exchange can alter. None: a name was taken or became free."""
         self._version.increment()
+        if not self._cached:
+            return
         if self._has_links:
             self._clear_route_cache()
         elif node is not None and node.routes:
@@ -356,7 +366,10 @@ class Vhost:
         del self.exchanges[node.record.name]
         self._rows.drop(RowKind.EXCHANGE, node.record.uid)
         self._links -= ALTERNATE in node.record.arguments
-        self._alternates -= Counter({str(node.record.arguments.get(ALTERNATE)): 1})
+        alternate = str(node.record.arguments.get(ALTERNATE))
+        self._alternates[alternate] -= 1
+        if not self._alternates[alternate]:
+            self._alternates.pop(alternate)
         return bindings
 
     def _auto_delete(self, removed: Iterable[Binding]) -> None:

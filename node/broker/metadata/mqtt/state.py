@@ -94,16 +94,16 @@ class Mqtt(MetadataPart):
         self, meta: Meta, queue: MqttQueue, added: Mapping[str, Subscription], removed: Iterable[str]
     ) -> None:
         """A filter that is both added and removed is added."""
-        changed = []
-        for topic_filter in removed:
-            if topic_filter in queue.filters and topic_filter not in added:
-                self._drop_filter(queue, topic_filter)
-                changed.append(topic_filter)
+        changed = [
+            self._drop_filter(queue, topic_filter)
+            for topic_filter in removed
+            if topic_filter in queue.filters and topic_filter not in added
+        ]
         for topic_filter, subscription in added.items():
             if queue.filters.get(topic_filter) != subscription:
                 uid = self._filter_rows.get((queue.uid, topic_filter)) or self._context.new_uid(meta)
                 self._put_filter(uid, queue, topic_filter, subscription)
-                changed.append(topic_filter)
+                changed.append(_as_matched(queue, topic_filter))
         self._announce(queue, changed)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
@@ -130,11 +130,9 @@ class Mqtt(MetadataPart):
     def _drop_queue(self, uid: int) -> None:
         queue = self._queues.pop(uid, None)
         if queue is not None:
-            filters = list(queue.filters)
-            for topic_filter in filters:
-                self._drop_filter(queue, topic_filter)
+            routing = [self._drop_filter(queue, topic_filter) for topic_filter in list(queue.filters)]
             self._context.rows.drop(RowKind.SUBSCRIBER_QUEUE, self._queue_rows.pop(uid))
-            self._announce(queue, filters)
+            self._announce(queue, routing)
 
     def _put_filter(self, uid: int, queue: MqttQueue, topic_filter: str, subscription: Subscription) -> None:
         if matched := _as_matched(queue, topic_filter):
@@ -147,7 +145,8 @@ class Mqtt(MetadataPart):
         self._filter_rows[queue.uid, topic_filter] = uid
         self._context.rows.put(RowKind.SUBSCRIPTION, uid, (queue.uid, topic_filter, subscription.pack()))
 
-    def _drop_filter(self, queue: MqttQueue, topic_filter: str) -> None:
+    def _drop_filter(self, queue: MqttQueue, topic_filter: str) -> str:
+        """Returns the filter as it was matched."""
         if matched := _as_matched(queue, topic_filter):
             trie = self._tries[queue.vhost]
             trie.remove(matched, queue.uid)
@@ -157,15 +156,15 @@ class Mqtt(MetadataPart):
             self._count_member(queue.vhost, topic_filter, -1)
         del queue.filters[topic_filter]
         self._context.rows.drop(RowKind.SUBSCRIPTION, self._filter_rows.pop((queue.uid, topic_filter)))
+        return matched
 
     def _count_member(self, vhost: str, share_filter: str, change: int) -> None:
         count = self._members.pop((vhost, share_filter), 0) + change
         if count:
             self._members[vhost, share_filter] = count
 
-    def _announce(self, queue: MqttQueue, filters: Iterable[str]) -> None:
-        routing = tuple([matched for each in filters if (matched := _as_matched(queue, each))])
-        if routing:
+    def _announce(self, queue: MqttQueue, matched: Iterable[str]) -> None:
+        if routing := tuple(filter(None, matched)):
             self._context.effects.append(SubscriptionsChanged(queue.vhost, routing))
 
 
