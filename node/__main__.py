@@ -1,5 +1,6 @@
 """The entry point of the command `warren` and of `python -m node`."""
 
+import gc
 import io
 import sys
 
@@ -17,8 +18,11 @@ def main() -> int:
         from node.cli.rabbitmq_tools.main import main as run_tool  # noqa: PLC0415 - with a parser of their own
 
         return run_tool(sys.argv[1], sys.argv[2:])
+    gc.disable()  # imports make many objects and no garbage
     from node.cli.main import main as run  # noqa: PLC0415 - only after the check
 
+    gc.freeze()
+    gc.enable()
     return run()
 
 

@@ -4,6 +4,7 @@ Exit codes: 0 done, 2 bad usage or configuration, 1 anything else.
 """
 
 import argparse
+import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -235,6 +236,7 @@ def _serve(options: argparse.Namespace) -> int:
     config = _settings(options) if orders is None else orders.config
     if orders is None and needs_supervisor(config):
         return supervise(config)
+    gc.disable()  # until `tune_gc`: imports and restored checkpoints make many objects and no garbage
     # Imported here, so that `warren status` and a supervisor do not load gRPC, LMDB and the broker.
     from node.app import run
 

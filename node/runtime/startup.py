@@ -3,7 +3,6 @@
 All of it comes first, so that a node that cannot serve fails with one line and has changed nothing.
 """
 
-import gc
 import logging
 import socket
 from dataclasses import dataclass
@@ -63,7 +62,6 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     set_stack_size()
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
-    gc.disable()  # until `tune_gc`: restoring the checkpoints creates many objects and no garbage
     try:
         tls, tokens = TlsContexts(config), make_tokens(config)
     except (CertificateError, KeysError) as error:

@@ -1,5 +1,6 @@
 """The base class of resources, the results that their handlers return, and path routing."""
 
+from bisect import insort
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, TypeAlias
@@ -104,9 +105,8 @@ class Resource:
         cls.is_bulk = is_bulk
         cls.is_deprecated = is_deprecated
         cls.operation = operation or cls.__name__
-        Resource.registered.append(cls())
         # Literal segments match before parameters: `users/without-permissions` is not a user.
-        Resource.registered.sort(key=lambda each: [part.startswith("{") for part in each.parts])
+        insort(Resource.registered, cls(), key=lambda each: [part.startswith("{") for part in each.parts])
 
     @property
     def is_probe(self) -> bool:

@@ -34,7 +34,7 @@ _STRINGS: Final = {"type": "array", "items": {"type": "string"}}
 class Model(BaseModel):
     """Base of all bodies and query strings. A validator raises ValueError with what its field must be."""
 
-    model_config = ConfigDict(strict=True)
+    model_config = ConfigDict(strict=True, defer_build=True)
     may_be_empty: ClassVar[bool] = True
     """False: OpenAPI marks the body as required although each of its fields is optional."""
 
