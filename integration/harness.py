@@ -24,6 +24,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
+from integration import fork_server
+
 HOST = "127.0.0.1"
 FIRST_PORT = int(os.environ.get("TEST_PORTS", "21000"))
 """AMQP ports begin here, HTTP 1000 and cluster ports 2000 above; those with TLS 3000 and 4000 above."""
@@ -60,7 +62,7 @@ class Node:
     cluster: int
     home: Path
     program: tuple[str, ...] = PROGRAM
-    process: subprocess.Popen[bytes] | None = None
+    process: fork_server.Process | None = None
     paused: bool = field(default=False)
 
     @property
@@ -94,9 +96,13 @@ class Node:
         """Start the process; does not wait."""
         self.home.mkdir(parents=True, exist_ok=True)
         self.paused = False
+        arguments = ["serve", "--config", str(self.file)]
         with (self.home / "warren.log").open("ab") as log:
+            if self.program == PROGRAM:
+                self.process = fork_server.start(arguments, log, log, server=self.amqp)
+                return
             self.process = subprocess.Popen(
-                [sys.executable, "-P", *self.program, "serve", "--config", str(self.file)],
+                [sys.executable, "-P", *self.program, *arguments],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 process_group=0,  # Ctrl-C ends the test, which then ends its nodes
             )  # fmt: skip
@@ -162,8 +168,7 @@ class Node:
 
     def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run the present `warren` with the URL of this node."""
-        line = [sys.executable, "-P", *PROGRAM, *arguments, "--url", f"http://{HOST}:{self.http}"]
-        return subprocess.run(line, capture_output=True, text=True, timeout=2 * READY_S_MAX)
+        return fork_server.run([*arguments, "--url", f"http://{HOST}:{self.http}"], 2 * READY_S_MAX)
 
     def rss_bytes(self) -> int:
         """Memory that the process holds now."""

@@ -1,15 +1,14 @@
 """The commands for backups as a user runs them, and what the tests of this directory read from a restored cluster."""
 
 import contextlib
-import os
 import subprocess
-import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
+from integration import fork_server
 from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node
 
 RUN_S_MAX = 90
@@ -19,10 +18,7 @@ FEW_SHARDS = {"shards": 4}
 def warren(
     *arguments: object, variables: Mapping[str, str] | None = None
 ) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "node", *map(str, arguments)],
-        env={**os.environ, **(variables or {})}, capture_output=True, text=True, timeout=RUN_S_MAX, check=False,
-    )  # fmt: skip
+    return fork_server.run(arguments, RUN_S_MAX, variables)
 
 
 def succeed(*arguments: object, variables: Mapping[str, str] | None = None) -> str:

@@ -1,0 +1,193 @@
+"""Starts `warren` by a fork of a process that has imported it already: the imports are most of a short test's work.
+
+A forked program is a process like any other, with its own group, signals and exit code. It shares the hash seed of its
+server, so the nodes of a cluster come from different servers: a replica that depends on the order of a set must differ.
+"""
+
+import atexit
+import functools
+import gc
+import json
+import os
+import select
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from typing import IO, Any
+
+SERVERS = 3
+REQUEST_BYTES_MAX = 1 << 20
+COMMAND = (sys.executable, "-P", "-m", "node")
+
+
+def _read_at_import(environment: Mapping[str, str]) -> dict[str, str]:
+    """The variables that Python or a library may have read before the fork."""
+    return {k: v for k, v in environment.items() if not k.startswith(("PYTEST_", "WARREN_", "AWS_"))}
+
+
+_ENVIRONMENT = _read_at_import(os.environ)
+
+
+class Forked:
+    """A program that a server has started, with the part of `Popen`'s interface that tests use."""
+
+    def __init__(self, arguments: Sequence[str], reports: socket.socket) -> None:
+        self.args = [*COMMAND, *arguments]
+        self.returncode: int | None = None
+        self._reports = reports
+
+    @functools.cached_property
+    def pid(self) -> int:
+        """Waits for the fork, and so at first for the server's imports."""
+        return self._read_report()
+
+    def _read_report(self) -> int:
+        report = self._reports.recv(32)
+        assert report, "the fork server has ended; its traceback is on stderr"
+        return int(report)
+
+    def wait(self, timeout: float | None = None) -> int:
+        if self.returncode is None and self.pid:
+            poller = select.poll()
+            poller.register(self._reports, select.POLLIN)
+            if not poller.poll(None if timeout is None else timeout * 1000):
+                raise subprocess.TimeoutExpired(self.args, timeout or 0)
+            self.returncode = self._read_report()
+            self._reports.close()
+        assert self.returncode is not None
+        return self.returncode
+
+    def poll(self) -> int | None:
+        try:
+            return self.wait(0)
+        except subprocess.TimeoutExpired:
+            return None
+
+    def send_signal(self, number: int) -> None:
+        if self.poll() is None:
+            os.kill(self.pid, number)
+
+    def terminate(self) -> None:
+        self.send_signal(signal.SIGTERM)
+
+    def kill(self) -> None:
+        self.send_signal(signal.SIGKILL)
+
+
+Process = Forked | subprocess.Popen[bytes]
+
+
+def start(
+    arguments: Sequence[str],
+    stdout: IO[Any],
+    stderr: IO[Any],
+    *,
+    variables: Mapping[str, str] | None = None,
+    server: int = 0,
+) -> Process:
+    """Start `warren` without input, in a process group of its own. Args: server: any number."""
+    environment = {**os.environ, **(variables or {})}
+    if _read_at_import(environment) != _ENVIRONMENT:
+        return subprocess.Popen(
+            [*COMMAND, *arguments],
+            env=environment, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, process_group=0,
+        )  # fmt: skip
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    request = json.dumps([list(arguments), environment, os.getcwd()]).encode()
+    with theirs:
+        socket.send_fds(
+            _server(server % SERVERS), [request], [theirs.fileno(), stdout.fileno(), stderr.fileno()]
+        )
+    return Forked(arguments, ours)
+
+
+def run(
+    arguments: Sequence[object], timeout_s: float, variables: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[str]:
+    """Run `warren` to its end, and capture what it prints."""
+    with tempfile.TemporaryFile("w+") as stdout, tempfile.TemporaryFile("w+") as stderr:
+        process = start([str(each) for each in arguments], stdout, stderr, variables=variables)
+        try:
+            code = process.wait(timeout_s)
+        finally:
+            process.kill()
+            process.wait()
+        stdout.seek(0)
+        stderr.seek(0)
+        return subprocess.CompletedProcess(process.args, code, stdout.read(), stderr.read())
+
+
+@functools.cache
+def _server(_number: int) -> socket.socket:
+    """The socket of a server, which ends when this process does."""
+    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    with theirs:
+        process = subprocess.Popen(
+            [sys.executable, "-P", __file__],
+            env=_ENVIRONMENT,
+            stdin=theirs,
+            stdout=subprocess.DEVNULL,
+            process_group=0,
+        )
+    atexit.register(process.wait)
+    atexit.register(ours.close)
+    return ours
+
+
+def _serve() -> None:
+    """Take requests until the tests end. Returns only in a forked program."""
+    requests = socket.socket(fileno=os.dup(0))
+    os.dup2(null := os.open(os.devnull, os.O_RDONLY), 0)
+    os.close(null)
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so that no parent of a program stays as a zombie
+    while True:
+        request, descriptors, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 3)
+        if not request:
+            os._exit(0)
+        if os.fork() == 0:
+            break
+        for descriptor in descriptors:
+            os.close(descriptor)
+    requests.close()
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    reports, stdout, stderr = descriptors
+    if pid := os.fork():
+        _report(pid, reports)
+    os.setpgid(0, 0)
+    os.dup2(stdout, 1)
+    os.dup2(stderr, 2)
+    for descriptor in descriptors:
+        os.close(descriptor)
+    arguments, environment, directory = json.loads(request)
+    os.chdir(directory)
+    os.environ.clear()
+    os.environ.update(environment)
+    sys.argv[1:], sys.orig_argv[:] = arguments, [*COMMAND, *arguments]
+
+
+def _report(pid: int, reports: int) -> None:
+    """Be the program's parent. Its id is not given to another process before the test has read its exit code."""
+    try:
+        os.write(reports, b"%d" % pid)
+        ended = os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+        assert ended is not None
+        os.write(reports, b"%d" % (ended.si_status if ended.si_code == os.CLD_EXITED else -ended.si_status))
+        os.read(reports, 1)
+        os.waitpid(pid, 0)
+    finally:
+        os._exit(0)
+
+
+if __name__ == "__main__":
+    import node.app
+    import node.cli.main
+    import node.protocols.amqp10.session.session
+    from node.__main__ import main
+
+    sys.argv[0] = node.__main__.__file__
+    gc.freeze()
+    _serve()
+    sys.exit(main())
