@@ -52,9 +52,9 @@ def build(directory: Path, compiler: str) -> Path:
     return wheel
 
 
-@pytest.mark.parametrize(
-    "compiler", ["cc", pytest.param("false", marks=pytest.mark.long)], ids=["compiled", "without a compiler"]
-)
+@pytest.mark.long
+@pytest.mark.timeout(900)  # compiling takes minutes on a small machine
+@pytest.mark.parametrize("compiler", ["cc", "false"], ids=["compiled", "without a compiler"])
 def test_node_starts_from_the_wheel_alone(tmp_path: Path, compiler: str) -> None:
     """The wheel has all files. Unpacked as pip does it, it serves a client; without a compiler it is slower."""
     wheel = build(tmp_path, compiler)
@@ -121,6 +121,8 @@ def test_build_replaces_a_page_that_is_older_than_its_sources(tmp_path: Path) ->
     npm.write_text(f"#!/bin/sh\n{script}\n")
     npm.chmod(0o755)
     built = build_packages(copy, tools=tmp_path)
+    packed = {str(file.relative_to(built)) for file in built.rglob("*") if file.is_file()}
+    assert {name for name in files_of_the_program() - packed if not name.startswith(PAGE)} == set()
     assert {file.name: file.read_text() for file in (built / PAGE).iterdir()} == {"index.html": "new\n"}
 
 
