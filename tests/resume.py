@@ -1,0 +1,65 @@
+"""A plugin of pytest with which a long run goes on where it stopped: `pytest -p tests.resume`.
+
+It notes in build/passed.tsv on which commit each test has passed, and leaves out those that have passed on the present
+one. Changes that are not committed count as another commit. A test that failed or was skipped runs again.
+"""
+
+import hashlib
+import subprocess
+from pathlib import Path
+
+import pytest
+
+RECORD = "build/passed.tsv"
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(Resume(config))
+
+
+def state_of_sources(root: Path) -> str:
+    """The commit, followed by a digest of what differs from it."""
+
+    def git(*arguments: str) -> bytes:
+        return subprocess.check_output(["git", *arguments], cwd=root)
+
+    commit = git("rev-parse", "--short=12", "HEAD").decode().strip()
+    untracked = git("ls-files", "-z", "--others", "--exclude-standard").decode().split("\0")[:-1]
+    changes = git("diff", "--binary", "HEAD") + b"".join(
+        name.encode() + git("hash-object", "--", name) for name in untracked
+    )
+    return f"{commit}+{hashlib.sha256(changes).hexdigest()[:8]}" if changes else commit
+
+
+class Resume:
+    def __init__(self, config: pytest.Config) -> None:
+        self._state = state_of_sources(config.rootpath)
+        self._record = config.rootpath / RECORD
+        self._is_worker = hasattr(config, "workerinput")  # of xdist, whose controller gets all reports
+        lines = self._record.read_text().splitlines() if self._record.exists() else []
+        self._passed = {line.partition("\t")[2] for line in lines if line.startswith(f"{self._state}\t")}
+        self._before_teardown: set[str] = set()
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> None:
+        config.hook.pytest_deselected(items=[each for each in items if each.nodeid in self._passed])
+        items[:] = [each for each in items if each.nodeid not in self._passed]
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if self._is_worker:
+            return
+        if report.when == "call" and (report.passed or hasattr(report, "wasxfail")):
+            self._before_teardown.add(report.nodeid)
+        elif report.when == "teardown" and report.passed and report.nodeid in self._before_teardown:
+            self._record.parent.mkdir(exist_ok=True)
+            with self._record.open("a") as file:
+                file.write(f"{self._state}\t{report.nodeid}\n")
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and self._passed:
+            session.exitstatus = pytest.ExitCode.OK
+
+    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        terminalreporter.write_line(
+            f"{len(self._passed)} tests had passed on {self._state} before: see {RECORD}"
+        )

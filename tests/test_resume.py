@@ -1,0 +1,56 @@
+"""A long run goes on where it stopped, but only on the same sources."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[1]
+TESTS = """
+import os, pytest
+
+@pytest.fixture
+def untidy():
+    yield
+    assert os.environ["MENDED"]
+
+def test_passes(): pass
+def test_fails(): assert os.environ["MENDED"]
+def test_fails_in_teardown(untidy): pass
+def test_is_skipped(): os.environ["MENDED"] or pytest.skip()
+"""
+ALL = {"test_passes", "test_fails", "test_fails_in_teardown", "test_is_skipped"}
+
+
+@pytest.fixture
+def project(tmp_path):
+    (tmp_path / "test_it.py").write_text(TESTS)
+    (tmp_path / ".gitignore").write_text("build\n__pycache__\n")
+    (tmp_path / "pytest.ini").touch()
+    author = ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
+    for arguments in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "first"]):
+        subprocess.run(["git", *arguments], cwd=tmp_path, check=True)
+    return tmp_path
+
+
+def run(project, *options, mended=""):
+    """The exit code, and the tests that ran."""
+    variables = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", "-v", "-p", "tests.resume", *options],
+        cwd=project, env=variables | {"MENDED": mended}, capture_output=True, text=True,
+    )  # fmt: skip
+    return done.returncode, set(re.findall(r"test_it.py::(\w+)", done.stdout))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("options", [(), ("-p", "xdist", "-n2")], ids=["serial", "parallel"])
+def test_only_what_has_not_passed_on_these_sources_runs(project, options):
+    assert run(project, *options) == (1, ALL)
+    assert run(project, *options, mended="1") == (0, ALL - {"test_passes"})
+    assert run(project, *options) == (0, set())
+    (project / "new.py").touch()
+    assert run(project, *options) == (1, ALL)
