@@ -1,4 +1,4 @@
-"""A sweep repeats one test for many seeds or parameters. With TEST_SWEEPS=1, as in CI, all run; else a sample."""
+"""A sweep repeats one test for many seeds or parameters. TEST_SWEEPS=1 runs all of them; else a sample runs."""
 
 import os
 from collections.abc import Iterable
@@ -12,7 +12,7 @@ IS_WHOLE = bool(os.environ.get("TEST_SWEEPS"))
 def sweep(cases: Iterable[T], *, sample: Iterable[T]) -> list[T]:
     """The cases that this run takes."""
     whole, few = list(cases), list(sample)
-    assert few and all(each in whole for each in few), "CI must run the sample too"
+    assert few and all(each in whole for each in few), "the whole sweep must include its sample"
     return whole if IS_WHOLE else few
 
 

@@ -30,6 +30,7 @@ def test_every_benchmark_is_listed() -> None:
     assert modules - {"__main__", "timing"} == SHRUNK.keys() >= set(micro.HOPS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", SHRUNK)
 def test_benchmark_prints_figures(name: str) -> None:
     """In a process of its own: some change the garbage collector, or read the arguments."""

@@ -19,6 +19,7 @@ def test_no_node_ends_whatever_a_peer_says(seed: int) -> None:
     assert min(lies["taken"], lies["refused"], lies["malformed"]) > 0
 
 
+@pytest.mark.long
 def test_without_peer_validation_a_node_crashes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The fuzzer finds that a node takes over a term which it cannot encode once it has raised it."""
     check_group = PeerValidator.check_group

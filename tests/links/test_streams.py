@@ -11,6 +11,7 @@ from node.protocols.amqp091.wire import methods
 from tests.links.federation.sites import Sites
 from tests.links.federation.test_queue import Worker, fill, work
 from tests.links.managed import Site, numbered
+from tests.sweeps import sweep
 
 STREAM = {"x-queue-type": "stream"}
 
@@ -47,7 +48,7 @@ def test_start_counts_once(start, first):
     assert (site.row["offset"], site.row["lag"], site.row["last_error"]) == (9, 0, "")
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_each_message_arrives_once_and_in_order_through_faults(seed):
     site, bodies = Site(), numbered(400)
     network, rng = site.network, site.network.rng

@@ -95,7 +95,7 @@ def _reports(cases: list[Case], processes: int, *, is_traced: bool) -> Iterator[
         yield from map(run, cases)
         return
     with multiprocessing.Pool(processes) as pool:
-        yield from pool.imap(run, cases, chunksize=4)
+        yield from pool.imap(run, cases)
 
 
 def _print_trace(report: Report, *, is_whole: bool) -> None:

@@ -23,21 +23,24 @@ SEEDS_FILE = Path(__file__).parent / "seeds.txt"
 FOUND = re.findall(r"(?m)^(?!#| )(\S+) (\S+) (\d+) (.*)\n(?: +(\S+))?", SEEDS_FILE.read_text())
 """Workload, mode, seed, the bug, and what keeps it away."""
 RECORDED = [Case(name, mode, int(seed)) for name, mode, seed, *_ in FOUND]
+QUICK_TO_FIND = {(where, 0) for where in ("cluster", "core", "replica", "upgrade")}
+"""These planted bugs show in every run of the tests that the simulations still find any."""
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, SEEDS + 1), sample=[8, 13, 23, 27, 29]))
+@pytest.mark.parametrize("seed", sweep(range(1, SEEDS + 1), sample=[8]))
 def test_nothing_is_violated_whatever_fails(seed: int) -> None:
     report = Run(seed, EVENTS, has_fixed_members=True).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, LIVENESS_SEEDS + 1), sample=[1, 5]))
+@pytest.mark.parametrize("seed", sweep(range(1, LIVENESS_SEEDS + 1), sample=[1]))
 def test_a_quorum_in_good_health_serves(seed: int) -> None:
     report = Run(seed, EVENTS, "liveness", has_fixed_members=True).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("mode", sweep(MODES, sample=["safety"]))
+@pytest.mark.long
+@pytest.mark.parametrize("mode", MODES)
 def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
     """It runs seeds until each kind of change has happened; `make sim` goes on from there."""
     changes: Counter[str] = Counter()
@@ -91,8 +94,10 @@ def test_a_seed_always_gives_the_same_trace(seed: int) -> None:
 
 @pytest.mark.parametrize(
     ("where", "number", "name"),
-    # The first bug of each simulation shows that it still finds any.
-    [pytest.param(w, i, n, id=f"{w}-{n}", marks=[pytest.mark.long] if i else []) for w, i, n in PLANTED],
+    [
+        pytest.param(w, i, n, id=f"{w}-{n}", marks=[] if (w, i) in QUICK_TO_FIND else [pytest.mark.long])
+        for w, i, n in PLANTED
+    ],
 )
 def test_a_planted_bug_is_found(where: str, number: int, name: str) -> None:
     """A rig that finds nothing proves nothing, and a bug that can no longer be planted is found by nothing."""

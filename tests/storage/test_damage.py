@@ -89,6 +89,7 @@ def outcome(act: Callable[[], bool]) -> str:
     return ("intact", "silence", "damaged", "failed")[os.WEXITSTATUS(status)]
 
 
+@pytest.mark.long
 def test_no_flipped_bit_in_lmdb_changes_what_is_read(intact: Path, copy: Path) -> None:
     """LMDB has no checksums: each value, key and count is compared with what was written."""
     expected, data, draw = content(intact), (intact / "data.mdb").read_bytes(), random.Random(2)

@@ -2,6 +2,8 @@
 
 import tracemalloc
 
+import pytest
+
 from cluster.cluster_time import Clock, LogTime
 from cluster.replication.state_machine import Meta
 from cluster.replication.transient_group import TransientGroup
@@ -48,6 +50,7 @@ def test_request_ids_of_joined_commands_are_found() -> None:
     assert commands.request_ids(parts) == [5, 9]
 
 
+@pytest.mark.long
 def test_queues_that_come_and_go_leave_nothing_behind() -> None:
     """An application may make a queue for each request; there is no checkpoint that would take note of its end."""
     machine = TransientQueueMachine(1)

@@ -204,6 +204,7 @@ def test_a_copy_finishes_though_the_backlog_grows_faster_than_its_rate(limited: 
     assert copy.hosts[LATE].groups[1].installs > 1
 
 
+@pytest.mark.long
 def test_a_pin_lasts_while_the_member_gains_on_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.repair.snapshot_senders.SKIPPED_CHECKPOINTS_MAX", 1000)
     monkeypatch.setattr("cluster.raft.leader.window_bytes", lambda *_: 500_000)

@@ -10,6 +10,7 @@ from node.links.manager import LinkManager, ManagerOptions
 from node.links.mqtt import source
 from node.management.links import LinkChanges
 from tests.links.mqtt.sites import Device, Sites, change, kept_filters, numbers, topic
+from tests.sweeps import sweep
 
 VERSIONS = pytest.mark.parametrize("version", ["5", "3.1.1"])
 
@@ -93,7 +94,7 @@ def test_a_reconnect_repeats_no_retained_message_and_brings_deletions(sites, ver
     assert Device(sites.b).topics == Device(sites.a).topics == ["far"]
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", sweep(range(2), sample=[0]))
 @pytest.mark.parametrize(
     ("fault", "qos"), [("cut", 1), ("cut", 2), ("death", 1), ("death", 2), ("pause", 1), ("pause", 2)]
 )

@@ -99,6 +99,7 @@ def _working(
     return cluster, publisher, workers
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("publish_at", "work_at", "delay_ms"),
     sweep(

@@ -21,6 +21,7 @@ from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish
 from tests.sweeps import sweep
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", sweep(range(1, 5), sample=[4]))
 def test_restore_equals_the_cut_whatever_fails(seed: int) -> None:
     assert backups.failure(seed) == ""
@@ -123,6 +124,7 @@ def test_freeze_ends_by_itself_when_its_requester_is_cut_off() -> None:
     assert 200 <= load.gap_ms_max < 300
 
 
+@pytest.mark.long
 def test_freezes_grow_until_slow_links_come_to_rest() -> None:
     cluster = started()
     for node in (1, 2, 3):

@@ -85,6 +85,7 @@ def test_backup_under_load_has_all_that_was_confirmed_and_pauses_briefly() -> No
     assert messages_in(finish(cluster, 1, backup)) >= count + confirmed > count
 
 
+@pytest.mark.long
 def test_lost_requests_and_replies_lose_and_repeat_no_record(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster, _ = spread()
     monkeypatch.setattr(export, "ENTRIES_MAX", 1)
@@ -105,6 +106,7 @@ def test_lost_requests_and_replies_lose_and_repeat_no_record(monkeypatch: pytest
     assert (taken.live, taken.entries, taken.sent) == (whole.live, whole.entries, whole.sent)
 
 
+@pytest.mark.long
 def test_increment_follows_moves_and_added_shards_and_is_restored_into_a_larger_cluster() -> None:
     cluster = started(3)
     count = fill(cluster)
@@ -190,6 +192,7 @@ def test_replica_that_is_deleted_ends_the_backup_and_stays_deleted() -> None:
     assert sum(len(core.shards) for core in cluster.cores.values()) == cluster.roster.shard_count
 
 
+@pytest.mark.long
 def test_shard_without_a_majority_fails_the_backup() -> None:
     cluster, _ = spread()
     gid = next(iter(cluster.cores[1].host.replicas.gateways))

@@ -44,6 +44,7 @@ def flow_receivers(cluster: SimCluster) -> set[int]:
     return receivers
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_leader_killed", [False, True])
 def test_publisher_at_a_gateway_waits_for_the_workers(
     monkeypatch: pytest.MonkeyPatch, *, is_leader_killed: bool

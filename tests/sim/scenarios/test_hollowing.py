@@ -101,6 +101,7 @@ def test_unacked_survivors_of_one_command_become_dead_letters():
     assert consume(cluster, 1) == SLOW
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", sweep([3, 4], sample=[3]))
 def test_hollowing_loses_nothing_whatever_fails(seed: int):
     assert Case("hollowing", "safety", seed).run().failure == ""

@@ -75,6 +75,7 @@ def test_replicas_leave_and_publishers_go_on_at_every_node(*, is_full: bool) -> 
     assert all(is_confirmed(cluster, client) for client in clients)
 
 
+@pytest.mark.long
 def test_replicas_return_once_the_alarm_has_stayed_away() -> None:
     """An alarm that comes and goes moves them once."""
     cluster = four_nodes()

@@ -10,6 +10,7 @@ from tests.sim.cluster import SimMqttClient
 from tests.sim.mqtt.run import run
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seed", "mode"),
     [

@@ -265,6 +265,7 @@ def test_requests_wait_for_the_move():
     assert [event.body for event in client.events if isinstance(event, Received)] == [b"x"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", sweep([1, 2], sample=[1]))
 def test_nothing_is_violated_while_queues_move(seed):
     report = moves.run(seed)

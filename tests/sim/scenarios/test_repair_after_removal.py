@@ -1,11 +1,14 @@
 """A damaged entry of the metadata hides the later ones from its node, also those that change the members."""
 
+import pytest
+
 from cluster.types import METADATA_GROUP
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.test_partitions import client_of, declare, wait
 
 
+@pytest.mark.long
 def test_node_does_not_wait_for_the_copy_of_a_member_whose_removal_lies_behind_the_entry():
     cluster = SimCluster(1, 5, shards=1, limits=Limits(dead_node_ms=2_000))
     wait(cluster, 1_500)

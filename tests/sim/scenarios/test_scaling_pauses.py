@@ -39,6 +39,7 @@ class Probes:
         world.after(PERIOD_MS, self._probe)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [3, pytest.param(4, marks=pytest.mark.long)])
 def test_no_command_waits_for_a_timer(seed: int) -> None:
     cluster = SimCluster(seed, nodes=1, shards=3)

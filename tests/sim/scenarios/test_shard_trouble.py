@@ -79,6 +79,7 @@ def test_lost_message_is_given_up_for_a_consumer_at_a_gateway() -> None:
     assert shard.consume(shard.gateways[0], GIVE_UP_MS + 3_000) == [b"intact"]
 
 
+@pytest.mark.long
 def test_lost_message_is_given_up_while_a_new_replica_waits_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
     shard = with_lost_message()
     for _ in range(2):
@@ -114,6 +115,7 @@ def test_lost_store_has_not_recovered_while_it_may_vote_in_a_shard_without_a_lea
     assert cluster.cores[shard.gateways[1]].host.replicas.unrecovered() == 0
 
 
+@pytest.mark.long
 def test_gateway_follows_a_shard_whose_voters_have_got_older_stores_back() -> None:
     shard = Shard()
     shard.publish(shard.leader, b"old")

@@ -183,6 +183,7 @@ def test_node_that_relapses_stays_aside_for_longer() -> None:
     assert [ms // 5_000 for ms in recoveries_ms] == [1, 2]
 
 
+@pytest.mark.long
 def test_load_that_starves_one_node_after_the_other_leaves_one_in_service() -> None:
     """The clients take their load to the next node. Those that they have left are quick, but stay aside ever longer."""
     watched = watch(3)
@@ -233,6 +234,7 @@ def test_nothing_flaps_if_no_majority_is_quicker(
     assert [publish(cluster, client, "q") for client in clients.values()] == [[True]] * nodes
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("stop_ms", [3_000, pytest.param(1_500, marks=LONG), pytest.param(6_000, marks=LONG)])
 def test_starved_leader_is_named_and_holds_up_nobody(stop_ms: int) -> None:
     watched = watch(4)

@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+import pytest
+
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from tests.amqp_client import Received
@@ -29,6 +31,7 @@ COVERED = {
 }
 
 
+@pytest.mark.long
 def test_nothing_is_violated_until_streams_have_gone_through_everything():
     seen: Counter[str] = Counter()
     for seed in range(1, 41):

@@ -3,6 +3,8 @@
 import gc
 from collections import Counter
 
+import pytest
+
 from cluster.types import transient_group_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
@@ -27,6 +29,7 @@ def play(fleet: Fleet, number: int) -> None:
     fleet.wait(3_000)
 
 
+@pytest.mark.long
 def test_ended_sessions_leave_no_cycles() -> None:
     fleet = Fleet()
     play(fleet, 0)
