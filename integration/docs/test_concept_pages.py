@@ -26,7 +26,7 @@ RUN_S_MAX = 30
 @pytest.fixture(scope="module", params=PIKAS)
 def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     """The examples leave their queues behind."""
-    with using(request.param), Cluster(tmp_path_factory.mktemp("cluster")) as running:
+    with Cluster(tmp_path_factory.mktemp("cluster")) as running, using(request.param):
         yield running
 
 

@@ -21,7 +21,7 @@ crossed = pytest.mark.parametrize(("source", "target"), [("py", "js"), ("js", "p
 def urls(request: pytest.FixtureRequest) -> Iterator[tuple[str, str]]:
     """Where the two programs of a tutorial connect. The older pika connects to Warren."""
     if request.param != "rabbitmq":
-        with using(request.param), temporary_directory() as directory, Cluster(directory) as cluster:
+        with temporary_directory() as directory, Cluster(directory) as cluster, using(request.param):
             yield cluster.nodes[0].url, cluster.nodes[-1].url
         return
     try:
