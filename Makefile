@@ -18,12 +18,14 @@ PYTEST := $(BIN)/python -m pytest -q
 # The tests of one file stay in one process, because they may share a cluster.
 PARALLEL := --numprocesses $(JOBS) --maxprocesses 8 --dist loadfile
 INTEGRATION := integration --ignore integration/kubernetes
+RESUMED := $(PYTEST) -p tests.resume
+SEED_TESTS := tests/sim/test_seeds.py
 # With this variable, each of the many processes that the tests start would compile all of its sources.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help install lock run test test-long kubernetes bounds check format lint types layers house sim mutants fuzz bench proto proto-check \
-	golden golden-log reference page page-check page-check-offline pictures integration examples wheel image compose helm clean
+	golden golden-log reference page page-check page-check-offline pictures smoke integration examples wheel image compose helm clean
 
 help: ## show this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 14
@@ -72,15 +74,20 @@ lock: install ## renew requirements.lock, the exact packages that all installati
 run: install ## start a cluster of three nodes on this machine
 	@$(BIN)/warren dev
 
-test: install ## run the tests, on every core (JOBS=0: one at a time; TEST_SWEEPS=1: with all seeds, as in CI)
+test: install ## run the tests, on every core (JOBS=0: one at a time; TEST_SWEEPS=1: with all seeds)
 	$(PYTEST) $(PARALLEL) -m "not long" $(ARGS)
 
 # The long integration tests run one at a time: some of them need a quiet machine.
-test-long: install ## all that CI leaves out: long tests, every planted bug, 1,000 seeds of each workload, all scenes on Kubernetes
-	$(PYTEST) --numprocesses $(JOBS) -m long
-	TEST_HISTORY=required $(PYTEST) -m long $(INTEGRATION)
-	$(MAKE) --no-print-directory sim N=1000 WORKLOAD=all
-	$(MAKE) --no-print-directory kubernetes
+test-long: export TEST_SWEEPS := 1
+test-long: export TEST_HISTORY := required
+test-long: install image ## every test, planted bug, seed and scene; takes hours, and goes on where it stopped (needs root)
+	@failed=0; \
+	$(RESUMED) --numprocesses $(JOBS) --ignore $(SEED_TESTS) || failed=1; \
+	$(RESUMED) $(PARALLEL) -m "not long" $(INTEGRATION) || failed=1; \
+	$(RESUMED) -m long $(INTEGRATION) || failed=1; \
+	$(RESUMED) -s integration/kubernetes || failed=1; \
+	$(RESUMED) --numprocesses $(JOBS) $(SEED_TESTS) || failed=1; \
+	exit $$failed
 
 bounds: install ## run the tests with the oldest and with the newest packages that pyproject.toml allows
 	deploy/bounds.sh $(TESTS)
@@ -135,7 +142,10 @@ reference: install ## regenerate the references for settings, commands, HTTP API
 golden-log: install ## make the logs of a new version of behaviour, see docs/internals/versioning.md
 	$(BIN)/python -m tests.broker.golden_log
 
-integration: install ## real clients against real processes (minutes)
+smoke: install ## the sample of the integration tests that CI runs (minutes)
+	set -f; $(PYTEST) $(PARALLEL) -m "not long" $$(grep '^integration' integration/smoke.txt) $(ARGS)
+
+integration: install ## real clients against real processes (half an hour on two cores)
 	$(PYTEST) $(PARALLEL) -m "not long" $(INTEGRATION) $(ARGS)
 
 kubernetes: install image ## the chart on a real Kubernetes of three machines, all scenes (needs root; minutes)

@@ -35,4 +35,4 @@ jobs:
       - run: make check
         if: matrix.python == '3.11' && matrix.runner == 'ubuntu-24.04'
       - run: make test
-      - run: make integration ARGS="--ignore integration/containers --ignore integration/page"
+      - run: make smoke ARGS="-k 'not containers and not page'"

@@ -54,6 +54,7 @@ def test_install_helm_test_and_mqtt(release: Release) -> None:
         release.pass_mqtt_messages()
 
 
+@pytest.mark.long
 def test_pod_cut_off(release: Release) -> None:
     """It leaves the Service and closes its clients, but is not restarted. The budget protects the other two."""
     alone, *others = release.pods().values()
@@ -70,6 +71,7 @@ def test_pod_cut_off(release: Release) -> None:
     assert figures.reconnects >= 2
 
 
+@pytest.mark.long
 def test_one_link_broken(release: Release) -> None:
     """Every node raises the alarm, also the one whose own links work, and all queues go on."""
     pods = list(release.pods().values())
@@ -84,6 +86,7 @@ def test_one_link_broken(release: Release) -> None:
     assert figures.longest_wait_s <= SILENCE_S_MAX, figures.longest_wait
 
 
+@pytest.mark.long
 def test_pod_deleted(release: Release) -> None:
     with scene(release, "pod-deleted") as figures:
         release.kubectl("delete", "pod", PODS[1])
