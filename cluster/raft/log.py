@@ -275,7 +275,8 @@ class RaftLog:
         keep_from = self.persisted if self._tail_bytes > TAIL_BYTES_MAX else min(self.persisted, self.handed)
         count = keep_from + 1 - self._offset
         if count > 0:
-            self._tail_bytes -= size_bytes(self._tail[:count])
+            for entry in self._tail[:count]:
+                self._tail_bytes -= len(entry.data)
             del self._tail[:count]
             self._offset += count
 

@@ -39,10 +39,11 @@ def _majority_outcome(voters: tuple[int, ...], votes: Mapping[int, bool]) -> Ele
     needed = len(voters) // 2 + 1
     granted = refused = 0
     for voter in voters:
-        vote = votes.get(voter)
-        if vote:
+        if voter not in votes:
+            continue
+        if votes[voter]:
             granted += 1
-        elif vote is not None:
+        else:
             refused += 1
     if granted >= needed:
         return Election.WON
