@@ -177,10 +177,9 @@ class Hollower:
         self.read_bytes += size_bytes
         replica.credit_bytes -= size_bytes + ENTRY_COST_BYTES
         spans = work.census.spans(entry.index) if size_bytes > FREED_BYTES_MIN else None
-        data = hollowed(entry.data, spans, as_of=work.as_of) if spans else None
-        if data is None or len(data) > min(
-            size_bytes * KEPT_PERCENT_MAX // 100, size_bytes - FREED_BYTES_MIN
-        ):
+        bytes_max = min(size_bytes * KEPT_PERCENT_MAX // 100, size_bytes - FREED_BYTES_MIN)
+        data = hollowed(entry.data, spans, as_of=work.as_of, bytes_max=bytes_max) if spans else None
+        if data is None:
             return
         if not work.made_bytes:
             replica.group.compactor.request_checkpoint()

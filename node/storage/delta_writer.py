@@ -2,14 +2,14 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from itertools import accumulate, takewhile
+from itertools import accumulate, chain, takewhile
 from typing import Any, Protocol
 
 from cluster.types import Configuration
 from node.storage.checksum import Buffer
 from node.storage.delta import Delta, GroupDelta, UnflushedDeltas
 from node.storage.errors import lacks_space
-from node.storage.journal.record import RowLocation
+from node.storage.journal.record import PORTION_BYTES, RowLocation
 from node.storage.live_sizes import LiveSizes
 from node.storage.lmdb import schema
 from node.storage.trims import Trims, batched
@@ -209,8 +209,7 @@ class DeltaWriter:
         if changes.replaces_rows:
             self._delete_rows(group)
         for index, location in changes.entries.items():
-            _put_log_entry(self._txn, log, group, index, self._read(location))
-            self._count_bytes(location.length)
+            self._put_log_entry(log, group, index, location)
         if changes.hard_state is not None:
             self._put_group(group, schema.HARD, schema.encode_hard_state(group, changes.hard_state))
         if changes.snapshot is not None:
@@ -226,7 +225,7 @@ class DeltaWriter:
         if self._txn.stat(self._tables[b"live"])["entries"]:
             self._trims += batched(group, changes.trims + changes.skipped, BATCH_TRIMS_MAX, is_live=True)
         for index, location in changes.live_rows.items():
-            self._put_live_entry(group, index, self._read(location))
+            self._put_live_entry(group, index, location)
             self._count_bytes(location.length)
         self._trims += batched(group, changes.replaced, BATCH_TRIMS_MAX, is_live=False)
 
@@ -247,11 +246,28 @@ class DeltaWriter:
     def _put_group(self, group: int, kind: int, row: bytes) -> None:
         self._txn.put(schema.group_key(group, kind), row, db=self._tables[b"groups"])
 
-    def _put_live_entry(self, group: int, index: int, row: Buffer) -> None:
+    def _put_log_entry(self, log: Any, group: int, index: int, location: RowLocation) -> None:
+        """A large entry takes several transactions: LMDB keeps their pages in memory. Readers go by the journal."""
+        # A log only grows at its end. Appending fills the pages, while inserting would split them in half. LMDB also
+        # refuses to append a key that is not the greatest. So it shows if an overlap was not truncated.
+        for number, piece in enumerate(self._pieces(location)):
+            if not self._txn.put(schema.log_key(index, number), piece, db=log, append=True):
+                raise AssertionError(f"group {group}: entry {index} is not at the end of the log")
+            if location.length > PORTION_BYTES:
+                self._count_bytes(len(piece))
+        if location.length <= PORTION_BYTES:
+            self._count_bytes(location.length)
+
+    def _pieces(self, location: RowLocation) -> Iterable[Buffer]:
+        if location.length <= PORTION_BYTES:
+            return schema.split(self._read(location))
+        return chain.from_iterable(map(schema.split, map(self._read, location.portions())))
+
+    def _put_live_entry(self, group: int, index: int, location: RowLocation) -> None:
         live = self._tables[b"live"]
         with self._live_sizes.changing(self._txn, group):
             self._delete_entry(live, group, index, live=True)
-            for number, piece in enumerate(schema.split(row)):
+            for number, piece in enumerate(self._pieces(location)):
                 self._txn.put(schema.live_key(group, index, number), piece, db=live)
 
     def _delete_entry(self, table: Any, group: int, index: int, *, live: bool) -> int:
@@ -283,14 +299,6 @@ class DeltaWriter:
                 more = cursor.set_range(prefix)
                 while more and cursor.key().startswith(prefix):
                     more = cursor.delete()
-
-
-def _put_log_entry(txn: Any, log: Any, group: int, index: int, row: Buffer) -> None:
-    # A log only grows at its end. Appending fills the pages, while inserting would split them in half. LMDB also
-    # refuses to append a key that is not the greatest. So it shows if an overlap was not truncated.
-    for number, piece in enumerate(schema.split(row)):
-        if not txn.put(schema.log_key(index, number), piece, db=log, append=True):
-            raise AssertionError(f"group {group}: entry {index} is not at the end of the log")
 
 
 def _delete_from(txn: Any, log: Any, index: int) -> None:

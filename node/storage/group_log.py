@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property, partial
+from io import BytesIO
 from itertools import groupby, islice, takewhile
 from time import perf_counter
 from typing import Any, TypeVar
@@ -23,7 +24,7 @@ from node.storage.checksum import Buffer
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, damaged, described
-from node.storage.journal.record import Journaled, RowLocation
+from node.storage.journal.record import PORTION_BYTES, Journaled, RowLocation
 from node.storage.lmdb import schema
 from node.storage.prefetcher import Prefetcher
 
@@ -119,6 +120,8 @@ class GroupLog:
         entries: list[Entry] = []
         size = 0
         for index in range(lo, hi):
+            if size > bytes_max:  # the next one may be large too, and would be read in vain
+                break
             entry = self._cache.get(self._group, index) or self._warm.get(self._group, index)
             if entry is None or entry.kind == _HOLLOW:  # a peer's hollow copy serves only deliveries
                 entry = self._read_log(index)
@@ -402,8 +405,17 @@ class GroupLog:
         item = table[index][1]
         if isinstance(item, Entry):
             return item
-        row = memoryview(self._environment.journal.read(item))
-        return schema.decode_entry(self._group, index, [row])
+        read = self._environment.journal.read
+        if item.length <= PORTION_BYTES:
+            return schema.decode_entry(self._group, index, [read(item)])
+        head_bytes = schema.ENTRY_HEAD_BYTES
+        data = BytesIO(
+            bytes(item.length - head_bytes)
+        )  # it is filled in place, and `getvalue` copies nothing
+        data.writelines(map(read, item.portions(head_bytes)))
+        return schema.checked_entry(
+            self._group, index, read(item._replace(length=head_bytes)), data.getvalue()
+        )
 
     def _read_log(self, index: int, prefetcher: Prefetcher | None = None) -> Entry | None:
         """The entry in the log. A copy beside the log replaces a damaged row. Raises CorruptRow if there is none."""

@@ -73,6 +73,12 @@ class Writer:
         self._waiting.append((number, writes))
         self._begin()
 
+    @property
+    def unwritten_bytes(self) -> int:
+        """Of the turns that are not durable yet, which stay in memory until they are."""
+        prepared = self._prepared[2].length if self._prepared else 0
+        return prepared + sum([_bytes(write) for _, turn in self._waiting for write in turn])
+
     def flush_soon(self) -> None:
         """Flush all that is durable into LMDB. Only then do trimmed rows free their space."""
         self._is_flush_requested = True

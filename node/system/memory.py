@@ -26,8 +26,10 @@ GEN1_THRESHOLD = 2
 """Young collections between two of the middle generation. One takes one or two milliseconds."""
 FULL_GC_ALLOCATIONS = 500_000_000
 """Allocations between two full collections. One takes 0.2 s with 5,000 connections."""
-LARGE_BYTES = 16 << 20
-"""A password check takes a little more than this at once; a message does only where the settings allow it."""
+LARGE_BYTES = 4 << 20
+"""Only a password check or a large message takes more at once. In the heap, such a block would leave a hole."""
+FREE_TOP_BYTES_MAX = 16 << 20
+"""So much may stay free at the top of the heap, so that a busy node does not return and take it all the time."""
 STACK_BYTES = 2 << 20
 """Enough for Python's recursion limit. The threads of a node use some 16 KiB."""
 _TRIM_THRESHOLD, _MMAP_THRESHOLD = -1, -3  # malloc.h
@@ -225,8 +227,7 @@ def set_mmap_threshold() -> None:
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
         library = ctypes.CDLL(None)
         library.mallopt(_MMAP_THRESHOLD, LARGE_BYTES)
-        # What the C library would have set by itself after the first large block.
-        library.mallopt(_TRIM_THRESHOLD, 2 * LARGE_BYTES)
+        library.mallopt(_TRIM_THRESHOLD, FREE_TOP_BYTES_MAX)
 
 
 def set_stack_size() -> None:

@@ -19,7 +19,7 @@ from itertools import chain, groupby
 from struct import Struct
 from typing import NamedTuple
 
-from node.storage.checksum import checksum
+from node.storage.checksum import Buffer, checksum
 
 BLOCK_BYTES = 4096
 SECTOR_BYTES = 512
@@ -75,7 +75,18 @@ def file_bytes(length: int) -> int:
     return -(-length // DATA_BYTES) * BLOCK_BYTES
 
 
-def fill(blocks: memoryview, parts: Sequence[bytes], first: int, inner: int, last: int) -> None:
+def cut(parts: Iterable[Buffer], start: int, size: int) -> list[memoryview]:
+    """Views of what a record of these parts has in `size` bytes of its blocks, from their byte `start` on."""
+    low, high = start // BLOCK_BYTES * DATA_BYTES, (start + size) // BLOCK_BYTES * DATA_BYTES
+    views = []
+    for part in parts:
+        if low < len(part) and high > 0:
+            views.append(memoryview(part)[max(low, 0) : high])
+        low, high = low - len(part), high - len(part)
+    return views
+
+
+def fill(blocks: memoryview, parts: Sequence[Buffer], first: int, inner: int, last: int) -> None:
     """Put the parts into blocks, one behind the other and then zeros, and give each sector one of three stamps."""
     rest = bytes(len(blocks) // BLOCK_BYTES * DATA_BYTES - sum(map(len, parts)))
     _spread((*parts, rest), blocks)
@@ -92,7 +103,7 @@ except ImportError:  # installed without a compiler
     _fill = fill
 
 
-def _spread(parts: Iterable[bytes], blocks: memoryview) -> None:
+def _spread(parts: Iterable[Buffer], blocks: memoryview) -> None:
     at, end = 0, DATA_BYTES  # where the next byte goes, and where the data of its block ends
     for part in parts:
         length = len(part)
@@ -135,10 +146,19 @@ class Stamps:
         self._seed = seed
         self._last = BLANK, self._check(BLANK)  # the sequence that was read last, and its checksum
 
-    def put(self, blocks: memoryview, parts: Sequence[bytes], sequence: int) -> None:
-        """Fill the blocks with the parts of a record, and stamp all their sectors."""
+    def put(
+        self,
+        blocks: memoryview,
+        parts: Sequence[Buffer],
+        sequence: int,
+        *,
+        is_first: bool = True,
+        is_last: bool = True,
+    ) -> None:
+        """Fill the blocks with the parts of a record, and stamp all their sectors. It may have more blocks around."""
         stamp = sequence % _HALF | self._check(sequence) << 32
-        _fill(blocks, parts, stamp ^ _FIRST << 32, stamp ^ _INNER << 32, stamp ^ _LAST << 32)
+        first, last = _FIRST if is_first else _INNER, _LAST if is_last else _INNER
+        _fill(blocks, parts, stamp ^ first << 32, stamp ^ _INNER << 32, stamp ^ last << 32)
 
     def written(self, blocks: bytearray, above: int) -> list[Written]:
         """What records with a sequence above `above` have written into these blocks, in the order of the blocks.

@@ -21,6 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from cluster.interfaces import GroupWrite
+from node.storage.checksum import Buffer
 from node.storage.errors import DamagedStore, StoreError, damaged, described, lacks_space
 from node.storage.fsync import sync_directory
 from node.storage.journal import blocks, record
@@ -38,13 +39,13 @@ A shorter file is taken for damaged, so a larger size needs a new format.
 FILL_BYTES = 1 << 20
 """A new file is filled in writes of this size."""
 BUFFER_BYTES = 8 << 20
-"""Memory that is kept for records. A larger record gets its own. Most are below the writer's RECORD_BYTES_MAX."""
+"""Memory that is kept for records. A larger one takes several writes. Most are below the writer's RECORD_BYTES_MAX."""
 SEGMENT_ENTRIES_MAX = 6000
 """Entries in a segment. The location of each takes about 400 bytes of memory, so all of them take at most 24 MB."""
 
 
-_PendingAppend = tuple[int, PageMemory, int, int, int]
-"""Segment, memory, length, offset in the file, and offset of the rows."""
+_PendingAppend = tuple[int, Sequence[Buffer], int, int, int]
+"""Segment, the parts of the record, length, offset in the file, and offset of the rows."""
 
 
 class Journal:
@@ -174,22 +175,32 @@ class Journal:
             self._lengthen(segment, offset + length)
         self.sequence += 1
         head = record.header(self.sequence, body, self._seed)
-        memory = self._buffer if length <= BUFFER_BYTES else PageMemory(length)
-        # Whole blocks, so that the kernel need not read the old content of the last one.
-        self._stamps.put(memory.view[:length], (head, body.meta, *body.rows), self.sequence)
         rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + len(body.meta)
-        self._in_flight = segment, memory, length, offset, rows_at
+        self._in_flight = segment, (head, body.meta, *body.rows), length, offset, rows_at
         self.is_appending = True
         self._filled[segment] = offset + length
         self.unflushed_bytes += length
-        self._disk.begin(self._fds[segment], memory, 0, length, offset)
+        self._write_rest()
 
     def repeat(self) -> None:
         """Write the whole record in flight again, after `advance` has failed for lack of space. Raises OSError."""
-        assert self._in_flight is not None
-        segment, memory, length, offset, _ = self._in_flight
         self._written = 0
-        self._disk.begin(self._fds[segment], memory, 0, length, offset)
+        self._write_rest()
+
+    def _write_rest(self) -> None:
+        """Begin to write the record in flight from `_written` on, as far as the buffer reaches."""
+        assert self._in_flight is not None
+        segment, parts, length, offset, _ = self._in_flight
+        done = self._written
+        start = done - done % BUFFER_BYTES
+        size = length - start
+        is_last = size <= BUFFER_BYTES
+        if length > BUFFER_BYTES:
+            size = min(size, BUFFER_BYTES)
+            parts = blocks.cut(parts, start, size)
+        # Whole blocks, so that the kernel need not read the old content of the last one.
+        self._stamps.put(self._buffer.view[:size], parts, self.sequence, is_first=not start, is_last=is_last)
+        self._disk.begin(self._fds[segment], self._buffer, done - start, size, offset + done)
 
     def fileno(self) -> int:
         """A descriptor that is readable when the IO of the record in flight has completed."""
@@ -206,11 +217,10 @@ class Journal:
         """
         in_flight = self._in_flight
         assert in_flight is not None
-        segment, memory, length, offset, rows_at = in_flight
-        done = self._written + self._disk.end()
-        if done < length:  # a short write; on a full disk the next call fails
-            self._written = done
-            self._disk.begin(self._fds[segment], memory, done, length, offset + done)
+        segment, _, length, _, rows_at = in_flight
+        self._written += self._disk.end()
+        if self._written < length:  # a large record, or a short write; on a full disk the next call fails
+            self._write_rest()
             return None
         self._in_flight, self.is_appending, self._written = None, False, 0
         self.mark = self.sequence

@@ -10,7 +10,7 @@ has in the log table, too. So each byte is checksummed only once, and each row c
 """
 
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
@@ -19,6 +19,8 @@ from node.storage.checksum import checksum, matches
 from node.storage.lmdb import schema
 
 MAGIC = b"wjr1"
+PORTION_BYTES = 16 * schema.PIECE_BYTES_MAX
+"""A larger row is read in portions, so that it is not in memory twice. Each is a whole number of LMDB's pieces."""
 
 _HEADER = struct.Struct(">4sQII")
 _CHECKSUM = struct.Struct(">I")
@@ -49,6 +51,13 @@ class RowLocation(NamedTuple):
     segment: int
     offset: int
     length: int
+
+    def portions(self, start: int = 0) -> Iterator["RowLocation"]:
+        """The places of the row's bytes from `start` on, `PORTION_BYTES` at a time."""
+        for at in range(start, self.length, PORTION_BYTES):
+            yield RowLocation(
+                self.index, self.segment, self.offset + at, min(self.length - at, PORTION_BYTES)
+            )
 
 
 @dataclass(slots=True)

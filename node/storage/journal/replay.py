@@ -49,6 +49,7 @@ class Scan:
             written = self._stamps.written(content, self._flushed)
         except ValueError as error:
             raise damaged(self._directory, f"{name}: {error}") from error
+        del content  # a segment is as large as its largest record
         data = read(fd, 0, size // BLOCK_BYTES) if written else memoryview(b"")
         for part in written:
             self._begun = max(self._begun, part.sequence)

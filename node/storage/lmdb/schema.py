@@ -141,10 +141,13 @@ def entry_head(group: int, index: int, first: Buffer) -> EntryHead:
 
 def decode_entry(group: int, index: int, pieces: list[Buffer]) -> Entry:
     """An entry from all its pieces. Raises CorruptRow if the checksum is wrong."""
-    first = pieces[0]
+    return checked_entry(group, index, pieces[0], b"".join([pieces[0][ENTRY_HEAD_BYTES:], *pieces[1:]]))
+
+
+def checked_entry(group: int, index: int, first: Buffer, data: bytes) -> Entry:
+    """An entry from the beginning of its row, and its data. Raises CorruptRow if the checksum is wrong."""
     term, kind, ts, length = entry_head(group, index, first)
     (stored_checksum,) = _CHECKSUM.unpack_from(first, 0)
-    data = b"".join([first[ENTRY_HEAD_BYTES:], *pieces[1:]])
     head = first[_CHECKSUM.size : ENTRY_HEAD_BYTES]
     if len(data) != length or not matches(stored_checksum, _SEED.pack(group, index), head, data):
         raise CorruptRow(group, index, "log row")

@@ -7,12 +7,13 @@ its own. Spans ascend and do not touch, so a live run lies within one. Runs go o
 """
 
 import struct
+import sys
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from functools import partial
-from itertools import accumulate, groupby, pairwise
+from itertools import accumulate, chain, groupby, pairwise
 from operator import itemgetter
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from cluster.replication import hollow
 from node.broker.queues.commands import publishing
@@ -121,10 +122,13 @@ def is_valid(data: bytes) -> bool:
     return end == len(data) and all((a[0], a[1] + a[2]) < b[:2] for a, b in pairwise(rows))
 
 
-def hollowed(data: bytes, live: Iterable[Span], *, as_of: int) -> bytes | None:
-    """The data of a hollow entry with only these spans, which may overlap. None: `data` lacks some of them."""
+def hollowed(data: bytes, live: Iterable[Span], *, as_of: int, bytes_max: int = sys.maxsize) -> bytes | None:
+    """The data of a hollow entry with only these spans, which may overlap.
+
+    None: `data` lacks some of them, or the result would exceed `bytes_max`. Then nothing was copied.
+    """
     spans = _union(live)
-    commands: list[bytes] = []
+    commands: list[tuple[bytes, ...]] = []
     if data[:3] == hollow.MARK:
         for span in spans:
             found = find(data, *span)
@@ -134,9 +138,12 @@ def hollowed(data: bytes, live: Iterable[Span], *, as_of: int) -> bytes | None:
     else:
         for command_offset, of_command in groupby(spans, itemgetter(0)):
             commands += _excerpts(data, command_offset, of_command)
-    positions = accumulate(map(len, commands), initial=_ROWS_AT + _ROW.size * len(spans))
+    sizes = [sum(map(len, parts)) for parts in commands]
+    positions = list(accumulate(sizes, initial=_ROWS_AT + _ROW.size * len(spans)))
+    if positions[-1] > bytes_max:
+        return None
     rows = [_ROW.pack(*span, position) for span, position in zip(spans, positions, strict=False)]
-    return b"".join([hollow.HEAD.pack(hollow.MARK, as_of), _COUNT.pack(len(spans)), *rows, *commands])
+    return b"".join([hollow.HEAD.pack(hollow.MARK, as_of), _COUNT.pack(len(spans)), *rows, *chain(*commands)])
 
 
 def _union(spans: Iterable[Span]) -> list[Span]:
@@ -150,7 +157,7 @@ def _union(spans: Iterable[Span]) -> list[Span]:
     return union
 
 
-def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterator[bytes]:
+def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterator[tuple[bytes, ...]]:
     """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and dedup ids."""
     kind, length = HEAD.unpack_from(data, command_offset)
     body, options = command_offset + HEAD.size, None
@@ -160,12 +167,13 @@ def _excerpts(data: bytes, command_offset: int, spans: Iterable[Span]) -> Iterat
     for _, first, count in spans:
         start = codec.skip(data, end, first - passed)
         passed, end = first + count, codec.skip(data, start, count)
+        records = [cast("bytes", memoryview(data)[start:end])]  # they are only measured and joined
         if options is None:
-            yield b"".join(publishing.enqueue(0, b"", count, [data[start:end]]))
+            yield publishing.enqueue(0, b"", count, records)
         else:
             columns = options.columns and TimeColumns(*[column[first:passed] for column in options.columns])
             own = options._replace(dedup_ids=(), columns=columns)
-            yield b"".join(publishing.enqueue_with(0, b"", count, [data[start:end]], own))
+            yield publishing.enqueue_with(0, b"", count, records, own)
 
 
 def _row_numbers(data: bytes) -> range:
