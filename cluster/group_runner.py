@@ -79,7 +79,7 @@ class GroupRunner:
 
     def _resend_overdue(self, handle: Handle, leader: int) -> None:
         stream, now_ms = handle.stream, self._clock.now_ms
-        if now_ms - stream.resent_at_ms < RESEND_MS:
+        if now_ms - stream.resent_at_ms < RESEND_MS * stream.patience:
             return
         oldest = stream.pending[0].seq
         # Its Expect may be lost; a leader that is not ready ignores the batches.

@@ -33,6 +33,7 @@ from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import (
+    Batch,
     Envelope,
     Expect,
     Health,
@@ -44,10 +45,12 @@ from cluster.replication.messenger import Messenger
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, OriginStream
 from cluster.replication.relay import Relay, RelayInterface
 from cluster.replication.state_machine import StateMachine
+from cluster.replication.transient_group import TransientLink
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
 from cluster.rest import ROUTINE, Rest
 from cluster.roster import Roster, State
+from cluster.send_windows import SendWindows
 from cluster.timeouts import SESSION_GRACE_MS
 from cluster.transients import Transients
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
@@ -107,7 +110,7 @@ class Host:
         """
 
         def use(handle: Handle) -> None:
-            self.directory[handle.id] = handle
+            self._register(handle)
             on_handle(handle)
 
         node, epoch = options.node, options.boot << EPOCH_SHIFT
@@ -126,6 +129,7 @@ class Host:
             node, epoch, store, replicated, new_group=partial(self._new_group, draw), on_handle=use
         )
         self.groups, self.handles = self.replicas.groups, self.replicas.handles
+        self.windows = SendWindows(self.groups, self.handles, self.transients.links)
         self._open_repairs()
         self.directory = GroupDirectory(self.replicas, self.transients, store, self.repair, self.clock)
         self.replicas.follow(options.roster)
@@ -134,6 +138,10 @@ class Host:
         self._update_peers(options.roster)
         self._adopt_applied_roster()
         self.lease.update()
+
+    def _register(self, handle: Handle | TransientLink) -> None:
+        self.directory[handle.id] = handle
+        handle.stream.admits = partial(self.windows.admits_batch, handle.id)
 
     def _new_group(
         self,
@@ -147,6 +155,7 @@ class Host:
             self.node, stream.group, own.heartbeat_ticks, own.election_ticks, first_tick=self.clock.ticks
         )
         raft = Raft(options, view, draw, view.snapshot_meta().index, self.clock)
+        raft.admits = partial(self.windows.admits, stream.group)
         return Group(
             raft,
             machine,
@@ -298,8 +307,7 @@ class Host:
                 self.peers[node] = Peer(
                     mark=self.options.marks.get(node, 0), heard_ms=now_ms, alive_ms=now_ms
                 )
-                link = self.transients.link(transient_group_of(node))
-                self.directory[link.id] = link
+                self._register(self.transients.link(transient_group_of(node)))
             self.peers[node].is_active = member.state is State.ACTIVE
         self.receivers.follow(roster)
         names = {node: member.profile.node_name for node, member in roster.members.items()}
@@ -345,6 +353,8 @@ class Host:
         else:
             self.health.check_progress()
         self._runner.tick()
+        if self.windows.waiting:
+            self.windows.call_next()
         if is_beat_due:
             self.quiescence.sweep()
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
@@ -409,11 +419,8 @@ class Host:
                 group, output = self.groups[batch.group], GroupOutput()
                 group.receive_batch(node, batch, output)
                 self._runner.dispatch(group, output)
-            elif owner_of(batch.group):
-                validator.check_batch(node, envelope.boot, batch)
-                self.transients.receive_batch(node, batch)
             else:
-                check_shard(batch.group)  # its next leader requests the batch
+                self._receive_batch_without_replica(envelope, batch)
         for expect in envelope.expects:
             self._receive_expect(node, expect)
         for each in envelope.peer_messages:
@@ -421,6 +428,15 @@ class Host:
                 self.rest.active_at = self.clock.ticks
             if validator.admits(each):
                 self.messenger.receive(node, each)
+        if self.windows.waiting:
+            self.windows.call_next()
+
+    def _receive_batch_without_replica(self, envelope: Envelope, batch: Batch) -> None:
+        if owner_of(batch.group):
+            self._validator.check_batch(envelope.sender, envelope.boot, batch)
+            self.transients.receive_batch(envelope.sender, batch)
+        else:
+            check_shard(batch.group)  # its next leader requests the batch
 
     def _creates_replica(self, gid: int, message: RaftMessage) -> bool:
         check_shard(gid)
@@ -527,6 +543,8 @@ class Host:
         if transients.own.dirty or transients.dirty_links:
             transients.collect()
             self.rest.active_at = self.clock.ticks
+        if self.windows.waiting:
+            self.windows.after_turn()
         if self.senders.is_busy:
             self.senders.send()
             self.rest.note_activity()

@@ -66,6 +66,8 @@ class Transients:
             via = link.owner if link.owner in detector.contacts else detector.relay_to(link.owner)
             if via != link.via:
                 link.via = via
+                if link.stream.has_gathered:
+                    link.touch()
                 self._send(link, link.resend(self._clock.now_ms))
 
     def tick(self, now_ms: int) -> None:

@@ -12,6 +12,9 @@ from typing import ClassVar, NamedTuple, NewType, dataclass_transform
 GroupId = NewType("GroupId", int)
 """A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP` on are transient groups."""
 
+OWN_BYTES = 1 << 20
+"""A group may have so much in flight whatever others do: of appends to a peer, and of batches (send_windows.py)."""
+
 METADATA_GROUP = GroupId(0)
 TRANSIENT_GROUP = 1 << 16
 """Groups from here on have no log, and only one member. See `transient_group_of`."""

@@ -282,6 +282,9 @@ class Node:
             LinkEvents(driver.peer_up, driver.peer_down, self._on_rejected_by_peer, self._on_later_boot),
             on_query=self._queries.answer_peer,
             admit=partial(admit, host.membership, host.health, host.groups[METADATA_GROUP]),
+            room_bytes=lambda: (
+                self._core.frontend.context.memory.own_room.budget_bytes // 2 - self._writer.unwritten_bytes
+            ),
         )
         self._follower = RosterFollower(
             bootstrap.local,

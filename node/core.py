@@ -139,7 +139,9 @@ class NodeCore:
         self.usage_reports = UsageReports(
             directory, detector, messenger, usage=membership.lifecycle.usage, shards=shards, disk=disk
         )
-        self.memory_reports = MemoryReports(detector, messenger, host.groups[METADATA_GROUP], frontend)
+        self.memory_reports = MemoryReports(
+            detector, messenger, host.groups[METADATA_GROUP], frontend, host.windows
+        )
         self._placement = QueuePlacement(host.handles, membership, metadata)
         self._reconciler = Reconciler(directory, metadata, queues)
         self._leader_tasks = LeaderTaskRunner(

@@ -34,6 +34,12 @@ class CatchUpThrottle:
         if isinstance(message, AppendEntries) and self.declines(message):
             self.back_off()
             return []
+        if (
+            isinstance(message, AppendEntries)
+            and self.is_backing_off
+            and not (message.entries or message.quiet)
+        ):
+            return []  # an answer to this probe would bring back the large entry behind it
         raft.step(message)
         messages = raft.take_messages()
         if self.is_backing_off:

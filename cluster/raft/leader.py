@@ -37,7 +37,7 @@ from cluster.raft.rpc import (
     TimeoutNow,
 )
 from cluster.raft.state import Leadership, RaftState
-from cluster.types import Entry, EntryKind
+from cluster.types import OWN_BYTES, Entry, EntryKind
 
 Slices = dict[int, tuple[tuple[Entry, ...], int]]
 """first index -> entries for one message, and their bytes. Most peers need the same, so a broadcast reads them once."""
@@ -236,11 +236,18 @@ def _send_entries(raft: RaftState, progress: Progress, slices: Slices) -> None:
         and len(progress.inflights) < options.inflight_max
         and progress.inflight_bytes < bytes_max
     ):
+        own_bytes = OWN_BYTES - progress.inflight_bytes
+        is_known_to_exceed = progress.next_bytes > own_bytes
+        if is_known_to_exceed and not raft.admits(progress.id):
+            break
         piece = _slice(raft, progress.next_index, slices)
         if piece is None:
             _want_snapshot(raft, progress)
             return
         entries, size = piece
+        if size > own_bytes and not is_known_to_exceed and not raft.admits(progress.id):
+            progress.next_bytes = size
+            break
         progress.sent(entries[-1].index, size)
         _send_append(raft, progress, entries[0].index - 1, entries)
         has_sent = True
@@ -276,17 +283,18 @@ def _send_commit(raft: RaftState, progress: Progress) -> None:
 
 
 def _probe(raft: RaftState, progress: Progress, slices: Slices) -> None:
-    """Send one message to find out where the logs match."""
+    """Send one message to find out where the logs match. It is repeated at each heartbeat, so it has no large entry."""
     log = raft.log
     progress.is_paused = True
-    entries: tuple[Entry, ...] = ()
-    if progress.next_index <= log.last_index:
+    piece: tuple[tuple[Entry, ...], int] | None = ((), progress.next_bytes)
+    if progress.next_index <= log.last_index and not progress.next_bytes:
         piece = _slice(raft, progress.next_index, slices)
-        if piece is not None:
-            entries = piece[0]
-    if progress.next_index < log.first_index or (not entries and progress.next_index <= log.last_index):
+    if piece is None or progress.next_index < log.first_index:
         _want_snapshot(raft, progress)
         return
+    entries, size = piece
+    if size > OWN_BYTES:
+        entries, progress.next_bytes = (), size
     _send_append(raft, progress, progress.next_index - 1, entries)
 
 

@@ -36,6 +36,7 @@ class Progress:
         "is_lazy",
         "is_paused",
         "match_index",
+        "next_bytes",
         "next_index",
         "recovering",
         "snapshot_index",
@@ -48,6 +49,7 @@ class Progress:
         self.flow = ProgressState.PROBE
         self.match_index = 0
         self.next_index = next_index
+        self.next_bytes = 0  # of an append that was read and had to wait, so that it is not read at each try
         self.is_active = is_active
         self.recovering = False  # the entries of the peer do not count (see recovering.py)
         self.is_lazy = False  # no client waits at the peer for commits, except up to `awaited_index`
@@ -91,14 +93,14 @@ class Progress:
     def _enter(self, flow: ProgressState) -> None:
         self.flow = flow
         self.is_paused = self.is_held_back = self.wants_echo = False
-        self.commit_sent = self.snapshot_index = 0
+        self.commit_sent = self.snapshot_index = self.next_bytes = 0
         self.fed_bytes = NEVER
         self.inflights.clear()
         self.inflight_bytes = 0  # otherwise the window would look full for ever
 
     def sent(self, last_index: int, size_bytes: int) -> None:
         """Entries up to last_index were sent in REPLICATE."""
-        self.next_index = last_index + 1
+        self.next_index, self.next_bytes = last_index + 1, 0
         self.inflights.append((last_index, size_bytes))
         self.inflight_bytes += size_bytes
 

@@ -19,7 +19,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore, ReadPending, RepairPending
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.token_bucket import UNLIMITED, TokenBucket
-from cluster.types import Entry, SnapshotMeta
+from cluster.types import OWN_BYTES, Entry, SnapshotMeta
 
 BURST_MS = 2 * TICK_MS
 """Unused time counts towards the rate up to this much. It exceeds a tick, after which a transfer looks again."""
@@ -54,6 +54,7 @@ class SnapshotSender:
     lacks_entry: bool = False  # the next part waits for an entry that must come from another member first
     is_follow_up: bool = False  # the member stands where its last snapshot has left it
     _parts: Iterator[SnapshotPart | None] | None = None
+    _in_flight_max: int = PARTS_IN_FLIGHT_MAX  # nothing follows a large part until it has arrived
 
     def begin(self, store: LogStore, entry: Callable[[int, int], Entry], applied: int) -> None:
         """The member wants the state, and has the entries up to `applied`. `entry` raises as `EntryRepair.entry`."""
@@ -68,7 +69,7 @@ class SnapshotSender:
     def next_parts(self) -> list[SnapshotPart]:
         parts: list[SnapshotPart] = []
         while (
-            self._parts is not None and not self.finished and self.sent - self.received < PARTS_IN_FLIGHT_MAX
+            self._parts is not None and not self.finished and self.sent - self.received < self._in_flight_max
         ):
             self.lacks_entry = False
             part = next(self._parts)
@@ -76,6 +77,7 @@ class SnapshotSender:
                 break
             self.sent += 1
             self.finished = part.last
+            self._in_flight_max = PARTS_IN_FLIGHT_MAX if part_bytes(part) <= OWN_BYTES else 1
             parts.append(part)
         return parts
 

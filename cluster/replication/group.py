@@ -31,7 +31,7 @@ from cluster.replication.state_machine import Meta, Relayed, StateMachine
 from cluster.replication.take_over import MUTE, SERVING, TRANSITIONS, due_event
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
+from cluster.types import METADATA_GROUP, OWN_BYTES, Configuration, Entry, EntryKind
 
 IDLE_TICKS = 500 // TICK_MS
 """Ticks between two checks whether a group is idle."""
@@ -442,11 +442,13 @@ class Group:
     def _can_wait(self, committed: list[Entry]) -> bool:
         """Whether the next turn may apply these entries. A membership change must be in force before Raft goes on.
 
-        A mute replica must not wait either, or it might never draw level with its gateway.
+        A mute replica must not wait either, or it might never draw level with its gateway. Nor must a large entry: it
+        would stay in memory while all other groups read theirs.
         """
         return not (
             self.raft.is_leader
             or self.state is MUTE
+            or self.raft.applying_bytes > OWN_BYTES
             or any(entry.kind == EntryKind.MEMBERSHIP for entry in committed)
         )
 

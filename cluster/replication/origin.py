@@ -16,9 +16,11 @@ snapshot. A batch that was not applied by then will never be applied.
 
 import struct
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from cluster.replication.envelope import Expect
+from cluster.types import OWN_BYTES
 
 HEADER = struct.Struct(">HQQ")
 """The head of a batch: node, epoch, seq."""
@@ -36,6 +38,7 @@ BATCH_BESIDE_BYTES_MIN = 16 * 1024
 consensus costs as much for one message as for a hundred, and two small rounds at once slow each other down."""
 UNAPPLIED_BYTES_MAX = 8 * 1024 * 1024
 """Formed batches of one stream that are not applied yet. A leader may have to keep them for each node and group."""
+PATIENCE_BYTES = 4 * 1024 * 1024
 REQUEST_AGAIN_MS = 100
 """Least time between two requests for the same part of a stream: each makes the other end send all that follows."""
 
@@ -78,10 +81,13 @@ class OriginStream:
     # Leader, term, epoch and seq of the last Expect acted upon.
     expected: tuple[int, int, int, int] = (0, 0, 0, 0)
     pending: deque[PendingBatch] = field(default_factory=deque)
+    unapplied_bytes: int = 0  # of `pending`
+    admits: Callable[[], bool] = lambda: (
+        True
+    )  # a batch beyond `OWN_BYTES`; if not, its group is touched later
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0
-    _unapplied_bytes: int = 0
     _turns_in_flight: int = 0  # number of turns from which the pending batches come, but for background ones
     _linger_turn: int = -1  # no batch is formed in this turn
     _is_urgent: bool = False  # somebody waits for what was gathered
@@ -105,6 +111,11 @@ class OriginStream:
     def is_awaited(self) -> bool:
         """Whether somebody waits for commands that were gathered."""
         return self._is_urgent
+
+    @property
+    def patience(self) -> int:
+        """By how much it waits longer than usual before it sends again: a repeat would only delay large batches."""
+        return 1 + self.unapplied_bytes // PATIENCE_BYTES
 
     @property
     def can_form(self) -> bool:
@@ -150,17 +161,19 @@ class OriginStream:
         start = start_bytes = done = 0
         first_command = self.submitted - len(self._ends)
         count = len(self._ends)
-        while done < count and self._unapplied_bytes < UNAPPLIED_BYTES_MAX:
+        while done < count and self.unapplied_bytes < UNAPPLIED_BYTES_MAX:
             last = done
             while last + 1 < count and self._ends[last + 1][1] - start_bytes <= BATCH_BYTES_MAX:
                 last += 1
             end, end_bytes = self._ends[last]
+            if self.unapplied_bytes + HEADER.size + end_bytes - start_bytes > OWN_BYTES and not self.admits():
+                break
             head = HEADER.pack(self.node, self.epoch, self.next_seq)
             data = b"".join([head, *self._parts[start:end]])
             batch = PendingBatch(self.next_seq, turn, first_command + last + 1, data, not self._is_urgent)
             formed.append(batch)
             self.next_seq += 1
-            self._unapplied_bytes += len(data)
+            self.unapplied_bytes += len(data)
             start, start_bytes, done = end, end_bytes, last + 1
         if formed and self._is_urgent and not (self._turns_in_flight and self.pending[-1].turn == turn):
             self._turns_in_flight += 1
@@ -178,7 +191,7 @@ class OriginStream:
         """This node has applied all batches up to seq."""
         while self.pending and self.pending[0].seq <= seq:
             batch = self.pending.popleft()
-            self._unapplied_bytes -= len(batch.data)
+            self.unapplied_bytes -= len(batch.data)
             self.applied = batch.upto
             if not batch.is_background and (not self.pending or self.pending[0].turn != batch.turn):
                 self._turns_in_flight -= 1
@@ -205,7 +218,7 @@ class OriginStream:
         self.epoch += 1
         self.next_seq = 1
         self.submitted = self.applied = 0
-        self._bytes = self._unapplied_bytes = 0
+        self._bytes = self.unapplied_bytes = 0
         self.pending.clear()
         self._turns_in_flight = 0
         self._parts, self._ends = [], []

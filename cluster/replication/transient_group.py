@@ -179,6 +179,13 @@ class TransientLink:
         self.progress_ms = 0
         self._boot = 0  # of the owner's process for which the stream is
 
+    @property
+    def leader(self) -> int:
+        return self.via
+
+    def touch(self) -> None:
+        self._dirty[self.id] = self
+
     def follow(self, boot: int) -> bool:
         """Note that the owner has, or had, this process. Returns whether commands for an earlier one were dropped."""
         is_over = 0 < self._boot < boot and self.stream.submitted > 0
@@ -210,7 +217,8 @@ class TransientLink:
 
     def overdue(self, now_ms: int) -> bool:
         """Whether the owner has been silent about sent batches for too long."""
-        return bool(self.stream.pending) and now_ms - self.stream.resent_at_ms >= RESEND_MS
+        stream = self.stream
+        return bool(stream.pending) and now_ms - stream.resent_at_ms >= RESEND_MS * stream.patience
 
     def receive_expect(self, expect: Expect, now_ms: int) -> list[RemoteReply]:
         """The owner has carried out everything below `expect.seq`. Returns its replies that are new."""

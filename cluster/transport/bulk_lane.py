@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import sys
 import time
+from collections.abc import Iterator
 
 import grpc
 
@@ -10,6 +12,7 @@ from cluster.replication.envelope import Envelope
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS
 from cluster.transport.handshake import Call
+from cluster.transport.pieces import WHOLE_BYTES_MAX, to_frames
 from cluster.transport.polled import PolledCall
 from cluster.transport.send_queue import SendQueue
 from cluster.wire import peer_pb2 as pb
@@ -17,20 +20,28 @@ from cluster.wire import peer_pb2 as pb
 SMALL_BYTES_MAX = 64 << 10
 CONGESTED_S = 1.0
 """After more than `SMALL_BYTES_MAX` came at once, or had to wait, the socket may hold a backlog for this long."""
+BACKLOG_S = 10.0
+"""The receiver may take so long for the pieces that gRPC has buffered: it reads them slowly, and waits for its disk."""
 
 
 class BulkLane:
-    """One stream. `run` must be running."""
+    """One stream. `run` must be running. `takes_pieces`: the peer's release knows them (pieces.py)."""
 
-    def __init__(self, call: Call) -> None:
+    def __init__(self, call: Call, *, takes_pieces: bool) -> None:
         self.queue = SendQueue()
+        self._whole_bytes_max = WHOLE_BYTES_MAX if takes_pieces else sys.maxsize
+        self._frames: Iterator[bytes] | None = None  # the rest of an envelope that goes in pieces
         self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
-        self._congested_until_s = 0.0
+        self._congested_until_s = self._backlog_until_s = 0.0
         self._error: Exception | None = None
 
     def is_idle(self) -> bool:
-        """Whether the next envelope would be written at once."""
-        return not self.queue.bytes and self._error is None and self._call.is_writable()
+        """Whether the next envelope would be written at once, and would not wait behind pieces."""
+        if self._backlog_until_s:
+            if time.monotonic() < self._backlog_until_s:
+                return False
+            self._backlog_until_s = 0.0
+        return not (self.queue.bytes or self._frames) and self._error is None and self._call.is_writable()
 
     def is_congested(self) -> bool:
         return time.monotonic() < self._congested_until_s
@@ -40,13 +51,13 @@ class BulkLane:
         queue = self.queue
         if queue.bytes + size > SMALL_BYTES_MAX:
             self._congested_until_s = time.monotonic() + CONGESTED_S
-        is_writable = self._error is None and self._call.is_writable()
+        is_writable = self._error is None and self._frames is None and self._call.is_writable()
         if is_writable and not queue.bytes:
-            self._write(envelope)
+            self._write(envelope, size)
             return True
         is_queued = queue.put(envelope, size)
         if is_writable:
-            self._write(queue.take())
+            self._write_next()
         return is_queued
 
     async def run(self) -> None:
@@ -56,10 +67,29 @@ class BulkLane:
             await self._call.writable()
             if self._error is not None:
                 raise self._error
-            if self.queue.bytes:
-                self._write(self.queue.take())
+            if self._frames is not None:
+                await self._write_pieces(self._frames)
+            elif self.queue.bytes:
+                self._write_next()
+            else:
+                self.queue.filled.clear()
 
-    def _write(self, envelope: Envelope) -> None:
+    async def _write_pieces(self, frames: Iterator[bytes]) -> None:
+        for frame in frames:
+            await self._call.writable()
+            self._call.begin_write(frame)
+        self._frames, self._backlog_until_s = None, time.monotonic() + BACKLOG_S
+
+    def _write_next(self) -> None:
+        before = self.queue.bytes
+        envelope = self.queue.take()
+        self._write(envelope, before - self.queue.bytes)
+
+    def _write(self, envelope: Envelope, size: int) -> None:
+        if size > self._whole_bytes_max:
+            self._frames = to_frames(envelope)
+            self.queue.filled.set()
+            return
         try:
             self._call.begin_write(to_bytes(envelope))
         except Exception as error:  # noqa: BLE001 - it is raised in the link's task, not in the turn

@@ -64,6 +64,11 @@ def from_bytes(raw: bytes, *, sender: int, boot: int, receiver: int) -> Envelope
 
 def serialize(envelope: Envelope) -> bytes:
     """`to_bytes`, through the generated classes."""
+    return join(*to_frame(envelope))
+
+
+def to_frame(envelope: Envelope) -> tuple[pb.Frame, list[bytes]]:
+    """The frame of an envelope, and apart from it its data."""
     frame = pb.Frame()
     data: list[bytes] = []
     out = frame.envelope
@@ -86,12 +91,16 @@ def serialize(envelope: Envelope) -> bytes:
             out.beats.add(positions=item.positions)
         else:
             _write_peer_message(out.peer_messages.add(), item, data)
-    return join(frame, data)
+    return frame, data
 
 
 def parse(raw: bytes, sender: int, boot: int, receiver: int) -> Envelope:
     """`from_bytes`, through the generated classes."""
-    frame, data = split(raw)
+    return from_frame(*split(raw), sender, boot, receiver)
+
+
+def from_frame(frame: pb.Frame, data: list[bytes], sender: int, boot: int, receiver: int) -> Envelope:
+    """The reverse of `to_frame`. It uses up `data`. Raises ValueError."""
     if not frame.HasField("envelope"):
         raise ValueError("a frame without an envelope")
     proto = frame.envelope

@@ -15,6 +15,8 @@ from google.protobuf.message import DecodeError
 from cluster.wire import peer_pb2 as pb
 
 _ENVELOPE_TAG = pb.Frame.ENVELOPE_FIELD_NUMBER << 3 | 2  # 2: a length, then as many bytes
+PIECE_TAG = bytes((pb.Frame.PIECE_FIELD_NUMBER << 3 | 2,))
+"""The first byte of a frame that has a piece in the place of an envelope (pieces.py)."""
 _DATA_TAG = pb.Frame.DATA_FIELD_NUMBER << 3 | 2
 PARSED_BYTES_MAX = 16 << 10
 """A frame up to this size is left to the generated parser: its copies cost less than the steps of `_cut`."""
@@ -22,9 +24,9 @@ _LENGTH_BYTES_MAX = 5
 """Bytes of an encoded length below 4 GiB. Protobuf allows messages of 2 GiB."""
 
 
-def join(frame: pb.Frame, data: Iterable[bytes]) -> bytes:
+def join(frame: pb.Frame, data: Iterable[bytes | memoryview]) -> bytes:
     """The bytes of a frame that has an envelope, followed by this data."""
-    pieces = [frame.SerializeToString()]
+    pieces: list[bytes | memoryview] = [frame.SerializeToString()]
     for payload in data:
         pieces.append(_prefix(len(payload)))
         pieces.append(payload)
@@ -46,7 +48,7 @@ def split(raw: bytes) -> tuple[pb.Frame, list[bytes]]:
 
 def _cut(raw: bytes, data: list[bytes]) -> int:
     """Append the data behind the envelope to `data`. Returns where the envelope ends; 0: `join` did not make this."""
-    if not raw or raw[0] != _ENVELOPE_TAG:
+    if not raw or raw[0] not in (_ENVELOPE_TAG, PIECE_TAG[0]):
         return 0
     size = len(raw)
     _, end = _span(raw, 1)

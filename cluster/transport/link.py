@@ -15,6 +15,7 @@ import grpc
 
 from cluster.backoff import Backoff
 from cluster.replication.envelope import Envelope
+from cluster.replication.version import RELEASE_1_0
 from cluster.transport.bulk_lane import BulkLane
 from cluster.transport.channels import open_bulk_channel, open_channel, target_of
 from cluster.transport.codec import to_bytes
@@ -201,7 +202,8 @@ class Link:
         except BaseException:
             await channels.close()
             raise
-        return _Streams(channels, control, SendQueue(), BulkLane(bulk), answer)
+        lane = BulkLane(bulk, takes_pieces=answer.version >= RELEASE_1_0)
+        return _Streams(channels, control, SendQueue(), lane, answer)
 
     async def _has_ended(self) -> bool:
         """Whether the process to which the link was up has ended. It does not wait for a name server."""

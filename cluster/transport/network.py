@@ -1,6 +1,7 @@
 """All connections of a node to its peers: a link to each peer, and the server that the links of the peers lead to."""
 
 import asyncio
+import sys
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
@@ -25,6 +26,7 @@ class Network:
         *,
         on_query: QueryHandler = ignore_query,
         admit: Admit = admit_nobody,
+        room_bytes: Callable[[], int] = lambda: sys.maxsize,
     ) -> None:
         self._listen = listen
         self._events = events
@@ -32,7 +34,9 @@ class Network:
         self._is_started = False
         self._closing: set[asyncio.Task[None]] = set()
         self.links: dict[int, Link] = {}
-        self._server = PeerServer(identity, self.links, receive, self._dial, on_query=on_query, admit=admit)
+        self._server = PeerServer(
+            identity, self.links, receive, self._dial, on_query=on_query, admit=admit, room_bytes=room_bytes
+        )
         self.set_peers(peers)
 
     @property

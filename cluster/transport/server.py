@@ -3,6 +3,7 @@
 import contextlib
 import logging
 import resource
+import sys
 from collections.abc import Callable, Container
 
 import grpc
@@ -49,6 +50,7 @@ class PeerServer:
         *,
         on_query: QueryHandler = ignore_query,
         admit: Admit = admit_nobody,
+        room_bytes: Callable[[], int] = lambda: sys.maxsize,
     ) -> None:
         self.port = 0
         self._identity = identity
@@ -56,7 +58,7 @@ class PeerServer:
         options = [*SERVER_OPTIONS, ("grpc.max_allowed_incoming_connections", connections)]
         self._server = grpc.aio.server(options=options)
         self._servicer = PeerServicer(
-            identity, peers, receive, on_peer_activity, on_query=on_query, admit=admit
+            identity, peers, receive, on_peer_activity, on_query=on_query, admit=admit, room_bytes=room_bytes
         )
         exchange: grpc.RpcMethodHandler[bytes, pb.HelloReply] = grpc.stream_stream_rpc_method_handler(
             self._servicer.exchange,

@@ -7,6 +7,7 @@ Anybody can reach the port. A caller that does not know the secret of the cluste
 import asyncio
 import logging
 from collections.abc import Callable, Container
+from contextlib import closing
 from urllib.parse import unquote
 
 import grpc
@@ -23,7 +24,7 @@ from cluster.transport.authentication import (
     PeerAuthenticator,
 )
 from cluster.transport.codec import from_bytes
-from cluster.transport.frames import split
+from cluster.transport.frames import PIECE_TAG, split
 from cluster.transport.hello import (
     ANYBODY,
     DISCOVERY,
@@ -34,6 +35,7 @@ from cluster.transport.hello import (
     reply_to_hello,
 )
 from cluster.transport.join import JOIN_KEY, Admit, reply_to_join
+from cluster.transport.pieces import Admission, Assembly
 from cluster.transport.query import QueryHandler
 from cluster.wire import peer_pb2 as pb
 
@@ -57,6 +59,7 @@ class PeerServicer:
             envelope.
         on_peer_activity: gets the number and the IP address of a peer that has just sent a hello, even if it is
             refused. It also gets the number of a peer whose last stream has ended, with an empty address.
+        room_bytes: see `Admission`.
     """
 
     def __init__(
@@ -68,7 +71,9 @@ class PeerServicer:
         *,
         on_query: QueryHandler,
         admit: Admit,
+        room_bytes: Callable[[], int],
     ) -> None:
+        self._admission = Admission(room_bytes)
         self._admit = admit
         self._identity = identity
         self._peers = peers
@@ -174,10 +179,27 @@ class PeerServicer:
             if sender not in self._peers or self._boots[sender] != boot:
                 return  # it was removed or replaced, and the reply to its next hello tells it so
             try:
-                self._receive(from_bytes(raw, sender=sender, boot=boot, receiver=receiver))
+                if raw[:1] != PIECE_TAG:
+                    self._receive(from_bytes(raw, sender=sender, boot=boot, receiver=receiver))
+                elif not await self._receive_in_pieces(raw, hello, context):
+                    return
             except ValueError as error:
                 self._warn(f"ended a stream of node {hello.node} at {context.peer()}", str(error))
                 return
+
+    async def _receive_in_pieces(self, first: bytes, hello: pb.Hello, context: Context) -> bool:
+        """Receive an envelope with large payloads. False: the stream is over."""
+        raw: object = first
+        with closing(Assembly(self._admission)) as assembly:
+            while isinstance(raw, bytes) and raw[:1] == PIECE_TAG:
+                await assembly.add(raw)
+                raw = await context.read()
+            sender, boot = hello.node, hello.boot
+            if not isinstance(raw, bytes) or sender not in self._peers or self._boots[sender] != boot:
+                return False
+            self._receive(assembly.envelope(raw, sender=sender, boot=boot, receiver=self._identity.node))
+            await asyncio.sleep(0)  # the turn hands it to the disk, which counts it from then on
+        return True
 
     async def _authenticate(self, context: Context) -> Claim | None:
         """Check a caller's proof and answer with one; challenge a caller without proof. None: the call is over."""

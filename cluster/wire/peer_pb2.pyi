@@ -31,14 +31,24 @@ class QueryResponse(_message.Message):
     def __init__(self, content: _Optional[bytes] = ...) -> None: ...
 
 class Frame(_message.Message):
-    __slots__ = ("hello", "envelope", "data")
+    __slots__ = ("hello", "envelope", "piece", "data")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     ENVELOPE_FIELD_NUMBER: _ClassVar[int]
+    PIECE_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     envelope: Envelope
+    piece: Piece
     data: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., piece: _Optional[_Union[Piece, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class Piece(_message.Message):
+    __slots__ = ("item", "size")
+    ITEM_FIELD_NUMBER: _ClassVar[int]
+    SIZE_FIELD_NUMBER: _ClassVar[int]
+    item: int
+    size: int
+    def __init__(self, item: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
 
 class Hello(_message.Message):
     __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "cluster_id", "version", "revision", "roster", "address", "profile")

@@ -5,6 +5,7 @@ from cluster.replication import version
 from cluster.replication.envelope import MemoryReport
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
+from cluster.send_windows import SendWindows
 from node.session.flow_control.memory_guard import Room
 from node.session.frontend import Frontend
 
@@ -13,8 +14,14 @@ class MemoryReports:
     """A peer of an older release reports nothing. It is taken to have as much room as this node."""
 
     def __init__(
-        self, detector: FailureDetector, messenger: Messenger, metadata: Group, frontend: Frontend
+        self,
+        detector: FailureDetector,
+        messenger: Messenger,
+        metadata: Group,
+        frontend: Frontend,
+        windows: SendWindows,
     ) -> None:
+        self._windows = windows
         self._metadata = metadata
         self._detector = detector
         self._messenger = messenger
@@ -30,6 +37,8 @@ class MemoryReports:
         self._frontend.set_rooms(
             own, [self._rooms.get(node, own) for node in contacts if self._detector.peers[node].is_active]
         )
+        least_bytes = min([room.budget_bytes for room in (own, *self._rooms.values())])
+        self._windows.resize(least_bytes // (len(contacts) + 1))
         if self._metadata.version >= version.RELEASE_0_4:
             for node in contacts:
                 self._messenger.send(node, MemoryReport(*own))
