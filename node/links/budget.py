@@ -33,6 +33,11 @@ class Budget:
         self._borrow = borrow
         self._borrowed_bytes = 0
 
+    @property
+    def is_short(self) -> bool:
+        """Whether links wait for it."""
+        return self.is_full or bool(self.waiting)
+
     def tick(self) -> None:
         self._borrowed_bytes = min(self._borrowed_bytes, max(self._taken_bytes - self.bytes_max, 0))
         self.serve()

@@ -77,6 +77,9 @@ class Source(End, Protocol):
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         """Whether a message equals one from an earlier connection, but for what each delivery changes."""
 
+    def park(self) -> None:
+        """Only if it `is_numbered`: read and report nothing more. Its broker gives the messages to the next source."""
+
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:
         """Give messages back, clean up, and log out. It ends in `source_failed`."""
 

@@ -39,7 +39,7 @@ class _GuardedSocket:
         self._receiver = receiver
         self._socket = dialer.dial(uri, self)
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | memoryview) -> None:
         if self in self._guard.sockets:
             self._socket.write(data)
 

@@ -13,6 +13,9 @@ But another broker may close a consumer that holds messages for long, and drop a
 So a stalled link whose source fails does not consume again. It keeps a copy of its first message as a probe, and sends
 that until it arrives. Then its prefetch begins at one, and stays within the number of messages that have arrived since.
 So however often it stalls, a message goes back again only if its distance from the first has halved since.
+
+A link whose destination takes nothing must not keep the memory that other links wait for. If its source is a Warren, it
+sheds its messages: the source keeps them under their numbers, and delivers them again after a backoff, one at first.
 """
 
 from collections import deque
@@ -35,6 +38,10 @@ STOP_MS: Final = 10_000
 """Half of it is for the messages that are under way, and half for the source's clean-up."""
 STALLED_MS: Final = 30_000
 """A link has stalled if it is blocked, or if its messages have waited for so long."""
+SHED_MS: Final = 1_000
+"""A link that cannot send keeps its messages for so long, although others wait for their memory."""
+SHED_BLOCKED_MS: Final = 10_000
+"""It sheds messages that are under way only when it has been blocked for so long: most blocks are short."""
 SLOW_START_MAX: Final = 1 << 16
 """After so many messages, the prefetch is the source's own again. AMQP has no higher one."""
 EMPTY_MS: Final = 5_000
@@ -88,11 +95,13 @@ class Link:
         self._open_source, self._open_destination = open_source, open_destination
         self._options = options
         self._source: Source | None = None
+        self._parked: Source | None = None  # from shedding until the next source delivers
         self._destination: Destination | None = None
         delays_ms = (options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
         self._to_source, self._to_destination = _Attempts(Backoff(*delays_ms)), _Attempts(Backoff(*delays_ms))
         self._held: deque[Message] = deque()  # all that is not acknowledged, in order
         self._held_bytes = 0
+        self._moved_ms = 0  # when it last began to hold messages, or one arrived
         self._unsent: deque[Message] = deque()  # the end of `_held`
         self._in_flight: set[Message] = set()
         self._window = 1  # most messages in flight
@@ -111,6 +120,7 @@ class Link:
         self._is_finishing = False  # the source cleans up
         # When a message last arrived or none waited, and when one last waited.
         self._content_ms = self._waited_ms = context.now_ms()
+        self._empty_ms = context.now_ms()  # since when its source has been empty
         self._status = Status(since_ms=context.now_ms(), remaining=options.count_max)
 
     # -- RunningLink
@@ -119,30 +129,45 @@ class Link:
         if self._status.state is State.STOPPED:
             return
         now_ms = self._context.now_ms()
+        if self._held and self._context.budget.is_short and self._may_shed(now_ms):
+            self._shed(now_ms)
         self._open_ends(now_ms)
-        if self._source is not None:
-            self._source.tick()
-        if self._destination is not None:
-            self._destination.tick()
+        for end in (self._parked, self._source, self._destination):
+            if end is not None:
+                end.tick()
         source = self._source
         if self._probe is not None and source is not None and source.backlog == 0 and not self._in_flight:
             self._hold_only(None)  # somebody else has taken the message
-        if self._held or source is None or not source.is_open or (source.backlog and self._wants_more()):
-            self._waited_ms = now_ms
-        else:
-            self._content_ms = now_ms
-            if (
-                self._options.ends_with_backlog
-                and source.is_consuming
-                and now_ms > self._waited_ms + EMPTY_MS
-            ):
-                self._status.remaining = 0
+        self._watch_source(now_ms)
         if self._options.lifetime_ms is not None and self._stop is None:
             if self._expires_ms is None and self._status.state in (State.RUNNING, State.BLOCKED):
                 self._expires_ms = now_ms + self._options.lifetime_ms
             if self._expires_ms is not None and now_ms >= self._expires_ms:
                 self._status.remaining = 0
         self.changed()
+
+    def _watch_source(self, now_ms: int) -> None:
+        """A backlog lacks what is assigned to the link, so a source may only seem empty while links wait for memory."""
+        source = self._source
+        has_work = (
+            self._held or source is None or not source.is_open or (source.backlog and self._wants_more())
+        )
+        if has_work or self._parked is not None:
+            self._waited_ms = now_ms
+        else:
+            self._content_ms = now_ms
+        if has_work or self._context.budget.is_short:
+            self._empty_ms = now_ms
+        elif (
+            now_ms > max(self._empty_ms, self._moved_ms) + EMPTY_MS
+            and source is not None
+            and source.is_consuming
+        ):
+            if self._options.ends_with_backlog:
+                self._status.remaining = 0
+            if self._parked is not None:  # somebody else has taken its messages
+                self._unpark()
+                self._refusal = ""
 
     def stop(self, reason: Stop) -> None:
         if self._stop is None:
@@ -189,6 +214,10 @@ class Link:
 
     def delivered(self, messages: list[Message]) -> None:
         assert self._source is not None
+        if not self._held:
+            self._moved_ms = self._context.now_ms()
+            if self._parked is not None:
+                self._unpark()
         if (rewrite := self._options.rewrite) is not None:
             skipped = dict.fromkeys([message for message in messages if not _rewritten(message, rewrite)])
             if skipped:
@@ -226,7 +255,7 @@ class Link:
         else:
             self._acknowledge(messages)
         self._window += len(messages)
-        self._content_ms = self._waited_ms = self._context.now_ms()
+        self._content_ms = self._waited_ms = self._moved_ms = self._context.now_ms()
         if not self._must_rewind:
             self._refusal = ""
             self._refusals.reset()
@@ -319,7 +348,36 @@ class Link:
         self._in_flight.clear()
         self._destination, self._must_rewind = None, True
 
+    def _unpark(self) -> None:
+        if self._parked is not None:
+            self._parked.close()
+        self._parked = None
+
     # -- the messages
+
+    def _may_shed(self, now_ms: int) -> bool:
+        """Not what is under way to another broker, which would take it twice."""
+        source, destination, budget = self._source, self._destination, self._context.budget
+        is_within_share = self._held_bytes * len(budget.intakes) <= budget.bytes_max
+        if is_within_share or source is None or not (source.is_numbered and source.is_consuming):
+            return False
+        status = self._status
+        if destination is not None and self._in_flight:
+            is_blocked = destination.is_numbered and bool(destination.blocked_reason)
+            if not is_blocked or now_ms - status.since_ms < SHED_BLOCKED_MS:
+                return False
+        return status.state in (State.BLOCKED, State.FAILED) and now_ms - self._moved_ms >= SHED_MS
+
+    def _shed(self, now_ms: int) -> None:
+        assert self._source is not None
+        reason = self._refusal or (self._destination.blocked_reason if self._destination else "")
+        self._parked, self._source, self._recovered = self._source, None, 0
+        self._hold_only(None)
+        self._refusal = reason
+        self._parked.park()
+        self._to_source.backoff.start(now_ms)
+        if self._in_flight:
+            self._drop_destination()
 
     def _hold_only(self, probe: Message | None) -> None:
         kept = [] if probe is None else [probe]
@@ -397,6 +455,7 @@ class Link:
 
     def _end(self, error: str) -> None:
         self._drop_source()
+        self._unpark()
         self._drop_destination()
         self._show(State.STOPPED, error if self._stop is Stop.DELETED else "")
 
@@ -420,6 +479,8 @@ class Link:
                 attempts.error = ""
         if error := self._to_source.error or self._to_destination.error:
             self._show(State.FAILED, error)
+        elif self._parked is not None and self._refusal:
+            self._show(State.BLOCKED, f"destination: {self._refusal}")
         elif destination is None or not all(is_open):
             self._show(State.STARTING)
         elif self._held and self._held[0].fault:

@@ -57,6 +57,7 @@ class LinkManager:
         self._options = options
         self._guard = core.frontend.context.memory
         self.budget = budget = Budget(options.held_bytes_max, self._borrow)
+        core.frontend.context.output_budget.do_links_wait = lambda: budget.is_short
         self._served_ms = core.now_ms()  # when no link last waited for it
         self._node = Surroundings(core, dialer, report, self._cluster_name, options.message_bytes_max, budget)
         self._catalog = Catalog(core.metadata)

@@ -3,6 +3,8 @@
 import asyncio
 from abc import ABC, abstractmethod
 
+from node.net.byte_queue import ByteQueue
+
 
 class InternalTransport(asyncio.Transport, ABC):
     """The transport of `peer`, the node's side of a connection. `host`: the caller's address.
@@ -13,25 +15,24 @@ class InternalTransport(asyncio.Transport, ABC):
     def __init__(self, peer: asyncio.Protocol, host: str) -> None:
         super().__init__({"peername": (host, 0)})
         self._peer = peer
-        self._unsent = bytearray()
+        self._unsent = ByteQueue()
         self._is_paused = self._is_closed = False
         peer.connection_made(self)
 
-    def _send(self, *parts: bytes) -> None:
+    def _send(self, *parts: bytes | memoryview) -> None:
         if not self._is_closed:
-            self._unsent += b"".join(parts)
+            for part in parts:
+                self._unsent.add(part)
             self._on_ready()
 
     def _on_ready(self) -> None:
         """The node may have something to read. A client that must not enter the node now calls `_feed` later."""
-        self._feed(len(self._unsent))
+        self._feed(self._unsent.size_bytes)
 
     def _feed(self, read_bytes_max: int) -> None:
         """Let the node read until it pauses."""
-        while self._unsent and not (self._is_paused or self._is_closed):
-            data = bytes(memoryview(self._unsent)[:read_bytes_max])
-            del self._unsent[:read_bytes_max]
-            self._peer.data_received(data)
+        while self._unsent.size_bytes and not (self._is_paused or self._is_closed):
+            self._peer.data_received(self._unsent.take(read_bytes_max))
 
     def pause_reading(self) -> None:
         self._is_paused = True
@@ -55,7 +56,7 @@ class InternalTransport(asyncio.Transport, ABC):
     def abort(self) -> None:
         if not self._is_closed:
             self._is_closed = True
-            self._unsent.clear()
+            self._unsent = ByteQueue()
             self._on_abort()
             asyncio.get_running_loop().call_soon(self._peer.connection_lost, None)
 

@@ -85,6 +85,7 @@ class ClientConnection(ABC):
 
     Attributes:
         id: the id of this session in the groups. It owns the exclusive queues of the client.
+        is_link: the client is the local end of a link.
         ended: all further events of the client are ignored.
         is_ending: it has had to wait in `Closes`, and is not `writable` any more.
         submitted_bytes: all bytes that the client has ever submitted.
@@ -105,8 +106,8 @@ class ClientConnection(ABC):
     """
 
     __slots__ = (
-        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "is_ending", "node",
-        "partial_bytes", "pause_count", "peer", "pending_bytes", "pinned_bytes", "read_ms", "received_bytes",
+        "budget_bytes", "bulk_detector", "conn", "core", "ended", "held_input", "id", "is_ending", "is_link",
+        "node", "partial_bytes", "pause_count", "peer", "pending_bytes", "pinned_bytes", "read_ms", "received_bytes",
         "slowed_until_ms", "stalled", "submitted_bytes", "throttle", "transaction_bytes", "unread_bytes", "user",
         "vhost", "writable",
     )  # fmt: skip
@@ -125,6 +126,7 @@ class ClientConnection(ABC):
         self.node = node
         self.conn = conn
         self.peer = peer
+        self.is_link = peer == f"{LINK_HOST}:0"
         self.core = core
         self.id = node.next_id()
         self.user = self.vhost = ""
@@ -149,11 +151,6 @@ class ClientConnection(ABC):
     def is_http_api(self) -> bool:
         """Operators must get through where quotas, rate limits and a lack of memory hold back clients and links."""
         return self.is_internal and not self.is_link
-
-    @property
-    def is_link(self) -> bool:
-        """The client is the local end of a link."""
-        return self.peer == f"{LINK_HOST}:0"
 
     @abstractmethod
     def receive(self, data: bytes) -> None:

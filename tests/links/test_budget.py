@@ -2,12 +2,22 @@
 
 import pytest
 
+from node.links.amqp import client
 from node.links.budget import BEGUN_BYTES
+from node.links.link import SHED_BLOCKED_MS
 from node.links.manager import HELD_BACK, NO_ROOM, LinkManager, ManagerOptions
 from node.message.properties import BasicProperties, encode_header
-from node.protocols.amqp091.wire.methods import BasicPublish, frame, method_frame
+from node.protocols.amqp091.wire.methods import (
+    BasicPublish,
+    ConnectionBlocked,
+    QueueDeclare,
+    QueueDeclareOk,
+    frame,
+    method_frame,
+)
 from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import UNMEASURED, Room
+from node.session.flow_control.output_budget import STALL_TIMEOUT_MS
 from tests.links import pair
 from tests.links.managed import Site
 from tests.links.mqtt.sites import Sites
@@ -23,9 +33,9 @@ def small_reads(monkeypatch):
     monkeypatch.setattr(pair, "READ_BYTES_MAX", BEGUN_BYTES)
 
 
-def _site(room=NO_SPARE, **keys):
+def _site(room=NO_SPARE, site=None, **keys):
     """With links from in0, in1 ... at `there` to out0, out1 ..."""
-    site = Site()
+    site = site or Site()
     site.manager = LinkManager(
         site.here.core, site.here, ManagerOptions("here", held_bytes_max=2 * MIB), site.reports.append
     )
@@ -35,26 +45,30 @@ def _site(room=NO_SPARE, **keys):
         site.shovel(
             f"s{number}",
             seconds=0,
-            src_uri="amqp://there",
             src_queue=f"in{number}",
             dest_queue=f"out{number}",
-            **keys,
+            **{"src_uri": "amqp://there"} | keys,
         )
     site.wait(3)
     return site
 
 
-def _publish(site, queue, size_bytes, count=1):
+def _publish(site, queue, size_bytes, count=1, *, broker=None):
     head = method_frame(1, BasicPublish(routing_key=queue)) + frame(
         2, 1, encode_header(size_bytes, BasicProperties())
     )
     body = [frame(3, 1, bytes(min(FRAME_BYTES, size_bytes - at))) for at in range(0, size_bytes, FRAME_BYTES)]
-    site.there.client().write(b"".join([head, *body]) * count)
+    (broker or site.there).client().write(b"".join([head, *body]) * count)
 
 
 def _mute_destinations(site, *, is_mute):
     for wire in site.network.wires:
         wire.is_mute = is_mute and wire.uri.is_local
+
+
+def _destination(site, number):
+    wires = [wire for wire in site.network.wires if wire.uri.is_local]
+    return next(wire for wire in wires if wire.receiver._receiver.context.title.endswith(f" s{number}"))
 
 
 def _taken_bytes(site):
@@ -137,3 +151,124 @@ def test_bridge_reads_a_large_message_when_it_has_its_room():
     budget.tick()
     sites.wait(1)
     assert sites.near.payloads == [bytes(MIB)]
+
+
+def _blocked_site(room=NO_SPARE, *, auto_delete=False, **keys):
+    """The queues out1, out2 ... are full, and the messages of their links are more than the budget."""
+    site = Site()
+    for number in range(1, LINKS):
+        site.here.queue(f"out{number}", b"fills it", max_length=1, overflow="reject-publish")
+        declare = QueueDeclare(queue=f"in{number}", durable=True, auto_delete=auto_delete)
+        site.there.client().call(declare, QueueDeclareOk)
+    site = _site(room, site, **keys)
+    for number in range(1, LINKS):
+        _publish(site, f"in{number}", MIB)
+    site.wait(1)
+    return site
+
+
+@pytest.mark.parametrize("auto_delete", [False, True])
+def test_blocked_links_give_their_memory_to_a_healthy_one_and_lose_nothing(auto_delete):
+    site = _blocked_site(auto_delete=auto_delete)
+    _publish(site, "in0", MIB, 2)
+    site.wait(12)
+    assert site.here.counts("out0")[0] == 2
+    assert sorted(row["state"] for row in site.manager.rows()) == ["blocked"] * (LINKS - 1) + ["running"]
+    for number in range(1, LINKS):
+        assert site.here.bodies(f"out{number}", 1) == [b"fills it"]
+    site.wait(25)
+    assert [site.here.counts(f"out{number}")[0] for number in range(1, LINKS)] == [1] * (LINKS - 1)
+    assert [site.there.counts(f"in{number}") for number in range(LINKS)] == [(0, 0, 1)] * LINKS
+    assert (site.manager.budget.held_bytes, len(site.manager.budget.intakes)) == (0, 2 * LINKS)
+
+
+def test_links_whose_destination_blocks_them_give_their_memory_to_a_healthy_one():
+    site = _site()
+    for wire in (_destination(site, 1), _destination(site, 2)):
+        wire.is_mute = True
+        wire.feed([method_frame(0, ConnectionBlocked("low on memory"))])
+    for number in (1, 2):
+        _publish(site, f"in{number}", MIB)
+    site.wait(1)
+    _publish(site, "in0", MIB)
+    site.wait(SHED_BLOCKED_MS // 1000 - 2)
+    assert site.here.counts("out0")[0] == 0
+    site.wait(3)
+    assert site.here.counts("out0")[0] == 1
+    _mute_destinations(site, is_mute=False)  # what was under way arrives too
+    site.wait(5)
+    assert [site.here.counts(f"out{number}")[0] for number in range(3)] == [1, 1, 1]
+
+
+def test_blocked_link_keeps_the_messages_of_another_broker(monkeypatch):
+    """Each return would count towards their delivery limit."""
+    monkeypatch.setattr(client, "CAPABILITY", "unknown")
+    site = _blocked_site()
+    wires = list(site.network.wires)
+    site.wait(12)
+    assert site.network.wires == wires
+
+
+@pytest.mark.parametrize("source", ["amqp://there", "amqp://"])
+def test_link_that_ends_with_its_backlog_waits_for_memory_and_does_not_end(source):
+    site = _site()
+    _mute_destinations(site, is_mute=True)
+    _publish(site, "in0", 2 * MIB)
+    _publish(site, "in1", MIB)
+    broker = site.here if source == "amqp://" else site.there
+    broker.queue("once")
+    _publish(site, "once", MIB, broker=broker)
+    site.shovel("once", src_uri=source, src_queue="once", dest_queue="moved", src_delete_after="queue-length")
+    site.wait(15)
+    _mute_destinations(site, is_mute=False)
+    site.wait(3)
+    assert site.here.counts("moved")[0] == 1
+
+
+class _Backlogs:
+    """Tells a node what its links have not read, as their sockets do."""
+
+    def __init__(self, site):
+        self._site, self.peak_bytes = site, 0
+        self._carry_out = site.here.carry_out
+        site.here.carry_out = self.carry_out
+
+    def carry_out(self, outputs):
+        self._carry_out(outputs)
+        frontend = self._site.here.core.frontend
+        for wire in self._site.network.wires:
+            if wire.uri.is_local and wire.conn:
+                frontend.unread(wire.conn, sum(map(len, wire.incoming)))
+        self.peak_bytes = max(self.peak_bytes, frontend.unread_bytes)
+
+
+def test_links_that_wait_for_memory_are_not_cut_off_and_leave_further_messages_in_the_log():
+    site = _site(src_uri="amqp://", dest_uri="amqp://there")
+    backlogs, wires = _Backlogs(site), list(site.network.wires)
+    for wire in wires:
+        wire.is_mute = not wire.uri.is_local
+    for number in range(LINKS):
+        _publish(site, f"in{number}", 2 * MIB, broker=site.here)
+        site.network.step()
+    site.wait(2 * STALL_TIMEOUT_MS // 1000 - 5)
+    assert site.network.wires == wires
+    assert backlogs.peak_bytes < 2.1 * MIB
+    for wire in wires:
+        wire.is_mute = False
+    site.wait(10)
+    assert [site.there.counts(f"out{number}")[0] for number in range(LINKS)] == [1] * LINKS
+
+
+def test_destination_is_given_views_of_a_large_body():
+    site = _site(UNMEASURED)
+    wire = _destination(site, 0)
+    wire.is_mute = True
+    _publish(site, "in0", 3 * MIB)
+    site.wait(1)
+    assert (
+        wire.written_bytes > 3 * MIB
+        and sum(len(each) for each in wire.outgoing if type(each) is bytes) < 1_000
+    )
+    wire.is_mute = False
+    site.wait(1)
+    assert site.here.bodies("out0") == [bytes(3 * MIB)]

@@ -135,7 +135,7 @@ class _BlockingSocket:
         else:
             self._receiver.lost(reason_of(None))
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | memoryview) -> None:
         with suppress(OSError):  # the next read reports it
             self._socket.sendall(data)
 

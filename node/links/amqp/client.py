@@ -9,6 +9,7 @@ opened again after an error. They are made by scripts, one script at a time:
 
 from collections import deque
 from collections.abc import Generator
+from io import BytesIO
 from typing import Any, ClassVar, Final
 
 from node.errors import AmqpError
@@ -78,13 +79,14 @@ class AmqpClient:
         self.close_code = 0
         self.frame_max = FRAME_BYTES_MAX
         self._scripts: deque[Script] = deque()  # the first one waits for a reply, if `_is_logged_in`
-        self._is_logged_in = False
+        self._is_logged_in = self._is_deaf = False
         self._heartbeat_ms = 0
         self._read_ms = self._written_ms = context.now_ms()
         self._deadline_ms = context.now_ms() + (int(uri.options.get("connection_timeout", 0)) or LOGIN_MS)
         self._buffer = b""
         self._incoming: Message | None = None  # its content is not complete
         self._body: list[bytes] = []
+        self._large_body: BytesIO | None = None  # it grows in place, and `getvalue` copies nothing
         self._missing_bytes = 0
         self._messages: list[Message] = []  # complete, and not yet reported
         self._socket = context.dialer.dial(uri, self)
@@ -128,10 +130,17 @@ class AmqpClient:
     def send_method(self, method: Method, channel: int = DATA) -> None:
         self.write(method_frame(channel, method))
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | memoryview) -> None:
         if not self.is_closed:
             self._written_ms = self.context.now_ms()
             self._socket.write(data)
+
+    def stop_reading(self) -> None:
+        """For good. The connection stays open, and holds no part of a message."""
+        self._body, self._large_body, self._is_deaf = [], None, True
+        self.intake.expect(0)
+        self.intake.want(is_reading=False, needs_answers=False)
+        self.intake.after_read()
 
     def _follow_intake(self) -> None:
         self._read_ms = self.context.now_ms()
@@ -177,6 +186,8 @@ class AmqpClient:
         self.fail(reason)
 
     def received(self, data: bytes) -> None:
+        if self._is_deaf:  # a socket hands over its last bytes all the same
+            return
         self._read_ms = self.context.now_ms()
         data = self._buffer + data
         items, consumed = scan(data, RECEIVED_FRAME_BYTES_MAX, FRAME_BYTES_MAX)
@@ -229,14 +240,18 @@ class AmqpClient:
                 )
             elif self._missing_bytes > LARGE_BYTES and self.is_source:
                 self.intake.expect(self._missing_bytes)
+                self._large_body = BytesIO()
         elif payload:
-            if not message.fault:
+            if self._large_body is not None:
+                self._large_body.write(payload)
+            elif not message.fault:
                 self._body.append(payload)
             self._missing_bytes -= len(payload)
         if self._missing_bytes <= 0:
-            if self.intake.expected_bytes:
-                self.intake.expect(0)
             message.body, self._body, self._incoming = b"".join(self._body), [], None
+            if self._large_body is not None:
+                self.intake.expect(0)
+                message.body, self._large_body = self._large_body.getvalue(), None
             if channel == DATA:
                 self._messages.append(message)
             else:

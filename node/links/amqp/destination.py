@@ -22,6 +22,9 @@ from node.protocols.amqp091.wire.codec import content_frames
 from node.protocols.amqp091.wire.link_methods import LinkPublishes, LinkUnroutable
 
 _PUBLISH: Final = struct.pack(">HHH", 60, 40, 0)
+_FRAME_HEAD, _BODY_FRAME, _FRAME_END = struct.Struct(">BHI"), 3, b"\xce"
+COPIED_BYTES_MAX: Final = 1 << 20
+"""The socket gets views of the body of a larger message, so that it is in memory only once."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -80,17 +83,38 @@ class AmqpDestination(AmqpClient):
             if self.is_numbered:
                 numbers = LinkPublishes(stretch[0].sequence, stretch[0].number, low, self._queue)
                 frames.append(methods.method_frame(DATA, numbers))
-            frames.append(self._publishes(stretch))
-        self.write(b"".join(frames))
+            self._publish(stretch, frames)
+        if frames:
+            self.write(b"".join(frames))
 
-    def _publishes(self, messages: Sequence[Message]) -> bytes:
+    def _publish(self, messages: Sequence[Message], frames: list[bytes]) -> None:
+        """Add to `frames`. At a large body, they are written, and the body behind them."""
         parts: list[bytes] = []
         for message in messages:
             exchange, key = self._address(message)
             head = b"%c%b%c%b%b" % (len(exchange), exchange, len(key), key, message.header)
-            parts += (RECORD_HEAD.pack(len(head), len(message.body)), head, message.body)
-        flags, records = bytes((self._options.is_mandatory,)), b"".join(parts)
-        return content_frames(records, 0, len(messages), DATA, _PUBLISH, -1, b"", flags, self.frame_max)[0]
+            if message.size_bytes <= COPIED_BYTES_MAX:
+                parts += (RECORD_HEAD.pack(len(head), len(message.body)), head, message.body)
+                continue
+            self.write(b"".join([*frames, self._frames([*parts, RECORD_HEAD.pack(len(head), 0), head, b""])]))
+            parts.clear()
+            frames.clear()
+            self._write_body(memoryview(message.body))
+        if parts:
+            frames.append(self._frames(parts))
+
+    def _frames(self, parts: list[bytes]) -> bytes:
+        """Each message has three parts."""
+        flags, count = bytes((self._options.is_mandatory,)), len(parts) // 3
+        return content_frames(b"".join(parts), 0, count, DATA, _PUBLISH, -1, b"", flags, self.frame_max)[0]
+
+    def _write_body(self, body: memoryview) -> None:
+        step = self.frame_max - _FRAME_HEAD.size - len(_FRAME_END)
+        for at in range(0, len(body), step):
+            payload = body[at : at + step]
+            self.write(_FRAME_HEAD.pack(_BODY_FRAME, DATA, len(payload)))
+            self.write(payload)
+            self.write(_FRAME_END)
 
     def _address(self, message: Message) -> tuple[bytes, bytes]:
         return (

@@ -78,7 +78,7 @@ class AmqpSource(AmqpClient):
         self._count: int | None = None  # of the queue's messages
         self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
         self._search: TailSearch | None = None
-        self._is_finishing = False
+        self._is_finishing = self._is_parked = False
         self._polled_ms = self._delivered_ms = 0
         self._next = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
         self._delivered: list[Message] = []  # in this read
@@ -86,7 +86,10 @@ class AmqpSource(AmqpClient):
 
     @property
     def backlog(self) -> int | None:
-        return self._count if self._cursor is None else self._cursor.backlog
+        """A message that is still arriving counts too: a large one may take long."""
+        if self._cursor is not None:
+            return self._cursor.backlog
+        return 1 if self._count == 0 and self.intake.expected_bytes else self._count
 
     def _open(self) -> Script:
         yield from self._options.setup(self)
@@ -121,7 +124,7 @@ class AmqpSource(AmqpClient):
 
     def tick(self) -> None:
         super().tick()
-        if self.is_closed or self._is_finishing:
+        if self.is_closed or self._is_finishing or self._is_parked:
             return
         if self._search is not None:
             self._search.tick()
@@ -163,6 +166,14 @@ class AmqpSource(AmqpClient):
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         return message.body == earlier.body and _lasting_part(message) == _lasting_part(earlier)
+
+    def park(self) -> None:
+        """The consumer of a queue stays until its successor ends it: an auto-delete queue would go with it."""
+        self._is_parked = True
+        if self._cursor is not None:
+            self.close()
+        else:
+            self.stop_reading()
 
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:
         """Other brokers take back all messages when the channel closes.
@@ -257,7 +268,8 @@ class AmqpSource(AmqpClient):
             self.fail(f"the broker has cancelled the consumer of queue '{self._options.queue}'")
 
     def on_failure(self, reason: str) -> None:
-        self._link.source_failed(reason, is_clean=self.close_code in (REPLY_SUCCESS, NOT_FOUND))
+        if not self._is_parked:
+            self._link.source_failed(reason, is_clean=self.close_code in (REPLY_SUCCESS, NOT_FOUND))
 
 
 def _lasting_part(message: Message) -> object:

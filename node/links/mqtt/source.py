@@ -85,6 +85,9 @@ class MqttSource:
         """A repeat never reaches the link; see `receive`."""
         return message is earlier
 
+    def park(self) -> None:
+        raise AssertionError("it is not numbered")
+
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:
         """The bridge logs out when both of its links have stopped."""
         del returned, is_deleted

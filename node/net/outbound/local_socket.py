@@ -5,11 +5,11 @@ inside a turn of the node, and the node never inside a link.
 """
 
 import asyncio
-from collections import deque
 from collections.abc import Iterable
 from typing import Any, Final
 
 from node.links.interfaces import Receiver
+from node.net.byte_queue import ByteQueue
 from node.net.client_socket import BEHIND_BYTES, LINGER_S
 from node.net.internal_transport import InternalTransport
 from node.net.outbound.receiver import GuardedReceiver
@@ -25,7 +25,7 @@ class LocalSocket:
     def __init__(self, peer: asyncio.Protocol, receiver: Receiver) -> None:
         self._transport = _LinkTransport(peer, receiver)
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | memoryview) -> None:
         self._transport.send(data)
 
     def set_reading(self, *, is_reading: bool) -> None:
@@ -39,8 +39,7 @@ class _LinkTransport(InternalTransport):
     def __init__(self, peer: asyncio.Protocol, receiver: Receiver) -> None:
         self._loop = asyncio.get_running_loop()
         self._receiver = GuardedReceiver(receiver, self.abort)
-        self._unread: deque[bytes | memoryview] = deque()
-        self._unread_bytes = 0
+        self._unread = ByteQueue()
         self._is_receiving = True
         self._is_behind = False  # the node was told to pause writing
         self._is_scheduled = False
@@ -49,7 +48,7 @@ class _LinkTransport(InternalTransport):
 
     # The link's side
 
-    def send(self, data: bytes) -> None:
+    def send(self, data: bytes | memoryview) -> None:
         if self._receiver.is_attached:
             self._send(data)
 
@@ -67,13 +66,12 @@ class _LinkTransport(InternalTransport):
 
     def writelines(self, list_of_data: Iterable[Any]) -> None:
         for data in list_of_data:
-            self._unread.append(data)
-            self._unread_bytes += len(data)
+            self._unread.add(data)
         self._report_lag()  # at once, as a socket does: the node may write to further links before they can read
         self._on_ready()
 
     def get_write_buffer_size(self) -> int:
-        return self._unread_bytes
+        return self._unread.size_bytes
 
     def _on_abort(self) -> None:
         if self._linger is not None:
@@ -89,33 +87,20 @@ class _LinkTransport(InternalTransport):
 
     def _exchange(self) -> None:
         # The last bytes say why the node has closed, so they reach a link that does not read, too, if they are few.
-        while self._unread_bytes and (
-            self._is_receiving or (self._is_closed and self._unread_bytes <= READ_BYTES)
+        while self._unread.size_bytes and (
+            self._is_receiving or (self._is_closed and self._unread.size_bytes <= READ_BYTES)
         ):
-            self._receiver.received(self._read())
+            self._receiver.received(self._unread.take(READ_BYTES))
         self._is_scheduled = False  # not earlier: the link's answer goes to the node in this call
         if self._is_closed:
             self._receiver.lost("this node has closed the connection")
             return
         self._report_lag()
         self._feed(READ_BYTES)
-        if not (self._receiver.is_attached or self._unsent):
+        if not (self._receiver.is_attached or self._unsent.size_bytes):
             self.abort()
 
     def _report_lag(self) -> None:
-        if self._is_behind != (self._unread_bytes > BEHIND_BYTES):
+        if self._is_behind != (self._unread.size_bytes > BEHIND_BYTES):
             self._is_behind = not self._is_behind
             (self._peer.pause_writing if self._is_behind else self._peer.resume_writing)()
-
-    def _read(self) -> bytes:
-        parts, left_bytes = [], READ_BYTES
-        while self._unread and left_bytes:
-            data = self._unread.popleft()
-            if len(data) > left_bytes:
-                view = memoryview(data)
-                data = view[:left_bytes]
-                self._unread.appendleft(view[left_bytes:])
-            parts.append(data)
-            left_bytes -= len(data)
-        self._unread_bytes -= READ_BYTES - left_bytes
-        return b"".join(parts)

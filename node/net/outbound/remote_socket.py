@@ -26,7 +26,7 @@ class RemoteSocket(asyncio.Protocol):
         self._receiver = GuardedReceiver(receiver, self.abort)
         self._sockets = sockets
         self._transport: asyncio.Transport | None = None
-        self._unsent: list[bytes] = []  # until it is open
+        self._unsent: list[bytes | memoryview] = []  # until it is open
         self._is_reading = True
         self._has_answered = False
         self._read_bytes = 0  # since others last had their turn
@@ -36,7 +36,7 @@ class RemoteSocket(asyncio.Protocol):
 
     # The link's side
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | memoryview) -> None:
         if not self._receiver.is_attached:
             return
         if self._transport is None:

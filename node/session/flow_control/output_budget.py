@@ -5,9 +5,12 @@ slow clients, or large messages, can still take much memory. If all clients toge
 bound, only a client that has read everything gets more. Beyond twice the bound, it gets only a small portion in each
 turn, which its socket takes at once. So those that read nothing do not hold it up. They are cut off after ten seconds,
 and their messages go to others.
+
+A link of this node reads a large message only when the links have memory for it. While they wait for that, they are not
+cut off, and get only portions: their further large messages stay in the log.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from node.limits import NEVER_MS
@@ -22,6 +25,8 @@ FRAMING_BYTES: Final = 128
 """About what a protocol adds to a message."""
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 10_000
+FRESH_MS: Final = 250
+"""Within this time, a link has seen its output, and has either read it or begun to wait."""
 
 
 class OutputBudget:
@@ -35,11 +40,12 @@ class OutputBudget:
     Attributes:
         size_bytes: unread bytes of all clients, and the bytes that these pin.
         built_bytes: bytes of deliveries that go out with this turn. They are not in `size_bytes` yet.
+        do_links_wait: for their memory (node/links/budget.py).
     """
 
     __slots__ = (
-        "_behind", "_bytes_max", "_outputs", "_stalled", "_timers", "_waiting", "built_bytes", "size_bytes",
-        "timer_due_ms",
+        "_behind", "_bytes_max", "_outputs", "_stalled", "_timers", "_waiting", "built_bytes", "do_links_wait",
+        "size_bytes", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -58,6 +64,7 @@ class OutputBudget:
         self._waiting: dict[int, ClientConnection] = {}
         self.size_bytes = 0
         self.built_bytes = 0
+        self.do_links_wait: Callable[[], bool] = lambda: False
 
     def resize(self, bytes_max: int) -> None:
         is_more, self._bytes_max = bytes_max > self._bytes_max, bytes_max
@@ -95,10 +102,24 @@ class OutputBudget:
     def may_send(self, session: ClientConnection) -> bool:
         """Whether a client may be sent deliveries. If not, it gets into `stalled` as soon as it may."""
         bytes_max = self._bytes_max if session.unread_bytes else 2 * self._bytes_max
-        if self.size_bytes + self.built_bytes <= bytes_max:
+        taken_bytes = self.size_bytes + self.built_bytes
+        is_ahead = session.is_link and 4 * taken_bytes > self._bytes_max and self._are_links_ahead(session)
+        if taken_bytes <= bytes_max and not is_ahead:
             return True
+        if is_ahead:
+            self._timers.after(POLL_MS, self)
         self._waiting[session.conn] = session
         return False
+
+    def _are_links_ahead(self, link: ClientConnection) -> bool:
+        """Whether more output for a link might only wait for memory."""
+        if self.do_links_wait():
+            return True
+        since_ms = link.node.now_ms() - FRESH_MS
+        fresh = [
+            each.unread_bytes for each in self._behind.values() if each.is_link and each.read_ms > since_ms
+        ]
+        return 4 * (self.built_bytes + sum(fresh)) > self._bytes_max
 
     def portion(self, session: ClientConnection, sizes: Iterable[int], *, holds_nothing: bool = False) -> int:
         """How many messages of these sizes a client gets although `may_send` has said no.
@@ -122,12 +143,17 @@ class OutputBudget:
         return count
 
     def on_timer(self, now_ms: int) -> None:
-        """Called once a second while there is too much unread output: cut off clients that do not read."""
+        """Called once a second while output is held back: let links try again, and cut off clients that do not read."""
+        do_links_wait = self.do_links_wait()
+        if self.size_bytes <= 2 * self._bytes_max:
+            self._retry_waiting()
         if self.size_bytes <= self._bytes_max:
             return
         self._timers.after(POLL_MS, self)
         for session in self._behind.values():
-            if now_ms - session.read_ms >= STALL_TIMEOUT_MS:
+            if session.is_link and do_links_wait:
+                session.read_ms = max(session.read_ms, now_ms - POLL_MS)
+            elif now_ms - session.read_ms >= STALL_TIMEOUT_MS:
                 text = (
                     f"it has {session.unread_bytes} bytes to read and reads none, while all clients together have more "
                     f"than {self._bytes_max} (memory_bytes_max sets it)"
