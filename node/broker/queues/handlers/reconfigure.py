@@ -24,11 +24,10 @@ from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.rewrite import Floors, Rewrite
 from node.broker.queues.state.runs import (
     COUNT,
-    EXPIRES_AT,
     FAILURES,
     FIRST,
     LOG_INDEX,
-    PRIORITY,
+    PLAIN,
     RANKED,
     SIZE,
     TRAITS,
@@ -38,9 +37,9 @@ from node.broker.queues.state.runs import (
     with_traits,
 )
 
-RUNS_MAX = 8_192
-"""About so many runs are rewritten by one backfill, on all replicas at once."""
-BLOCK_COST_DIVISOR = 16
+RUNS_MAX = 4_096
+"""About so many runs are rewritten by one backfill, on all replicas at once. That should take less than a tick."""
+BLOCK_COST_DIVISOR = 24
 """To change any run of a block is as much work as this part of its runs."""
 CUT_BLOCK_COST_DIVISOR = 3
 """The same, if it has runs of several messages: cutting one packs the block anew."""
@@ -211,21 +210,27 @@ def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: 
 
 def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]:
     """Compute the traits of one run, as `admission.admit` does for a new run."""
-    own_priority, ttl_ms = run[TRAITS][PRIORITY], queue.settings.ttl_ms
-    if ttl_ms < 0 or 0 <= entry.ttl_ms < ttl_ms:
-        ttl_ms = entry.ttl_ms
-    expires_at = min(entry.begins_ms + ttl_ms, TIME_MAX) if ttl_ms >= 0 else 0
-    has_sizes = queue.counts_bytes and len(entry.sizes) >= run[FIRST] + run[COUNT]
-    parts = by_size(run, entry.sizes) if has_sizes else [run]
-    end = run[FIRST] + run[COUNT]
+    index, offset, first, count, returns, failures, (priority, expires_at, size) = run
+    end, ttl_ms, times = first + count, queue.settings.ttl_ms, entry.times
+    has_sizes = queue.counts_bytes and len(entry.sizes) >= end
     # The entries of a transient group have no times, and a replayed message never expires.
-    if queue.config.exclusive or run[TRAITS][EXPIRES_AT] in RANKED:
-        expires_at = run[TRAITS][EXPIRES_AT]
-    elif entry.times is not None and len(entry.times[0]) >= end:
-        begins, ttls = (column[run[FIRST] : end] for column in entry.times)
-        expiries = [min(each, TIME_MAX) for each in expiries_of(begins, ttls, queue.settings.ttl_ms)]
-        return by_times(parts, own_priority, begins, expiries, run[FIRST])
-    return [with_traits(part, (own_priority, expires_at, part[TRAITS][SIZE])) for part in parts]
+    if not (queue.config.exclusive or expires_at in RANKED):
+        if times is not None and len(times[0]) >= end:
+            begins, ttls = (column[first:end] for column in times)
+            expiries = [min(each, TIME_MAX) for each in expiries_of(begins, ttls, ttl_ms)]
+            return by_times(
+                by_size(run, entry.sizes) if has_sizes else [run], priority, begins, expiries, first
+            )
+        if ttl_ms < 0 or 0 <= entry.ttl_ms < ttl_ms:
+            ttl_ms = entry.ttl_ms
+        expires_at = min(entry.begins_ms + ttl_ms, TIME_MAX) if ttl_ms >= 0 else 0
+    if has_sizes and count > 1:
+        return [
+            with_traits(part, (priority, expires_at, part[TRAITS][SIZE]))
+            for part in by_size(run, entry.sizes)
+        ]
+    traits = (priority, expires_at, entry.sizes[first] if has_sizes else size)
+    return [(index, offset, first, count, returns, failures, traits if traits != PLAIN else PLAIN)]
 
 
 def _backfill_held(queue: Queue, recompute: Recompute, first: int, last: int) -> None:
