@@ -62,6 +62,10 @@ class SnapshotSender:
             indexes = store.stored_below(self.group, self.meta.index, applied)
             self._parts = self._make_parts(indexes, entry, list(store.rows(self.group)))
 
+    def close(self) -> None:
+        """Free the rows and entries now. The generator refers to this sender, so they would wait for a full GC."""
+        self._parts = None
+
     @property
     def has_begun(self) -> bool:
         return self._parts is not None
@@ -91,6 +95,7 @@ class SnapshotSender:
             if (entry := (yield from self._read(read, index))) is not None:
                 entries.append(entry)
                 size += len(entry.data)
+                del entry  # or a large one would stay until the next is read
             if size >= PART_BYTES_MAX or count % PART_INDEXES_MAX == 0:
                 yield self._part(number, tuple(entries), (), last=False)
                 number, size, entries = number + 1, 0, []

@@ -135,7 +135,7 @@ class SnapshotSenders:
             self._end(key, ok=True)
 
     def _end(self, key: Key, *, ok: bool) -> None:
-        del self._senders[key]
+        self._senders.pop(key).close()
         if ok and key in self._pins:
             self._pin(key)
         else:
@@ -152,7 +152,8 @@ class SnapshotSenders:
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
-        self._senders = {key: sender for key, sender in self._senders.items() if key[0] != gid}
+        for key in [key for key in self._senders if key[0] == gid]:
+            self._senders.pop(key).close()
         self._pins = {key: pin for key, pin in self._pins.items() if key[0] != gid}
 
     def drop_stalled(self, *, is_low_on_disk: bool) -> None:

@@ -1,15 +1,20 @@
 """Large entries of many groups take turns, so that no node holds all of them at once. The tests count bytes."""
 
+import gc
 import random
 from collections import Counter
 
 import pytest
 
+from cluster.interfaces import GroupWrite
 from cluster.raft.rpc import AppendEntries
+from cluster.repair.snapshot import SnapshotSender
+from cluster.replication import compactor
 from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import Meta
-from cluster.types import OWN_BYTES
+from cluster.types import OWN_BYTES, Configuration, Entry, SnapshotMeta
 from tests.cluster import test_host
+from tests.sim.disk import Disk
 from tests.sim.world import SimNode
 from tests.sweeps import sweep
 
@@ -125,6 +130,49 @@ def test_node_that_starts_gets_each_entry_that_it_has_missed_once_and_in_turn() 
     assert max(held) <= 2
     assert cluster.sent["appends to 3"] == len(GROUPS)
     cluster.check()
+
+
+def test_snapshot_sends_one_large_entry_at_a_time_and_keeps_none() -> None:
+    class Data(bytes):
+        """It counts its instances."""
+
+        count = 0
+
+        def __del__(self) -> None:
+            Data.count -= 1
+
+    def read(_group: int, index: int) -> Entry:
+        Data.count += 1
+        return Entry(index, 1, 1, 0, Data(LARGE_BYTES))
+
+    disk, first = Disk(), Configuration((1, 2, 3))
+    disk.form(1, first)
+    disk.note([GroupWrite(1, entries=[Entry(index, 1, 1, 0, b"") for index in (1, 2, 3)])])
+    sender = SnapshotSender(1, 2, 1, SnapshotMeta(3, 1, 0, first, 0), 1, 0)
+    sender.begin(disk, read, 0)
+    sizes = []
+    while not sender.finished:
+        sizes.append([len(part.entries) for part in sender.next_parts()])
+        sender.received = sender.sent
+    assert (sizes, Data.count) == ([[1], [1], [1], [0]], 0)
+
+
+def test_ended_snapshot_is_freed_without_a_collection_of_cycles(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(compactor, "CHECKPOINT_ENTRIES", 3)
+    cluster = Cluster()
+    cluster.world.crash(3)
+    cluster.wait(2_000)
+    for _ in range(10):
+        cluster.submit(1, 1)
+        cluster.wait(50)
+    gc.disable()
+    try:
+        before = sum(type(each) is SnapshotSender for each in gc.get_objects())
+        cluster.settle(3)
+        assert cluster.hosts[3].replicas.installs
+        assert sum(type(each) is SnapshotSender for each in gc.get_objects()) == before
+    finally:
+        gc.enable()
 
 
 def test_small_command_passes_while_the_windows_are_full() -> None:
