@@ -66,6 +66,8 @@ class Backfiller:
 
     def step(self, machines: Mapping[int, QueueMachine]) -> None:
         """Serve the queues in turn. `machines`: by group, those with a pending backfill that this node leads."""
+        if not (machines or self._waiting):
+            return
         pending = {
             (group, uid): span
             for group, each in machines.items()
