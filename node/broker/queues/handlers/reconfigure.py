@@ -124,7 +124,9 @@ def to_backfill(queue: Queue, entries_max: int) -> Backfill:
     work = [index for index, _ in named]  # for each run's worth of it, the entry that causes it
     floors = sorted(_floors(queue, first).items(), key=itemgetter(1))
     for block, floor in floors:  # what the blocks alone cost ends the range before any is read
-        if floor > last or len(work) > 2 * RUNS_MAX:
+        if len(work) > RUNS_MAX + RUNS_MAX // 8:
+            last = _trim(work, last)
+        if floor > last:
             break
         divisor = BLOCK_COST_DIVISOR if columns.bounds(block, COUNT)[1] == 1 else CUT_BLOCK_COST_DIVISOR
         work += [floor] * (columns.length(block) // divisor)
