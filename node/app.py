@@ -286,6 +286,7 @@ class Node:
                 self._core.frontend.context.memory.own_room.budget_bytes // 2 - self._writer.unwritten_bytes
             ),
         )
+        self._core.relay.unsent_bytes = self._network.answer_bytes
         self._follower = RosterFollower(
             bootstrap.local,
             host.membership,

@@ -14,7 +14,7 @@ from cluster.transport.dialer import CONNECTION_ERRORS
 from cluster.transport.handshake import Call
 from cluster.transport.pieces import WHOLE_BYTES_MAX, to_frames
 from cluster.transport.polled import PolledCall
-from cluster.transport.send_queue import SendQueue
+from cluster.transport.send_queue import SendQueue, answer_bytes
 from cluster.wire import peer_pb2 as pb
 
 SMALL_BYTES_MAX = 64 << 10
@@ -31,6 +31,7 @@ class BulkLane:
         self.queue = SendQueue()
         self._whole_bytes_max = WHOLE_BYTES_MAX if takes_pieces else sys.maxsize
         self._frames: Iterator[bytes] | None = None  # the rest of an envelope that goes in pieces
+        self._answer_bytes = 0  # of that envelope
         self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
         self._congested_until_s = self._backlog_until_s = 0.0
         self._error: Exception | None = None
@@ -45,6 +46,10 @@ class BulkLane:
 
     def is_congested(self) -> bool:
         return time.monotonic() < self._congested_until_s
+
+    def answer_bytes(self) -> int:
+        """Of the answers to fetches that gRPC has not taken yet."""
+        return self.queue.answer_bytes() + (self._answer_bytes if self._frames else 0)
 
     def put(self, envelope: Envelope, size: int) -> bool:
         """False: the queue is full, and the envelope is dropped."""
@@ -87,7 +92,7 @@ class BulkLane:
 
     def _write(self, envelope: Envelope, size: int) -> None:
         if size > self._whole_bytes_max:
-            self._frames = to_frames(envelope)
+            self._frames, self._answer_bytes = to_frames(envelope), answer_bytes(envelope)
             self.queue.filled.set()
             return
         try:

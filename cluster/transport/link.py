@@ -137,6 +137,9 @@ class Link:
             is_sent = self._count_dropped(streams.control_queue)
         return is_sent
 
+    def answer_bytes(self) -> int:
+        return self._streams.bulk.answer_bytes() if self._streams is not None else 0
+
     async def query(self, request: bytes) -> list[bytes] | None:
         """Returns the parts of the peer's response; None if it times out."""
         return await query(self._streams.channels.control, request) if self._streams is not None else None

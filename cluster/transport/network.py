@@ -76,6 +76,10 @@ class Network:
         link = self.links.get(node)
         return link is not None and link.send(envelope)
 
+    def answer_bytes(self) -> int:
+        """Of the answers to the fetches of gateways that wait to be sent."""
+        return sum([link.answer_bytes() for link in self.links.values()])
+
     async def query(self, node: int, request: bytes) -> list[bytes] | None:
         """Returns the parts of a peer's response; None: it is down, too slow, or of an older release."""
         link = self.links.get(node)

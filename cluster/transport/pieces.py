@@ -28,14 +28,15 @@ WAIT_S_MAX = 1.0
 
 
 def to_frames(envelope: Envelope) -> Iterator[bytes]:
-    """The frames of an envelope, each made when it is needed."""
+    """The frames of an envelope, each made when it is needed. A payload is released with its last piece."""
     frame, data = to_frame(envelope)
-    for item, payload in enumerate(data):
-        if len(payload) > WHOLE_BYTES_MAX:
+    del envelope
+    for item in range(len(data)):
+        if len(data[item]) > WHOLE_BYTES_MAX:
+            head = pb.Frame(piece=pb.Piece(item=item, size=len(data[item])))
+            for at in range(0, len(data[item]), PIECE_BYTES):
+                yield join(head, [memoryview(data[item])[at : at + PIECE_BYTES]])
             data[item] = b""
-            head, view = pb.Frame(piece=pb.Piece(item=item, size=len(payload))), memoryview(payload)
-            for at in range(0, len(payload), PIECE_BYTES):
-                yield join(head, [view[at : at + PIECE_BYTES]])
     yield join(frame, data)
 
 

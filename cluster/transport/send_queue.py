@@ -59,6 +59,11 @@ def bulk_bytes(envelope: Envelope) -> int:
     return size
 
 
+def answer_bytes(envelope: Envelope) -> int:
+    """The size of its answers to the fetches of a gateway."""
+    return sum([len(each.payload) for each in envelope.peer_messages if isinstance(each, RecordsReply)])
+
+
 def split_by_lane(envelope: Envelope) -> LaneSplit:
     """Divide an envelope. The given object becomes the control part."""
     size = bulk_bytes(envelope)
@@ -121,6 +126,9 @@ class SendQueue:
         self.bytes += size
         self.filled.set()
         return True
+
+    def answer_bytes(self) -> int:
+        return sum([answer_bytes(envelope) for _, envelope in self._waiting])
 
     def take(self) -> Envelope:
         """The next envelope, joined with those behind it up to `MERGE_BYTES_MAX`. There must be one."""

@@ -19,7 +19,7 @@ from cluster.replication.relay import ReadEntry
 from node.broker.effects import PartlyLost, Slice
 from node.limits import NEVER_MS
 from node.relay import payload
-from node.relay.frames import MALFORMED, FrameCodec, read_excerpts
+from node.relay.frames import MALFORMED, PUSHED_BYTES_MAX, FrameCodec, read_excerpts
 from node.relay.payload import Span
 
 FETCH_SPANS_MAX = 1_024
@@ -28,11 +28,18 @@ WAITING_MAX = 256
 FETCH_RETRY_MS = 500
 """Doubles with each attempt that gets no answer: on a slow link, a repeated answer only delays the first."""
 
+_RequestKey = tuple[int, int, Span]
+"""Node, group and first span."""
+
 
 class RelayEndpoint:
     """Both ends of a fetch. `on_records` is called when fetched messages have arrived.
 
     `budget_bytes` bounds the cache, and half of it the answers of one tick: each reader of a stream may ask for others.
+    Large answers also wait for those that have not left this node yet.
+
+    Attributes:
+        unsent_bytes: of the answers that wait for the network. The shell sets it.
     """
 
     def __init__(
@@ -53,19 +60,28 @@ class RelayEndpoint:
         self._on_records = on_records
         self._budget_bytes = budget_bytes
         self._answered_bytes = 0  # since the last tick
+        self.unsent_bytes: Callable[[], int] = lambda: 0
+        self._large: dict[_RequestKey, RecordsRequest] = {}  # those that wait for their turn
+        self._unsent: set[_RequestKey] = set()  # their large answers may not have left yet
         self.frames, self.cache = frames, frames.cache
         self.fetches = 0  # for the metrics
         messenger.on(RecordsRequest, self._receive_request)
         messenger.on(RecordsReply, self._receive_reply)
         # By group and first span: the leader that was asked, and when to ask again.
         self._fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
-        self._waiting: dict[tuple[int, int, Span], RecordsRequest] = {}  # by node, group and first span
+        self._waiting: dict[_RequestKey, RecordsRequest] = {}
 
     def tick(self) -> None:
         now_ms = self._clock.now_ms
         self.cache.budget_bytes = self._budget_bytes()
         self.cache.expire(now_ms)
         was_spent, self._answered_bytes = self._is_spent, 0
+        if self._unsent and not self.unsent_bytes():
+            self._unsent.clear()
+        while self._large and self._has_room_for_large:
+            key = next(iter(self._large))
+            with suppress(PeerProtocolError):
+                self._answer(key, self._large.pop(key), is_its_turn=True)
         if was_spent:
             self.serve_waiting()
         if self._fetches:
@@ -91,26 +107,44 @@ class RelayEndpoint:
             return isinstance(error, ReadPending)
         return False
 
+    @property
+    def _has_room_for_large(self) -> bool:
+        return 4 * (self._answered_bytes + self.unsent_bytes()) <= self._budget_bytes()
+
     def _receive_request(self, node: int, request: RecordsRequest) -> None:
+        key = (node, request.group, Span._make(request.spans[0]))
+        if key not in self._large and key not in self._unsent:
+            self._answer(key, request, is_its_turn=False)
+
+    def _answer(self, key: _RequestKey, request: RecordsRequest, *, is_its_turn: bool) -> None:
         group, spans = request.group, [Span._make(each) for each in request.spans]
         replica = self._replicas.groups.get(group)
         # Only a replica that has applied an entry can tell that it is gone.
         if replica is None or max([span.index for span in spans]) > replica.applied:
             return
-        if self._is_spent or self._is_cold(group, spans[0].index):
-            if len(self._waiting) < WAITING_MAX:
-                self._waiting[node, group, spans[0]] = request
-            return
         try:
-            excerpts = list(read_excerpts(self._read, group, spans))
+            excerpts = [] if self._is_spent else list(read_excerpts(self._read, group, spans))
         except MALFORMED as error:
             raise PeerProtocolError(
                 f"a request for records that group {group} never had: {error!r}"
             ) from error
+        if self._is_spent or (not excerpts and self._is_cold(group, spans[0].index)):
+            if len(self._waiting) < WAITING_MAX:
+                self._waiting[key] = request
+            return
+        if excerpts and len(excerpts[-1][1]) > PUSHED_BYTES_MAX:
+            if len(excerpts) > 1:
+                excerpts.pop()  # those before it need not wait
+            elif is_its_turn or (not self._large and self._has_room_for_large):
+                self._unsent.add(key)
+            else:
+                if len(self._large) < WAITING_MAX:
+                    self._large[key] = request
+                return
         reply = RecordsReply(group, () if excerpts else spans[0], payload.pack((), excerpts))
         self.frames.sent_bytes += len(reply.payload)
         self._answered_bytes += len(reply.payload)
-        self._messenger.send(node, reply)
+        self._messenger.send(key[0], reply)
 
     def _receive_reply(self, node: int, reply: RecordsReply) -> None:
         try:

@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterable, Iterator
+from itertools import takewhile
 from typing import Any
 
 from cluster.interfaces import RepairPending
@@ -17,6 +18,8 @@ from node.relay.record_cache import RecordCache
 
 DATA_BYTES_MAX = 1 << 20
 """Messages in one frame or one answer to a fetch. The last excerpt may exceed it."""
+PUSHED_BYTES_MAX = 1 << 20
+"""A larger excerpt waits for its fetch. Otherwise all shards would copy theirs for all gateways at once."""
 
 MALFORMED = (ValueError, LookupError, StopIteration, struct.error, commands.MalformedCommand)
 
@@ -34,6 +37,7 @@ class FrameCodec:
         if slices and read is not None:
             # The consumers of a fanout get the same messages.
             excerpts = read_excerpts(read, group, dict.fromkeys([Span._make(piece[:4]) for piece in slices]))
+            excerpts = takewhile(lambda excerpt: len(excerpt[1]) <= PUSHED_BYTES_MAX, excerpts)
         packed = payload.pack(numbers, excerpts, blobs)
         self.sent_bytes += len(packed)
         return packed

@@ -200,6 +200,24 @@ def test_batch_for_a_group_without_a_leader_holds_up_no_other() -> None:
     assert cluster.is_done(1, healthy, number)
 
 
+def test_member_with_a_full_disk_is_not_sent_a_large_entry_again_and_again() -> None:
+    cluster = Cluster()
+    group = cluster.led_by(1)[0]
+    cluster.world.crash(3)
+    cluster.wait(2_000)
+    cluster.submit_large(1, group)
+    cluster.submit(1, group)
+    cluster.wait(100)
+    cluster.sent.clear()
+    cluster.world.nodes[3].disk.is_full = True
+    cluster.world.start(3)
+    cluster.world.heal()
+    for _ in range(100):
+        cluster.submit(1, group)
+        cluster.wait(30)
+    assert 1 <= cluster.sent["appends to 3"] <= 3
+
+
 def test_large_batch_is_not_repeated_while_it_may_be_on_its_way() -> None:
     cluster = Cluster()
     cluster.hosts[1].windows.resize(1 << 30)

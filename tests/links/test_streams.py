@@ -8,6 +8,7 @@ from node.links.amqp.destination import AmqpDestination
 from node.links.amqp.source import IDLE_POLL_MS
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
+from node.session.flow_control.memory_guard import Room
 from tests.links.federation.sites import Sites
 from tests.links.federation.test_queue import Worker, fill, work
 from tests.links.managed import Site, numbered
@@ -210,3 +211,19 @@ def test_pause_leaves_nothing_in_doubt():
     client.publish("in", *numbered(5))
     site.control(LinkAction.RESUME)
     assert (site.here.bodies("out"), site.row["doubtful"]) == (numbered(5) * 2, 0)
+
+
+def test_blocked_link_that_sheds_its_messages_resumes_at_the_first_of_them():
+    site, bodies = Site(), [bytes([number]) * 10_000 for number in range(6)]
+    write(site, *bodies)
+    site.here.queue("out", max_length=2, overflow="reject-publish")
+    shovel(site)
+    site.here.core.frontend.set_rooms(Room(40_000, 10_000), [])
+    first = site.network.wire_to("there")
+    site.wait(2)
+    assert first.is_closed
+    got = []
+    for _ in range(30):
+        got += site.here.bodies("out")
+        site.wait(1)
+    assert got == bodies

@@ -9,6 +9,8 @@ from cluster.replication.envelope import (
     RecordsReply,
     RecordsRequest,
 )
+from node.broker.effects import Deliver, Slice
+from node.broker.queues import commands
 from node.relay import effect_codec, payload
 from node.relay.frames import FrameCodec
 from node.relay.payload import Span
@@ -73,3 +75,38 @@ def test_answers_beyond_the_budget_wait_for_the_next_ticks() -> None:
         core.relay.tick()
     assert sizes == [sizes[0] * count for count in (1, 2, 3, 3)] != [0] * 4
     assert core.relay.cache.budget_bytes == 2
+
+
+def _entry(size_bytes: int) -> bytes:
+    return b"".join(commands.enqueue(0, b"", 1, [record(size_bytes)]))
+
+
+def test_large_message_is_not_pushed_with_its_delivery() -> None:
+    items = [(7, [Deliver(1, [Slice(5, 0, 0, 1, 1, False, 0)], False)])]
+    sizes = [
+        len(FrameCodec().pack(1, items, lambda *_, size=size: _entry(size))) for size in (1_000, 2 << 20)
+    ]
+    assert sizes[0] > 1_000 > sizes[1]
+
+
+def test_large_answers_wait_until_the_earlier_ones_have_left_and_small_ones_do_not() -> None:
+    cluster, large_bytes = SimCluster(1, nodes=2, shards=1), 2 << 20
+    cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
+    core, entries = cluster.cores[1], {1: _entry(large_bytes), 2: _entry(large_bytes), 3: _entry(1_000)}
+    core.frontend.set_rooms(Room(0, 3 * large_bytes), [])
+    core.relay._read = lambda _, index: entries[index]
+    core.relay.unsent_bytes = lambda: large_bytes if core.relay.frames.sent_bytes else 0
+    requests = [RecordsRequest(1, (Span(index, 0, 0, 1),)) for index in entries]
+
+    def answered() -> tuple[int, int]:
+        large, rest = divmod(core.relay.frames.sent_bytes, large_bytes)
+        return large, rest // 1_000
+
+    for repeated in (requests, requests[:2]):
+        core.receive(Envelope(2, cluster.cores[2].host.options.boot, 0, peer_messages=repeated))
+        core.relay.tick()
+        assert answered() == (1, 1)
+    core.relay.unsent_bytes = lambda: 0
+    for _ in range(3):
+        core.relay.tick()
+    assert answered() == (2, 1)

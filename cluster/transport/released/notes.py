@@ -35,7 +35,7 @@ NUMBERS: dict[type, Callable[[Any], Iterable[int]]] = {
     UsageReport: lambda m: (6, m.free_bytes, *_flat(m.shards)),
     MemoryReport: lambda m: (7, *m),
 }
-_READERS: dict[int, Callable[[int, tuple[int, ...], bytes], PeerMessage]] = {
+_READERS: dict[int, Callable[[int, tuple[int, ...], memoryview], PeerMessage]] = {
     1: lambda group, numbers, _: RecordsRequest(group, _rows(numbers, 4)),
     2: lambda group, numbers, excerpts: RecordsReply(group, numbers, _COUNT.pack(0) + excerpts),
     3: lambda group, numbers, _: Flows(group, _rows(numbers, 4)),
@@ -58,7 +58,7 @@ def decode(group: int, note: bytes) -> PeerMessage | None:
         (count,) = _COUNT.unpack_from(note)
         numbers = struct.unpack_from(f">{count}Q", note, _COUNT.size)
         read = _READERS.get(numbers[0])
-        return read(group, numbers[1:], note[_COUNT.size + 8 * count :]) if read else None
+        return read(group, numbers[1:], memoryview(note)[_COUNT.size + 8 * count :]) if read else None
     except (IndexError, ValueError, struct.error) as error:
         raise ValueError(f"a malformed note on group {group}: {error!r}") from error
 
