@@ -43,6 +43,9 @@ BULK_KEEPALIVE_MS = 10 * KEEPALIVE_MS
 IDLE_CONNECTION_TIMEOUT_MS = 5_000
 """A connection without a call is closed after this. A peer always has a call; an unauthenticated call ends at once."""
 
+STREAM_WINDOW_BYTES = 2 << 20
+"""What a peer may send ahead on a stream: 200 MiB a second, if a round trip takes 10 ms."""
+
 _SHARED_OPTIONS: list[tuple[str, int]] = [
     ("grpc.max_send_message_length", -1),
     ("grpc.max_receive_message_length", -1),
@@ -69,6 +72,9 @@ SERVER_OPTIONS: list[tuple[str, int]] = [
     *_SHARED_OPTIONS,
     # Longer than the caller's period, so that only one end of a sound connection pings.
     ("grpc.keepalive_time_ms", KEEPALIVE_MS * 3 // 2),
+    # By itself, gRPC lets a peer send ever more ahead of what this node reads, and keeps that in memory.
+    ("grpc.http2.bdp_probe", 0),
+    ("grpc.http2.lookahead_bytes", STREAM_WINDOW_BYTES),
     # With SO_REUSEPORT a second process could listen on the port of the first without an error.
     ("grpc.so_reuseport", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", KEEPALIVE_MS // 2),

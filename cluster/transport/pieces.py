@@ -23,8 +23,10 @@ WHOLE_BYTES_MAX = 2 * PIECE_BYTES
 PAYLOAD_BYTES_MAX = 1 << 30
 """More than any entry has."""
 POLL_S = 0.005
-WAIT_S_MAX = 1.0
-"""The first in line waits no longer, and a payload of which nothing has come for so long holds up nobody."""
+WAIT_S_MAX = 5.0
+"""The first in line waits no longer."""
+SILENT_S_MAX = 2.0
+"""A payload of which nothing has come for so long holds up nobody."""
 
 
 def to_frames(envelope: Envelope) -> Iterator[bytes]:
@@ -64,7 +66,7 @@ class Admission:
             self.admitted[assembly] = None
 
     def _taken_bytes(self) -> int:
-        since_s = time.monotonic() - WAIT_S_MAX
+        since_s = time.monotonic() - SILENT_S_MAX
         return sum([each.size_bytes for each in self.admitted if each.moved_s >= since_s])
 
 

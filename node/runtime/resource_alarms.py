@@ -78,6 +78,7 @@ class ResourceAlarms:
         shortage = self._memory_alarm.poll()
         self.memory = shortage and shortage.replace("; ", f"; most is held by {self.recent_holders()}; ", 1)
         self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
+        self._store.limit_cache(self._core.frontend.context.memory.own_room.budget_bytes)
         self._report_shortage()
         if self._out_of_memory.poll(self._core.frontend.context.memory, shortage and self.recent_holders()):
             self._thread.submit(self._out_of_memory.write)

@@ -41,7 +41,7 @@ class LmdbStore:
     def __init__(self, environment: Environment, cache_bytes_max: int = CACHE_BYTES_MAX) -> None:
         self.environment = environment
         self.prefetcher = Prefetcher(environment)
-        self._cache = EntryCache(cache_bytes_max)
+        self._cache, self._cache_bytes_max = EntryCache(cache_bytes_max), cache_bytes_max
         self._warm = EntryCache(min(WARM_BYTES_MAX, cache_bytes_max))
         self._number = 0  # of the newest noted write
         self._settled = 0
@@ -114,6 +114,11 @@ class LmdbStore:
         self._flushed += count
         for group in groups:
             self._logs[group].flushed(self._flushed)
+
+    def limit_cache(self, bytes_max: int) -> None:
+        """Keep fewer recent entries than usual while memory is short."""
+        self._cache.bytes_max = min(bytes_max, self._cache_bytes_max)
+        self._cache.settle(self._settled)
 
     def drop_caches(self) -> None:
         """Free what can be read from the disk again."""

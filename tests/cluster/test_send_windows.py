@@ -2,6 +2,7 @@
 
 import gc
 import random
+import weakref
 from collections import Counter
 
 import pytest
@@ -165,12 +166,18 @@ def test_ended_snapshot_is_freed_without_a_collection_of_cycles(monkeypatch: pyt
     for _ in range(10):
         cluster.submit(1, 1)
         cluster.wait(50)
+    parts, make_parts = [], SnapshotSender._make_parts
+
+    def watch(*arguments):
+        generator = make_parts(*arguments)
+        parts.append(weakref.ref(generator))
+        return generator
+
+    monkeypatch.setattr(SnapshotSender, "_make_parts", watch)
     gc.disable()
     try:
-        before = sum(type(each) is SnapshotSender for each in gc.get_objects())
         cluster.settle(3)
-        assert cluster.hosts[3].replicas.installs
-        assert sum(type(each) is SnapshotSender for each in gc.get_objects()) == before
+        assert parts and not any(each() for each in parts)
     finally:
         gc.enable()
 

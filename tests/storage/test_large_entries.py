@@ -94,3 +94,13 @@ def test_flush_that_ends_within_an_entry_is_done_again(
     harness = Harness(tmp_path)
     assert harness.store.entry(1, 1) == entry(1, LARGE)
     harness.close()
+
+
+def test_cache_gives_up_a_large_entry_while_memory_is_short(tmp_path: Path) -> None:
+    harness = Harness(tmp_path, cache_bytes_max=2 * len(LARGE))
+    harness.store.form(1, FIRST)
+    harness.write(GroupWrite(1, entries=[entry(1, LARGE)]))
+    assert harness.store.data(1, 1) is LARGE
+    harness.store.limit_cache(len(LARGE) // 2)
+    assert harness.store.data(1, 1) is not LARGE
+    harness.close()

@@ -102,6 +102,7 @@ def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(pieces, "WAIT_S_MAX", 600)
+    monkeypatch.setattr(pieces, "SILENT_S_MAX", 600)
     room_bytes, held = [0], []
     admission = Admission(lambda: room_bytes[0])
 
