@@ -7,7 +7,7 @@ most two nodes, and the tree's shape depends only on what it holds.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Any, Final, Generic, TypeVar
 
@@ -112,6 +112,19 @@ def _attach(parent: Node[V], level: str, child: Node[V]) -> None:
 
 
 def pop(root: Node[V], path: str) -> V | None:
+    return _pop(root, path, lambda branches, level: branches.levels.pop(bisect_left(branches.levels, level)))
+
+
+def pop_all(root: Node[V], paths: Iterable[str]) -> None:
+    """Like `pop` for each, which would move the levels of all siblings each time."""
+    thinned: dict[int, Branches[V]] = {}
+    for path in paths:
+        _pop(root, path, lambda branches, _: thinned.setdefault(id(branches), branches))
+    for branches in thinned.values():
+        branches.levels = list(filter(branches.__contains__, branches.levels))
+
+
+def _pop(root: Node[V], path: str, unlist: Callable[[Branches[V], str], object]) -> V | None:
     steps, node, rest = descend(root, path)
     if rest or node.value is None:
         return None
@@ -121,7 +134,7 @@ def pop(root: Node[V], path: str) -> V | None:
         node, level = steps[-1]
         assert node.branches
         del node.branches[level]
-        del node.branches.levels[bisect_left(node.branches.levels, level)]
+        unlist(node.branches, level)
     if node is not root and node.value is None and len(node.children) == 1:
         [(level, child)] = node.children.items()
         node.tail += f"/{level}{child.tail}"

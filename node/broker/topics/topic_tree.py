@@ -2,6 +2,7 @@
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Generic, TypeVar
 
 from node.broker.topics import radix
@@ -32,6 +33,12 @@ class TopicTree(Generic[V]):
 
     def pop(self, topic: str) -> V | None:
         return radix.pop(self._root, topic)
+
+    def pop_first(self, count: int) -> list[tuple[str, V]]:
+        """Remove and return the first of `items`."""
+        first = list(islice(self.items(), count))
+        radix.pop_all(self._root, [topic for topic, _ in first])
+        return first
 
     def items(self, after: str = "") -> Iterator[tuple[str, V]]:
         """All topics, also those that start with `$`."""

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from heapq import nsmallest
-from itertools import islice
 
 from cluster.replication.state_machine import Meta
 from node.broker.effects import AskedToLeave, Overflowed, Rejection, Reply, SessionOpened
@@ -148,9 +147,7 @@ def drop_vhost(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -
         _vacate(state, session, meta.ts, is_kept=False, is_deleted=True)
         state.engine.unsaved_runs += 1
     if vhost in retained.by_vhost:
-        for topic, _ in list(islice(retained.by_vhost[vhost].tree.items(), DROPPED_MAX)):
-            retained.delete(vhost, topic)
-            state.engine.unsaved_runs += 1
+        state.engine.unsaved_runs += retained.delete_first(vhost, DROPPED_MAX)
 
 
 def expire_queue(state: MqttState, _meta: Meta, data: bytes, body: int, end: int) -> None:

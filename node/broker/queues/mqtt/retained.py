@@ -73,6 +73,16 @@ class RetainedStore:
             if not len(topics.tree):
                 del self.by_vhost[vhost]
 
+    def delete_first(self, vhost: int, count: int) -> int:
+        """Delete the first messages of a vhost that has some. Returns their number."""
+        tree = self.by_vhost[vhost].tree
+        first = tree.pop_first(count)
+        for topic, message in first:
+            self._account(vhost, topic, message, -1)
+        if not len(tree):
+            del self.by_vhost[vhost]
+        return len(first)
+
     def _account(self, vhost: int, topic: str, message: RetainedMessage, sign: int) -> None:
         name = encode_topic(topic)
         size_bytes = sign * (len(name) + len(message.record))
