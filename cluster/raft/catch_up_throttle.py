@@ -10,7 +10,9 @@ off by not answering for a while. Once the others have deleted the messages, a s
 """
 
 from cluster.raft.core import Raft
+from cluster.raft.log import size_bytes
 from cluster.raft.rpc import AppendEntries, HeartbeatReply, RaftMessage
+from cluster.types import OWN_BYTES
 
 CATCH_UP_BYTES_MAX = 64 << 10
 """Committed data that a full member takes from one message: a member that keeps up gets acks and purges that way."""
@@ -23,6 +25,7 @@ class CatchUpThrottle:
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
         self._backoff_until = 0  # in ticks
+        self._has_declined_large = False
 
     @property
     def is_backing_off(self) -> bool:
@@ -33,12 +36,10 @@ class CatchUpThrottle:
         raft = self._raft
         if isinstance(message, AppendEntries) and self.declines(message):
             self.back_off()
+            self._has_declined_large = size_bytes(message.entries) > OWN_BYTES
             return []
-        if (
-            isinstance(message, AppendEntries)
-            and self.is_backing_off
-            and not (message.entries or message.quiet)
-        ):
+        is_probe = isinstance(message, AppendEntries) and not (message.entries or message.quiet)
+        if is_probe and self._has_declined_large and self.is_backing_off:
             return []  # an answer to this probe would bring back the large entry behind it
         raft.step(message)
         messages = raft.take_messages()
