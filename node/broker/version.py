@@ -31,7 +31,8 @@ class Behaviour(IntEnum):
     messages outlive their setting, have a limit of bytes, and are replayed in the order of their first acks. A stream
     counts headers, takes dropped messages from its readers, and notes the incarnations of its log. Consumers without
     acks can have small windows, a sync point can ask for the end of a drain, and x-order-by takes group-id. A full
-    queue takes messages whose node did not know that it refuses."""
+    queue takes messages whose node did not know that it refuses. The checkpoint of an ordered queue has the index of
+    its parked messages."""
 
 
 NEWEST = max(Behaviour)
