@@ -236,6 +236,7 @@ def _break_nodes(cluster: AllProtocols, result: Result, is_over: threading.Event
             time.sleep(FAULT_S)
             node.start()
         result.faults["cut-offs" if count % 2 else "kills"] += 1
+        print(f"{result.faults.total()} faults and {result.used.total()} changes so far", file=sys.stderr)
         cluster.wait_ready()
 
 
