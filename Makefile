@@ -145,7 +145,7 @@ golden-log: install ## make the logs of a new version of behaviour, see docs/int
 smoke: install ## the sample of the integration tests that CI runs (minutes)
 	set -f; $(PYTEST) $(PARALLEL) -m "not long" $$(grep '^integration' integration/smoke.txt) $(ARGS)
 
-integration: install ## real clients against real processes (half an hour on two cores)
+integration: install ## real clients against real processes, all that are not long
 	$(PYTEST) $(PARALLEL) -m "not long" $(INTEGRATION) $(ARGS)
 
 kubernetes: install image ## the chart on a real Kubernetes of three machines, all scenes (needs root; minutes)
