@@ -354,7 +354,7 @@ class Host:
             self.health.check_progress()
         self._runner.tick()
         if self.windows.waiting:
-            self.windows.call_next()
+            self.windows.wake_next()
         if is_beat_due:
             self.quiescence.sweep()
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
@@ -429,7 +429,7 @@ class Host:
             if validator.admits(each):
                 self.messenger.receive(node, each)
         if self.windows.waiting:
-            self.windows.call_next()
+            self.windows.wake_next()
 
     def _receive_batch_without_replica(self, envelope: Envelope, batch: Batch) -> None:
         if owner_of(batch.group):

@@ -60,7 +60,7 @@ class SendWindows:
             self._leave(gid, window)
         return True
 
-    def call_next(self) -> None:
+    def wake_next(self) -> None:
         """Wake the first group of each window that has room."""
         for window, line in self.waiting.items():
             if window not in self._called and self._has_room(window):
@@ -73,7 +73,7 @@ class SendWindows:
             if self._has_room(window):
                 self._leave(gid, window)
         self._called.clear()
-        self.call_next()
+        self.wake_next()
 
     def _leave(self, gid: int, window: int) -> None:
         self._called.pop(window, None)

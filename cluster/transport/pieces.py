@@ -56,9 +56,9 @@ class Admission:
     def __init__(self, room_bytes: Callable[[], int]) -> None:
         self._room_bytes = room_bytes
         self._line = asyncio.Lock()
-        self.admitted: dict[Assembly, None] = {}
+        self.admitted: dict[Reassembly, None] = {}
 
-    async def admit(self, assembly: "Assembly") -> None:
+    async def admit(self, assembly: "Reassembly") -> None:
         async with self._line:
             deadline_s = time.monotonic() + WAIT_S_MAX
             while self._taken_bytes() >= self._room_bytes() and time.monotonic() < deadline_s:  # noqa: ASYNC110 - the disk tells nobody here
@@ -70,7 +70,7 @@ class Admission:
         return sum([each.size_bytes for each in self.admitted if each.moved_s >= since_s])
 
 
-class Assembly:
+class Reassembly:
     """The large payloads of one envelope, from their first piece until `close`. Methods raise ValueError."""
 
     def __init__(self, admission: Admission) -> None:

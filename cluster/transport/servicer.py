@@ -35,7 +35,7 @@ from cluster.transport.hello import (
     reply_to_hello,
 )
 from cluster.transport.join import JOIN_KEY, Admit, reply_to_join
-from cluster.transport.pieces import Admission, Assembly
+from cluster.transport.pieces import Admission, Reassembly
 from cluster.transport.query import QueryHandler
 from cluster.wire import peer_pb2 as pb
 
@@ -190,7 +190,7 @@ class PeerServicer:
     async def _receive_in_pieces(self, first: bytes, hello: pb.Hello, context: Context) -> bool:
         """Receive an envelope with large payloads. False: the stream is over."""
         raw: object = first
-        with closing(Assembly(self._admission)) as assembly:
+        with closing(Reassembly(self._admission)) as assembly:
             while isinstance(raw, bytes) and raw[:1] == PIECE_TAG:
                 await assembly.add(raw)
                 raw = await context.read()

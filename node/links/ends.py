@@ -77,7 +77,7 @@ class Source(End, Protocol):
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         """Whether a message equals one from an earlier connection, but for what each delivery changes."""
 
-    def park(self) -> None:
+    def suspend(self) -> None:
         """Only if it `is_numbered`: read and report nothing more. Its broker gives the messages to the next source."""
 
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:

@@ -95,7 +95,7 @@ class Link:
         self._open_source, self._open_destination = open_source, open_destination
         self._options = options
         self._source: Source | None = None
-        self._parked: Source | None = None  # from shedding until the next source delivers
+        self._suspended: Source | None = None  # from shedding until the next source delivers
         self._destination: Destination | None = None
         delays_ms = (options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
         self._to_source, self._to_destination = _Attempts(Backoff(*delays_ms)), _Attempts(Backoff(*delays_ms))
@@ -132,7 +132,7 @@ class Link:
         if self._held and self._context.budget.is_short and self._may_shed(now_ms):
             self._shed(now_ms)
         self._open_ends(now_ms)
-        for end in (self._parked, self._source, self._destination):
+        for end in (self._suspended, self._source, self._destination):
             if end is not None:
                 end.tick()
         source = self._source
@@ -152,7 +152,7 @@ class Link:
         has_work = (
             self._held or source is None or not source.is_open or (source.backlog and self._wants_more())
         )
-        if has_work or self._parked is not None:
+        if has_work or self._suspended is not None:
             self._waited_ms = now_ms
         else:
             self._content_ms = now_ms
@@ -165,8 +165,8 @@ class Link:
         ):
             if self._options.ends_with_backlog:
                 self._status.remaining = 0
-            if self._parked is not None:  # somebody else has taken its messages
-                self._unpark()
+            if self._suspended is not None:  # somebody else has taken its messages
+                self._close_suspended()
                 self._refusal = ""
 
     def stop(self, reason: Stop) -> None:
@@ -216,8 +216,8 @@ class Link:
         assert self._source is not None
         if not self._held:
             self._moved_ms = self._context.now_ms()
-            if self._parked is not None:
-                self._unpark()
+            if self._suspended is not None:
+                self._close_suspended()
         if (rewrite := self._options.rewrite) is not None:
             skipped = dict.fromkeys([message for message in messages if not _rewritten(message, rewrite)])
             if skipped:
@@ -348,10 +348,10 @@ class Link:
         self._in_flight.clear()
         self._destination, self._must_rewind = None, True
 
-    def _unpark(self) -> None:
-        if self._parked is not None:
-            self._parked.close()
-        self._parked = None
+    def _close_suspended(self) -> None:
+        if self._suspended is not None:
+            self._suspended.close()
+        self._suspended = None
 
     # -- the messages
 
@@ -371,10 +371,10 @@ class Link:
     def _shed(self, now_ms: int) -> None:
         assert self._source is not None
         reason = self._refusal or (self._destination.blocked_reason if self._destination else "")
-        self._parked, self._source, self._recovered = self._source, None, 0
+        self._suspended, self._source, self._recovered = self._source, None, 0
         self._hold_only(None)
         self._refusal = reason
-        self._parked.park()
+        self._suspended.suspend()
         self._to_source.backoff.start(now_ms)
         if self._in_flight:
             self._drop_destination()
@@ -455,7 +455,7 @@ class Link:
 
     def _end(self, error: str) -> None:
         self._drop_source()
-        self._unpark()
+        self._close_suspended()
         self._drop_destination()
         self._show(State.STOPPED, error if self._stop is Stop.DELETED else "")
 
@@ -479,7 +479,7 @@ class Link:
                 attempts.error = ""
         if error := self._to_source.error or self._to_destination.error:
             self._show(State.FAILED, error)
-        elif self._parked is not None and self._refusal:
+        elif self._suspended is not None and self._refusal:
             self._show(State.BLOCKED, f"destination: {self._refusal}")
         elif destination is None or not all(is_open):
             self._show(State.STARTING)

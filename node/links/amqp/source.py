@@ -78,7 +78,7 @@ class AmqpSource(AmqpClient):
         self._count: int | None = None  # of the queue's messages
         self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
         self._search: TailSearch | None = None
-        self._is_finishing = self._is_parked = False
+        self._is_finishing = self._is_suspended = False
         self._polled_ms = self._delivered_ms = 0
         self._next = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
         self._delivered: list[Message] = []  # in this read
@@ -124,7 +124,7 @@ class AmqpSource(AmqpClient):
 
     def tick(self) -> None:
         super().tick()
-        if self.is_closed or self._is_finishing or self._is_parked:
+        if self.is_closed or self._is_finishing or self._is_suspended:
             return
         if self._search is not None:
             self._search.tick()
@@ -167,9 +167,9 @@ class AmqpSource(AmqpClient):
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         return message.body == earlier.body and _lasting_part(message) == _lasting_part(earlier)
 
-    def park(self) -> None:
+    def suspend(self) -> None:
         """The consumer of a queue stays until its successor ends it: an auto-delete queue would go with it."""
-        self._is_parked = True
+        self._is_suspended = True
         if self._cursor is not None:
             self.close()
         else:
@@ -268,7 +268,7 @@ class AmqpSource(AmqpClient):
             self.fail(f"the broker has cancelled the consumer of queue '{self._options.queue}'")
 
     def on_failure(self, reason: str) -> None:
-        if not self._is_parked:
+        if not self._is_suspended:
             self._link.source_failed(reason, is_clean=self.close_code in (REPLY_SUCCESS, NOT_FOUND))
 
 

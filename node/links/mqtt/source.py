@@ -85,7 +85,7 @@ class MqttSource:
         """A repeat never reaches the link; see `receive`."""
         return message is earlier
 
-    def park(self) -> None:
+    def suspend(self) -> None:
         raise AssertionError("it is not numbered")
 
     def finish(self, returned: Sequence[Message], *, is_deleted: bool) -> None:

@@ -15,7 +15,7 @@ from cluster.transport.frames import join
 from cluster.transport.hello import PeerIdentity
 from cluster.transport.link import LinkEvents
 from cluster.transport.network import Network
-from cluster.transport.pieces import PIECE_BYTES, Admission, Assembly, to_frames
+from cluster.transport.pieces import PIECE_BYTES, Admission, Reassembly, to_frames
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
@@ -30,7 +30,7 @@ def _envelope(*payloads: bytes) -> Envelope:
 
 
 async def _is_assembled(frames: list[bytes]) -> bool:
-    assembly = Assembly(Admission(lambda: 1))
+    assembly = Reassembly(Admission(lambda: 1))
     for frame in frames[:-1]:
         await assembly.add(frame)
     return assembly.envelope(frames[-1], sender=1, boot=11, receiver=2) == _envelope(LARGE)
@@ -64,8 +64,8 @@ async def _carry(envelopes: list[Envelope], version: int, received: list[Envelop
 @pytest.mark.parametrize("version", [RELEASE_0_5, RELEASE_1_0])
 def test_envelopes_arrive_whole_and_in_order(version: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """A peer of an older release gets no pieces."""
-    added, add = [], Assembly.add
-    monkeypatch.setattr(Assembly, "add", lambda self, raw: (added.append(1), add(self, raw))[1])
+    added, add = [], Reassembly.add
+    monkeypatch.setattr(Reassembly, "add", lambda self, raw: (added.append(1), add(self, raw))[1])
     payloads = [(LARGE, b"", LARGE[1:]), (b"between",), (LARGE[2:],)]
     received: list[Envelope] = []
     asyncio.run(_carry([_envelope(*each) for each in payloads], version, received))
@@ -107,7 +107,7 @@ def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room
     admission = Admission(lambda: room_bytes[0])
 
     async def receive() -> None:
-        with closing(Assembly(admission)) as assembly:
+        with closing(Reassembly(admission)) as assembly:
             for frame in list(to_frames(_envelope(LARGE)))[:-1]:
                 await assembly.add(frame)
                 held.append(sum(each.size_bytes for each in admission.admitted))
@@ -127,6 +127,6 @@ def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room
 
 def test_stalled_disk_stops_no_stream(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pieces, "WAIT_S_MAX", 0.01)
-    assembly = Assembly(Admission(lambda: 0))
+    assembly = Reassembly(Admission(lambda: 0))
     asyncio.run(assembly.add(next(to_frames(_envelope(LARGE)))))
     assert assembly.size_bytes == len(LARGE)
