@@ -64,9 +64,9 @@ from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.resync import restart, resync
 from node.runtime.roster_follower import RosterFollower, admit
 from node.runtime.startup import Resources, claim_resources
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin, Output
 from node.session.publishing import sorter
-from node.session.token_scopes import Identity
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer

@@ -22,8 +22,8 @@ from node.auth.oauth.tokens import TokenVerifier
 from node.auth.password_checks import PasswordChecks
 from node.auth.remote.backend import Login
 from node.broker.metadata.machine import MetadataMachine
+from node.session.access.token_scopes import Identity, TryLater, is_token
 from node.session.interfaces import BAD_CREDENTIALS, CheckLogin
-from node.session.token_scopes import Identity, TryLater, is_token
 
 logger = logging.getLogger(__name__)
 

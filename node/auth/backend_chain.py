@@ -12,8 +12,8 @@ from node.auth.remote.http_service import HttpService
 from node.auth.remote.server import RemoteServer
 from node.config.auth_backends import Step
 from node.config.settings import Config
+from node.session.access.token_scopes import Identity, TryLater
 from node.session.interfaces import BAD_CREDENTIALS
-from node.session.token_scopes import Identity, TryLater
 
 
 class LocalBackends(NamedTuple):

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from node.auth.client_address import is_loopback
-from node.session.token_scopes import Identity, read_scopes
+from node.session.access.token_scopes import Identity, read_scopes
 from node.system.local_secret import USER, read_secret
 
 SCOPES: Final = ("tag:administrator", "configure:*/*", "write:*/*/*", "read:*/*/*")

@@ -9,7 +9,7 @@ from node.broker.merger import Merger
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.control.reconciler import Reconciler
-from node.session.dead_lettering import DeadLetterForwarders
+from node.session.forwarding.dead_lettering import DeadLetterForwarders
 from node.session.service import Service
 
 

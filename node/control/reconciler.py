@@ -16,7 +16,7 @@ from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.control.ended_queues import EndedQueues
 from node.control.recovery import adopt_command
-from node.session.queue_creation import arguments_command, create_command
+from node.session.topology.queue_creation import arguments_command, create_command
 
 DELETIONS_MAX = 200
 """Queues that one pass deletes, in all groups together: some milliseconds of work."""

@@ -13,7 +13,7 @@ from node.broker.metadata.records import LinkCreator, LinkRecord, LinkRights
 from node.limits import NEVER_MS
 from node.links.interfaces import Dialer, Receiver, Socket
 from node.links.uri import Uri
-from node.session.token_scopes import Identity, read_scopes
+from node.session.access.token_scopes import Identity, read_scopes
 
 FILE_OPTIONS: Final = ("cacertfile", "certfile", "keyfile")
 _ALL: Final = read_scopes(

@@ -29,10 +29,10 @@ from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, UnansweredError
 from node.management.links import await_stopped
 from node.management.queries import Queries
+from node.session.access.token_scopes import Identity
 from node.session.flow_control import charges
 from node.session.pending_requests import NoReply, Runner, Script
-from node.session.queue_creation import arguments_command, create_command
-from node.session.token_scopes import Identity
+from node.session.topology.queue_creation import arguments_command, create_command
 from node.system.cooperative import yield_if_due, yield_to_loop
 
 logger = logging.getLogger(__name__)

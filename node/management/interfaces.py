@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol
 
 from cluster.replication.histogram import Histogram
-from node.session.remote_grant import RemoteGrant
-from node.session.token_scopes import Grant, Identity
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import Grant, Identity
 
 
 @dataclass(slots=True, frozen=True)

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from cluster.roster import node_name_of
 from node.management.interfaces import MemberStatus, MoveStatus, ProcessStatus, ReplicaStatus
-from node.session.client import Row
+from node.session.clients.client import Row
 
 _LIMITS = ("fd_total", "sockets_total", "mem_limit")
 _FLAGS = ("mem_alarm", "disk_free_alarm")

@@ -38,8 +38,8 @@ from node.management.processes import fold_replicas
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import QueueReader
 from node.management.stats.replicas import QueueStats
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK
-from node.session.token_scopes import Identity
 from node.system.cooperative import map_cooperatively
 
 

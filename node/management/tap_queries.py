@@ -1,4 +1,4 @@
-"""The query that reads one tap at each node (node/session/taps.py), and the selection of its messages."""
+"""The query that reads one tap at each node (node/session/monitoring/taps.py), and the selection of its messages."""
 
 from base64 import b64encode
 from collections.abc import Callable, Iterator
@@ -10,7 +10,7 @@ from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.topics.names import matches, topic_of
 from node.core import NodeCore
 from node.errors import ResourceError
-from node.session.taps import Target
+from node.session.monitoring.taps import Target
 
 CACHED_KEYS_MAX: Final = 256
 """Routing keys for which a tap remembers whether they match."""

@@ -10,7 +10,7 @@ from node.config.addresses import Address
 from node.net.byte_counter import ByteCounter
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
 from node.net.remains import remains_of
-from node.session.client import Row, SessionFactory
+from node.session.clients.client import Row, SessionFactory
 from node.session.interfaces import NO_SOCKET, LocalEnd
 
 READ_BYTES_MAX = 1 << 20

@@ -14,7 +14,8 @@ from node.net.acceptor import Acceptor
 from node.net.client_socket import READ_BYTES_MAX, ClientSocket
 from node.net.proxy_protocol import Proxies
 from node.net.tls.transport import ProtocolFactory
-from node.session.client import Row, SessionFactory
+from node.session.access.remote_grant import Answers
+from node.session.clients.client import Row, SessionFactory
 from node.session.frontend import Frontend
 from node.session.interfaces import (
     Abort,
@@ -32,7 +33,6 @@ from node.session.interfaces import (
     ResumeReading,
     Write,
 )
-from node.session.remote_grant import Answers
 
 logger = logging.getLogger(__name__)
 

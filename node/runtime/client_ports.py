@@ -11,7 +11,7 @@ from node.net.tls.transport import ProtocolFactory
 from node.net.websocket.transport import WebSockets
 from node.runtime.protocols import configured_ports
 from node.runtime.protocols.client_protocol import ClientPort
-from node.session.client import SessionFactory
+from node.session.clients.client import SessionFactory
 
 BoundPorts = Mapping[ClientPort, list[socket.socket]]
 

@@ -11,8 +11,8 @@ from node.auth.client_address import is_loopback
 from node.auth.local_login import LocalLogin
 from node.config.settings import Config
 from node.runtime.discovery import pause
+from node.session.access.token_scopes import Identity, TryLater
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
-from node.session.token_scopes import Identity, TryLater
 
 CATCHING_UP = TryLater("this node does not know the users of its cluster yet")
 STORED_USERS_OFF = "only clients with a token may log in: stored_user_login is false"

@@ -8,13 +8,16 @@ from cluster.replication.envelope import FREEZE_MS_MAX
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import transient_group_of
 from node.limits import REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
-from node.session.closes import Closes
-from node.session.connection import ClientConnection
-from node.session.counters import NodeCounters
+from node.session.access.login_tickets import LoginTickets
+from node.session.access.readers import Readers
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import Grant
+from node.session.clients.closes import Closes
+from node.session.clients.connection import ClientConnection
+from node.session.clients.timers import Timers
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.locator import Locator
 from node.session.delivery.succession import Successions
-from node.session.events import EventPublisher
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.consumer_lag import LagControl
 from node.session.flow_control.input_budget import InputBudget
@@ -23,18 +26,15 @@ from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
 from node.session.flow_control.windows import Windows
 from node.session.interfaces import NodeInterface, Output
-from node.session.login_tickets import LoginTickets
-from node.session.metadata_sync import MetadataSync
-from node.session.moving_queues import MovingQueues
+from node.session.monitoring.counters import NodeCounters
+from node.session.monitoring.events import EventPublisher
+from node.session.monitoring.taps import Taps
 from node.session.pending_requests import PendingRequests
 from node.session.publishing.route_cache import ExpiringPlanCache, PlanCache
 from node.session.publishing.topic_routes import TopicRoutes
-from node.session.queue_creation import QueueCreator
-from node.session.readers import Readers
-from node.session.remote_grant import RemoteGrant
-from node.session.taps import Taps
-from node.session.timers import Timers
-from node.session.token_scopes import Grant
+from node.session.topology.metadata_sync import MetadataSync
+from node.session.topology.moving_queues import MovingQueues
+from node.session.topology.queue_creation import QueueCreator
 
 assert FREEZE_MS_MAX + FAILOVER_MS_MAX < REQUEST_TIMEOUT_MS, "a backup and an election fail no request"
 

@@ -30,15 +30,18 @@ from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.errors import ConnectionForced, InternalError
 from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
-from node.session.client import ClientSession, SessionFactory
-from node.session.connection import ClientConnection
-from node.session.connection_limits import count_open
+from node.session.access.connection_limits import count_open
+from node.session.access.remote_grant import Answers
+from node.session.access.revocation import Revocation
+from node.session.access.token_scopes import Grant, Identity
+from node.session.clients.client import ClientSession, SessionFactory
+from node.session.clients.connection import ClientConnection
+from node.session.clients.shared_port import SharedPort, UndecidedClient
 from node.session.context import SessionContext, SessionOptions
-from node.session.counters import NodeCounters
-from node.session.dead_lettering import DeadLetterForwarders
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.memory_guard import Room
+from node.session.forwarding.dead_lettering import DeadLetterForwarders
 from node.session.interfaces import (
     NO_SOCKET,
     ClientsClosed,
@@ -50,11 +53,8 @@ from node.session.interfaces import (
     RequestRefused,
     Write,
 )
-from node.session.metadata_sync import MetadataSync
-from node.session.remote_grant import Answers
-from node.session.revocation import Revocation
-from node.session.shared_port import SharedPort, UndecidedClient
-from node.session.token_scopes import Grant, Identity
+from node.session.monitoring.counters import NodeCounters
+from node.session.topology.metadata_sync import MetadataSync
 
 CUT_OFF = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET = "the node lost its place in the cluster; connect again"

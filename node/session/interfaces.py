@@ -15,7 +15,7 @@ from node.broker.effects import Slice
 from node.broker.metadata.machine import MetadataMachine
 from node.config.addresses import Address
 from node.errors import InternalError
-from node.session.remote_grant import Question
+from node.session.access.remote_grant import Question
 
 
 class Lease(Protocol):

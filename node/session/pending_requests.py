@@ -13,7 +13,7 @@ from contextlib import suppress
 from typing import Any, Protocol, TypeVarTuple
 
 from node.broker.events import INTERNAL_USER
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
 from node.session.interfaces import NodeInterface
 
 Script = Generator[None, Any, None]

@@ -15,7 +15,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import hash_password
 from node.broker.metadata.machine import MetadataMachine
 from node.config.settings import load
-from node.session.token_scopes import Identity
+from node.session.access.token_scopes import Identity
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.broker.metadata.driver import MetadataDriver
 

@@ -15,8 +15,8 @@ from node.auth.oauth.tokens import make_tokens
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import import_hash
 from node.config.settings import load
+from node.session.access.token_scopes import Identity, TryLater
 from node.session.interfaces import BAD_CREDENTIALS, CheckLogin
-from node.session.token_scopes import Identity, TryLater
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.broker.metadata.driver import MetadataDriver
 

@@ -6,8 +6,8 @@ from collections.abc import Callable
 import pytest
 
 from node.broker.metadata import changes
-from node.session import closes
-from node.session.client import ClientSession
+from node.session.clients import closes
+from node.session.clients.client import ClientSession
 from node.session.frontend import Frontend
 from tests.contract.broker import USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, Client

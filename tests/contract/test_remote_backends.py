@@ -10,8 +10,8 @@ from node.auth import backend_chain
 from node.auth.remote.backend import Account, Login, Unavailable
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.session import remote_grant, revocation
-from node.session.remote_grant import Question
+from node.session.access import remote_grant, revocation
+from node.session.access.remote_grant import Question
 from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 

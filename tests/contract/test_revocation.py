@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.session.readers import RENEWAL_GRACE_MS
+from node.session.access.readers import RENEWAL_GRACE_MS
 from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL, ALL_SCOPES, NONE, USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED

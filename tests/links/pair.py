@@ -13,8 +13,8 @@ from node.broker.version import NEWEST
 from node.links.interfaces import LinkContext
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire import methods
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import LINK_HOST, Abort, CheckLogin, Close, Fault, Write
-from node.session.token_scopes import Identity
 from tests.node.single_node import SingleNode
 from tests.session.client import Client
 

@@ -11,8 +11,8 @@ from node.links import catalog, manager
 from node.links.link import Link
 from node.links.rows import NO_RECORD, RESTORED
 from node.message.properties import BasicProperties
-from node.session.login_tickets import VALID_MS
-from node.session.token_scopes import Identity
+from node.session.access.login_tickets import VALID_MS
+from node.session.access.token_scopes import Identity
 from tests.links.managed import LOCAL, NAMES, Site, numbered
 
 TAP = {"src_uri": "amqp://there", "src_queue": None, "src_exchange": "amq.topic", "src_exchange_key": "a"}

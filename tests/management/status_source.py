@@ -11,8 +11,8 @@ from node.management.interfaces import (
     ReplicaStatus,
     ShardStatus,
 )
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import BAD_CREDENTIALS
-from node.session.token_scopes import Identity
 
 STATUS = NodeStatus(
     node="n1",

@@ -16,8 +16,8 @@ from node.management.alarms import CLOCK_MS_MAX, LEADERLESS_MS_MAX, Alarms
 from node.management.status import CoreStatus
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.runtime.processes.siblings import Siblings
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import BAD_CREDENTIALS, NOT_LOOPBACK
-from node.session.token_scopes import Identity
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 

@@ -12,7 +12,7 @@ from node.broker.queues.commands.replay import Period, start_replay
 from node.management.links import LinkChanges
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
-from node.session.taps import COPIES_MAX, TAPS_MAX, Target
+from node.session.monitoring.taps import COPIES_MAX, TAPS_MAX, Target
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects, main_dialects
 from tests.multiplying.memory_scene import GUEST, TRANSACTIONS, WARM_UP, Create, Peer, Row, Scene, Speaker

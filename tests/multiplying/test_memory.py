@@ -15,7 +15,7 @@ from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.links.kinds import COMPANIONS, KINDS
 from node.runtime.protocols import PROTOCOLS
 from node.session.channels.channel import ClientChannel
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges

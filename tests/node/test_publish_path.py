@@ -7,8 +7,8 @@ from types import FrameType
 
 from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.amqp091.wire import methods as m
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin, Write
-from node.session.token_scopes import Identity
 from tests.node.single_node import SingleNode
 from tests.session.client import Client, content
 

@@ -7,8 +7,8 @@ import pytest
 from node.auth.authenticator import Authenticator
 from node.config.settings import load
 from node.runtime.login_gate import STORED_USERS_OFF, LoginGate
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
-from node.session.token_scopes import Identity
 from tests.node.single_node import SingleNode
 
 

@@ -22,8 +22,8 @@ from node.runtime.login_gate import CATCHING_UP, LoginGate
 from node.runtime.monitor import log_roster_change
 from node.runtime.removal import set_store_aside
 from node.runtime.roster_follower import admit
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
-from node.session.token_scopes import Identity
 from node.storage.data_directory import claim
 from node.storage.roster_file import ROSTER_FILE, read_roster
 from tests.node.single_node import SingleNode

@@ -19,7 +19,8 @@ from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
 from node.protocols.amqp091.session.session import AmqpSession
-from node.session.client import SessionFactory
+from node.session.access.token_scopes import Identity
+from node.session.clients.client import SessionFactory
 from node.session.context import SessionOptions
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.frontend import Frontend
@@ -35,7 +36,6 @@ from node.session.interfaces import (
     ResumeReading,
     Write,
 )
-from node.session.token_scopes import Identity
 from tests.session.client import Client
 
 NODE = 1

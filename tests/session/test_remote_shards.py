@@ -8,10 +8,11 @@ import pytest
 
 from node.protocols.amqp091.wire import methods as m
 from tests.protocols.amqp091.session import test_consume, test_declare, test_transaction
-from tests.session import test_dead_lettering, test_direct_reply
+from tests.session.forwarding import test_dead_lettering
 from tests.session.publishing import test_publish
 from tests.session.ready import ready, watched
 from tests.session.remote_shards import RemoteShards
+from tests.session.topology import test_direct_reply
 
 MODULES = (test_consume, test_declare, test_direct_reply, test_dead_lettering, test_publish, test_transaction)
 

@@ -23,11 +23,11 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from node.runtime.protocols.mqtt import mqtt_services
+from node.session.access.token_scopes import Identity
 from node.session.context import SessionOptions
 from node.session.frontend import Frontend
 from node.session.interfaces import CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
 from node.session.service import Service
-from node.session.token_scopes import Identity
 from tests.amqp_client import AmqpClient, ClientEvent
 from tests.protocols.mqtt.client import Decoder, Packet
 from tests.rosters import roster_of

@@ -8,7 +8,7 @@ from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 
 if TYPE_CHECKING:
     from node.core import NodeCore
-    from node.session.client import ClientSession
+    from node.session.clients.client import ClientSession
     from tests.sim.cluster import SimCluster
 
 

@@ -8,16 +8,17 @@ from node.broker.metadata.records import BindingRecord
 from node.errors import AccessRefused, AmqpError
 from node.message.records import read_record
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
-from node.session import declare, login
+from node.session.access import login
 from node.session.channels.channel import ClientChannel
 from node.session.channels.consume import consume
 from node.session.channels.holder import ConsumerOptions
 from node.session.channels.session import SessionWithChannels
-from node.session.client import Handshake, Kind, Row
+from node.session.clients.client import Handshake, Kind, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
+from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
-from node.session.stats import connection_row
+from node.session.topology import declare
 from tests.toy.core import EXCHANGE, Login, ToyCore
 
 

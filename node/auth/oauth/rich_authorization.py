@@ -5,7 +5,7 @@ An entry has `actions` and `locations`. A location is written as `cluster:ID/vho
 
 from typing import Final
 
-from node.session.token_scopes import ACTIONS, matches, read_wildcard
+from node.session.access.token_scopes import ACTIONS, matches, read_wildcard
 
 _TAGS: Final = ("administrator", "monitoring", "management", "policymaker")
 

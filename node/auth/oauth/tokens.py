@@ -15,7 +15,7 @@ from node.auth.oauth.key_ring import KeyRing
 from node.auth.oauth.key_sources import Issuer, JwksUrl, KeyFile, discovery_url
 from node.auth.oauth.keys import ALGORITHMS, Key
 from node.config.settings import Config
-from node.session.token_scopes import Identity, TryLater, read_scopes
+from node.session.access.token_scopes import Identity, TryLater, read_scopes
 
 logger = logging.getLogger(__name__)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Protocol
 
 from node.config.settings import ConfigError
-from node.session.remote_grant import Question
+from node.session.access.remote_grant import Question
 from node.system.tls_client import verifying_context
 
 

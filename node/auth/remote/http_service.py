@@ -10,7 +10,7 @@ from yarl import URL
 from cluster.rate_limited_log import RateLimitedLog
 from node.auth.remote.backend import Account, Login, Unavailable, client_context
 from node.config.settings import Config
-from node.session.remote_grant import Question
+from node.session.access.remote_grant import Question
 
 logger = logging.getLogger(__name__)
 

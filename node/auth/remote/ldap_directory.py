@@ -31,7 +31,7 @@ from node.auth.remote.ldap_queries import (
     variables_of,
 )
 from node.config.settings import Config, ConfigError
-from node.session.remote_grant import Question
+from node.session.access.remote_grant import Question
 
 T = TypeVar("T")
 

@@ -20,9 +20,9 @@ from node.auth.fair_queue import FairQueue, weight_of
 from node.auth.login_throttle import LoginThrottle
 from node.auth.remote.backend import Account, Backend, Login, Unavailable
 from node.broker.metadata.records import NAME_SIZE_MAX
+from node.session.access.remote_grant import ANSWERS_MAX, Answers, Question, RemoteGrant
+from node.session.access.token_scopes import TryLater
 from node.session.interfaces import BAD_CREDENTIALS, CheckAccess
-from node.session.remote_grant import ANSWERS_MAX, Answers, Question, RemoteGrant
-from node.session.token_scopes import TryLater
 
 logger = logging.getLogger(__name__)
 
@@ -284,7 +284,7 @@ class Principal:
 
 
 async def decided(grant: object, check: Callable[[], T]) -> T:
-    """As `node.session.remote_checks.decided`, for a request of the HTTP API. Raises Unavailable."""
+    """As `node.session.access.remote_checks.decided`, for a request of the HTTP API. Raises Unavailable."""
     if not isinstance(grant, RemoteGrant):
         return check()
     assert isinstance(grant.principal, Principal)

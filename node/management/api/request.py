@@ -28,9 +28,9 @@ from node.management.backups import Backups
 from node.management.interfaces import Caller, StatusSource, UnansweredError
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
-from node.session.access_control import access_error
-from node.session.remote_grant import RemoteGrant
-from node.session.token_scopes import Identity
+from node.session.access.access_control import access_error
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import Identity
 
 M = TypeVar("M", bound=Model)
 T = TypeVar("T")

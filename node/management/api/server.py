@@ -35,9 +35,9 @@ from node.management.api.responses.json_writer import encode_json, stream_json
 from node.management.api.responses.pagination import Listing, columns_of
 from node.management.api.responses.server_sent_events import stream_events
 from node.management.interfaces import UnansweredError
+from node.session.access.remote_grant import UNANSWERED
+from node.session.access.token_scopes import TryLater
 from node.session.interfaces import NOT_LOOPBACK
-from node.session.remote_grant import UNANSWERED
-from node.session.token_scopes import TryLater
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")

@@ -19,7 +19,7 @@ from node.management.api.errors import UNDECIDED, ApiError
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.interfaces import StatusSource
 from node.management.metrics.endpoints import PATHS, QUEUE_PATHS, VISIBLE_VHOSTS
-from node.session.token_scopes import TryLater
+from node.session.access.token_scopes import TryLater
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 

@@ -17,8 +17,8 @@ from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.metrics.exposition import histogram
 from node.management.stats.message_stats import NONE, add
-from node.session.client import Row
-from node.session.counters import Counted
+from node.session.clients.client import Row
+from node.session.monitoring.counters import Counted
 
 PREFIX: Final = "rabbitmq_"
 

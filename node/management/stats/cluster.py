@@ -19,8 +19,8 @@ from node.management.stats.message_stats import add
 from node.management.stats.replicas import ShardSamples
 from node.management.stats.shard_queries import ShardQuery, ShardRows, query_shards
 from node.management.stats.time_series import Key, key_of
-from node.session.client import Row
-from node.session.counters import Counted
+from node.session.clients.client import Row
+from node.session.monitoring.counters import Counted
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
 logger = logging.getLogger(__name__)

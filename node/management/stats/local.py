@@ -14,7 +14,7 @@ from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
 from node.management.stats.time_series import PROCESS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
-from node.session.client import ClientSession, Kind, Row
+from node.session.clients.client import ClientSession, Kind, Row
 from node.system.log_buffer import LogBuffer, LogQuery
 
 CLOSED: Final = "Closed via management plugin"

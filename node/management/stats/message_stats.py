@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from node.session.counters import Churn, Counted, Traffic
+from node.session.monitoring.counters import Churn, Counted, Traffic
 
 EXCHANGE_NAMES: Final = {"publish": "publish_in", "publish_out": "publish_out"}
 """The counters of an exchange, and their names in JSON."""

@@ -13,7 +13,7 @@ from cluster.replication.envelope import Health
 from node import RABBITMQ_VERSION, __version__
 from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN
 from node.core import NodeCore
-from node.session.client import Row
+from node.session.clients.client import Row
 
 _PROC: Final = Path("/proc/self")
 _THREADS_MAX: Final = Path("/proc/sys/kernel/threads-max")

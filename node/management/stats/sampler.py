@@ -9,7 +9,7 @@ from node.core import NodeCore
 from node.management.stats.local import LocalStats
 from node.management.stats.time_series import PROCESS, SAMPLE_S, Key, Samples
 from node.management.stats.totals import queues_in
-from node.session.counters import Traffic
+from node.session.monitoring.counters import Traffic
 from node.system.cooperative import map_cooperatively
 
 

@@ -12,7 +12,7 @@ from node.broker.metadata.records import QueueRecord
 from node.management.queries import Queries
 from node.management.stats.local import ClientsOfQueues
 from node.management.stats.queue_reader import QUEUES_MAX, QueueReader
-from node.session.client import Row
+from node.session.clients.client import Row
 from node.system.cooperative import map_cooperatively
 
 

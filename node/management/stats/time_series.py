@@ -5,7 +5,7 @@ from bisect import bisect_right
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any, Final
 
-from node.session.counters import Churn, Traffic
+from node.session.monitoring.counters import Churn, Traffic
 
 SAMPLE_S: Final = 5
 """From one sample to the next."""

@@ -19,7 +19,7 @@ from node.runtime.protocols.stomp import STOMP
 
 if TYPE_CHECKING:
     from node.core import NodeCore
-    from node.session.client import SessionFactory
+    from node.session.clients.client import SessionFactory
     from node.session.service import Service
 
 PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP}
@@ -35,7 +35,7 @@ def protocol_of(port: ClientPort) -> ClientProtocol:
 
 
 def sessions_of(config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
-    from node.session.shared_port import SharedPort  # noqa: PLC0415
+    from node.session.clients.shared_port import SharedPort  # noqa: PLC0415
 
     own = protocol_of(port).sessions(config, core, port)
     others = {

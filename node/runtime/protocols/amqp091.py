@@ -9,7 +9,7 @@ from node.config.settings import Config
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
 if TYPE_CHECKING:
-    from node.session.client import SessionFactory
+    from node.session.clients.client import SessionFactory
 
 
 def amqp_sessions(config: Config, *, is_internal: bool = False) -> "SessionFactory":

@@ -10,7 +10,7 @@ from node.runtime.protocols.amqp091 import AMQP
 from node.runtime.protocols.client_protocol import ClientProtocol, SharedPorts
 
 if TYPE_CHECKING:
-    from node.session.client import SessionFactory
+    from node.session.clients.client import SessionFactory
 
 EMULATED_VERSION: Final = "4.2.0"
 """RabbitMQ's clients refuse other products and versions below 4, and need 4.2 for direct replies."""

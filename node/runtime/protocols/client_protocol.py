@@ -8,7 +8,7 @@ from node.net.websocket.endpoint import Endpoint
 
 if TYPE_CHECKING:
     from node.core import NodeCore
-    from node.session.client import SessionFactory
+    from node.session.clients.client import SessionFactory
     from node.session.service import Service
 
 

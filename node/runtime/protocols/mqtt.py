@@ -10,7 +10,7 @@ from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
 if TYPE_CHECKING:
     from node.core import NodeCore
-    from node.session.client import SessionFactory
+    from node.session.clients.client import SessionFactory
     from node.session.service import Service
 
 

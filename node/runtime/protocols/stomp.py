@@ -11,7 +11,7 @@ from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 
 if TYPE_CHECKING:
     from node.core import NodeCore
-    from node.session.client import SessionFactory
+    from node.session.clients.client import SessionFactory
 
 SERVER: Final = f"RabbitMQ/{RABBITMQ_VERSION} Warren/{__version__}"
 """Libraries choose their dialect by it. stomp-php and stompjms ask only RabbitMQ for a durable subscription."""

@@ -26,14 +26,15 @@ from node.message.channel_events import (
     Settle,
 )
 from node.message.published_run import PublishedRun
-from node.session import direct_reply
-from node.session.access_control import consume_error
+from node.session.access.access_control import consume_error
+from node.session.access.readers import ReadRight
+from node.session.access.remote_checks import decided, is_decided
 from node.session.channels.events import consumer_deleted
 from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit
 from node.session.channels.transaction import Transaction
-from node.session.client import ClientSession
-from node.session.counters import Traffic
+from node.session.clients.client import ClientSession
+from node.session.clients.sequencer import Sequencer
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import LinkConsumer
@@ -42,15 +43,14 @@ from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
-from node.session.lookup import auto_delete_record, forget_if_ended
+from node.session.monitoring.counters import Traffic
 from node.session.pending_requests import Runner, Script
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
 from node.session.publishing.publish import publish
 from node.session.publishing.routing import try_permissions
-from node.session.readers import ReadRight
-from node.session.remote_checks import decided, is_decided
-from node.session.sequencer import Sequencer
+from node.session.topology import direct_reply
+from node.session.topology.lookup import auto_delete_record, forget_if_ended
 
 SPARE_HOLDERS_MIN: Final = 16
 """Holders of ended consumers are dropped together, because that takes a look at each delivery and waiting event."""

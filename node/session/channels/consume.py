@@ -23,14 +23,15 @@ from node.errors import (
     ResourceLocked,
 )
 from node.message import codec
-from node.session import direct_reply, revocation
-from node.session.access_control import consume_error, require_access
+from node.session.access import revocation
+from node.session.access.access_control import consume_error, require_access
+from node.session.access.remote_checks import decided
+from node.session.access.remote_grant import RemoteGrant
 from node.session.channels.channel import ClientChannel
 from node.session.channels.consumer_arguments import ConsumerArguments, Reading
 from node.session.channels.events import consumer_created
 from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
-from node.session.client import ClientSession
-from node.session.counters import Traffic
+from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
 from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
@@ -39,10 +40,10 @@ from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.stream_reader import StreamReader
 from node.session.flow_control import charges
-from node.session.lookup import auto_delete_record, find_queue, forget_if_ended, rejection_error
+from node.session.monitoring.counters import Traffic
 from node.session.pending_requests import Script
-from node.session.remote_checks import decided
-from node.session.remote_grant import RemoteGrant
+from node.session.topology import direct_reply
+from node.session.topology.lookup import auto_delete_record, find_queue, forget_if_ended, rejection_error
 
 NEEDS_UPGRADE = "a link can use this cluster once all of its nodes run the newest release"
 

@@ -1,11 +1,11 @@
-"""The events of channels and consumers for `amq.rabbitmq.event`; see also node/session/client_events.py."""
+"""The events of channels and consumers for `amq.rabbitmq.event`; see also node/session/clients/client_events.py."""
 
 from typing import Any
 
 from node.broker.events import pid, table_terms
 from node.session.channels.holder import Holder
-from node.session.client import ClientSession
-from node.session.client_events import connection_name, emits_events, publish
+from node.session.clients.client import ClientSession
+from node.session.clients.client_events import connection_name, emits_events, publish
 from node.session.delivery.consumer import ClientConsumer
 
 

@@ -4,9 +4,9 @@ from typing import NamedTuple
 
 from node.broker.metadata.records import BindingRecord
 from node.message.field_types import Table
-from node.session.counters import Traffic
 from node.session.delivery.filtered_reader import RecordFilter
 from node.session.delivery.getter import Getter
+from node.session.monitoring.counters import Traffic
 
 
 class ConsumerOptions(NamedTuple):

@@ -16,17 +16,18 @@ from node.broker.queues import commands
 from node.errors import AmqpError, InternalError, ResourceError
 from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.message.codec import totals
-from node.session import client_events, login
+from node.session.access import login
+from node.session.access.readers import ReadRight
 from node.session.channels import events
 from node.session.channels.channel import ClientChannel
-from node.session.client import ClientSession, Row
-from node.session.connection import ProtocolCore
+from node.session.clients import client_events
+from node.session.clients.client import ClientSession, Row
+from node.session.clients.connection import ProtocolCore
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import RUN_BYTES
+from node.session.monitoring.stats import consumer_row
 from node.session.pending_requests import Runner, Script
-from node.session.readers import ReadRight
-from node.session.stats import consumer_row
 
 Channel = TypeVar("Channel", bound=ClientChannel)
 

@@ -5,7 +5,7 @@ from typing import Final, Protocol
 from node.broker.queues import commands
 from node.message.channel_events import Deliveries, Disposition
 from node.session.channels.holder import Holder
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.delivery.link_credit import LinkCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 

@@ -2,7 +2,7 @@
 
 from node.errors import ContentTooLarge
 from node.message.channel_events import Settle
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.flow_control.charges import UNCOMMITTED
 from node.session.publishing.bundle import Bundle
 

@@ -20,7 +20,7 @@ from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.errors import InternalError
-from node.session.connection import ClientConnection, Flushable
+from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.ack_batcher import AckBatcher
 from node.session.delivery.locator import Locator
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer

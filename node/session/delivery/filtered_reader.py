@@ -12,7 +12,7 @@ from node.broker.effects import PartlyLost, Slice
 from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.errors import InternalError
 from node.message import codec
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import UNLIMITED
 from node.session.delivery.read_ahead import GROWTH_RATIO
 from node.session.delivery.stream_reader import StreamReader

@@ -14,7 +14,7 @@ from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.streams.readers import TURN_SLICES
 from node.broker.version import Behaviour
 from node.limits import NEVER_MS
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import PARKED, ClientConsumer
 from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MS
 from node.session.flow_control.windows import NARROW_WINDOW

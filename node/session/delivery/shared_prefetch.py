@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from node.limits import NEVER_MS
+from node.session.clients.timers import Timers
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer, window_of
-from node.session.timers import Timers
 
 POLL_MS: Final = 1000
 """While a client holds as many messages as it may, its waiting messages are checked after each such time."""

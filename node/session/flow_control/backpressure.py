@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from node.errors import ResourceError
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
 from node.session.interfaces import Output, PauseReading, ResumeReading
 
 LATE_BYTES_MAX: Final = 32 << 20

@@ -25,7 +25,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.token_bucket import TokenBucket
 from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.bulk_detector import BulkDetector
 

@@ -8,7 +8,7 @@ A client that has not named its user yet goes on, because its login waits for th
 
 from collections.abc import Container, Mapping
 
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
 from node.session.interfaces import Output, PauseReading, ResumeReading
 
 

@@ -13,11 +13,11 @@ from typing import Final
 
 from node.errors import ResourceError
 from node.limits import NEVER_MS
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
+from node.session.clients.timers import Timers
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.charges import WAITING_MESSAGE
 from node.session.flow_control.memory_guard import MemoryGuard
-from node.session.timers import Timers
 
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 5_000

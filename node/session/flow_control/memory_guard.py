@@ -23,7 +23,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.membership.failure_detector import REPORT_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.errors import ResourceError
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.charges import Charge, Need
 from node.session.pending_requests import PendingRequests

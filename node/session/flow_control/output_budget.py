@@ -14,9 +14,9 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from node.limits import NEVER_MS
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
+from node.session.clients.timers import Timers
 from node.session.interfaces import Abort, Output
-from node.session.timers import Timers
 
 UNREAD_BYTES_MAX: Final = 1 << 20
 """A client with more unread bytes than this gets no more deliveries for now."""

@@ -13,10 +13,10 @@ from cluster.token_bucket import TokenBucket
 from node.broker.metadata.accounts.limits import PUBLISH_RATE
 from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
-from node.session.connection import ClientConnection, Throttle
+from node.session.clients.connection import ClientConnection, Throttle
+from node.session.clients.timers import Timers
 from node.session.flow_control.backpressure import BackPressure
 from node.session.interfaces import NodeInterface
-from node.session.timers import Timers
 
 BURST_MS: Final = 1_000
 """A bucket holds the tokens of this time."""

@@ -34,11 +34,11 @@ from node.message.properties import (
     decode_header,
     encode_header,
 )
-from node.session import direct_reply
-from node.session.access_control import has_tag
-from node.session.client import ClientSession
+from node.session.access.access_control import has_tag
+from node.session.clients.client import ClientSession
 from node.session.publishing.bundle import NO_HEADER_OPTIONS, HeaderOptions
 from node.session.publishing.publisher import Publisher
+from node.session.topology import direct_reply
 
 CACHED_MAX = 1024
 """Sets of properties whose directives are cached: most publishers use the same for each message."""

@@ -3,8 +3,8 @@
 from typing import Protocol
 
 from cluster.token_bucket import TokenBucket
-from node.session.client import ClientSession
-from node.session.counters import Traffic
+from node.session.clients.client import ClientSession
+from node.session.monitoring.counters import Traffic
 from node.session.publishing.bundle import Bundle
 
 

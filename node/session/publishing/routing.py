@@ -17,8 +17,7 @@ from node.broker.version import Behaviour
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.message.field_types import shown_text
 from node.message.published_run import PublishedRun
-from node.session import direct_reply
-from node.session.access_control import (
+from node.session.access.access_control import (
     TopicRights,
     check_access,
     check_topic,
@@ -27,9 +26,11 @@ from node.session.access_control import (
     topic_error,
     topic_rights,
 )
-from node.session.client import ClientSession
+from node.session.access.remote_checks import is_decided
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import Identity
+from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import RUN_BYTES
-from node.session.moving_queues import QueueMoving
 from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.messages import Messages
@@ -37,9 +38,8 @@ from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan, options_for
 from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
-from node.session.remote_checks import is_decided
-from node.session.remote_grant import RemoteGrant
-from node.session.token_scopes import Identity
+from node.session.topology import direct_reply
+from node.session.topology.moving_queues import QueueMoving
 
 CACHED_KEYS_SIZE_MAX = 512
 """The plan for keys in CC and BCC is cached only if they are this short together, because they are its cache key."""

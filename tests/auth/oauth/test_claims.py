@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node.config.settings import ConfigError, load
-from node.session.token_scopes import Grant, Identity
+from node.session.access.token_scopes import Grant, Identity
 from tests.auth.oauth.signer import Signer
 from tests.auth.oauth.verifier import check_with
 

@@ -11,7 +11,7 @@ from node.auth.oauth.key_ring import KeyRing
 from node.auth.oauth.key_sources import Issuer, KeyFile, discovery_url
 from node.auth.oauth.keys import Key, KeysError, read_keys
 from node.net.tls.ca import CertificateAuthority
-from node.session.token_scopes import Identity
+from node.session.access.token_scopes import Identity
 from tests.auth.oauth.server import Answers
 from tests.auth.oauth.signer import Signer, public_pem
 from tests.auth.oauth.verifier import check_with

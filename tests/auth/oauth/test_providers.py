@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from node.session.token_scopes import ACTIONS, Grant, Identity
+from node.session.access.token_scopes import ACTIONS, Grant, Identity
 from tests.auth.oauth.providers import NAMES, PROVIDERS, ROUTING_KEYS, VHOSTS
 from tests.auth.oauth.signer import Signer
 from tests.auth.oauth.verifier import check_with

@@ -16,7 +16,7 @@ from node.auth.oauth.claims import ResourceServer
 from node.auth.oauth.key_ring import READS_PER_INTERVAL_MAX, KeyRing
 from node.auth.oauth.keys import Key, read_keys
 from node.auth.oauth.tokens import TOKEN_CHARS_MAX, UNKNOWN_KEY, TokenVerifier
-from node.session.token_scopes import Identity, is_token, read_scopes
+from node.session.access.token_scopes import Identity, is_token, read_scopes
 from tests.auth.oauth.signer import AUDIENCE, Signer, public_pem
 
 SIGNER = Signer()

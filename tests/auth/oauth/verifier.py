@@ -6,7 +6,7 @@ from typing import Any
 
 from node.auth.oauth.tokens import make_tokens
 from node.config.settings import Config
-from node.session.token_scopes import Identity
+from node.session.access.token_scopes import Identity
 from tests.auth.oauth.signer import AUDIENCE
 
 

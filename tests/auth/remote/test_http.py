@@ -11,7 +11,7 @@ from node.auth.remote.backend import Account, Login, Unavailable
 from node.auth.remote.http_service import HttpService
 from node.config.settings import load
 from node.net.tls.ca import CertificateAuthority
-from node.session.remote_grant import Question
+from node.session.access.remote_grant import Question
 from tests.auth.remote.service import Service
 
 ANNA = Login("anna", "anna-secret")

@@ -11,7 +11,7 @@ from node.auth.remote.backend import Account, Login, Unavailable
 from node.auth.remote.ldap_directory import LdapDirectory
 from node.config.settings import ConfigError, load
 from node.net.tls.ca import CertificateAuthority
-from node.session.remote_grant import Question
+from node.session.access.remote_grant import Question
 from tests.auth.remote.slapd import BASE, GROUPS, PEOPLE, READER, Slapd, running_slapd
 
 BY_PATTERN = {"ldap_user_dn_pattern": f"uid=${{username}},{PEOPLE}"}

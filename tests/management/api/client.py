@@ -31,8 +31,8 @@ from node.management.status import CoreStatus
 from node.net.listener import Listener
 from node.protocols.amqp091.session.session import AmqpSession
 from node.runtime.processes.siblings import Siblings
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin, Output, Write
-from node.session.token_scopes import Identity
 from node.system.log_buffer import LogBuffer
 from tests.management.status_source import FakeStatusSource
 from tests.node.single_node import SingleNode

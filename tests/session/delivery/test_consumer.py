@@ -5,7 +5,7 @@ from typing import Any
 from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.protocols.amqp091.wire import methods as m
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer, State
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched

@@ -11,7 +11,7 @@ from node.broker.metadata import changes
 from node.broker.queues.streams import overtaking, readers
 from node.message.field_types import Timestamp
 from node.protocols.amqp091.wire import methods as m
-from node.session.queue_creation import arguments_command
+from node.session.topology.queue_creation import arguments_command
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.remote_shards import RemoteShards

@@ -4,8 +4,8 @@ from typing import Any
 
 from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.scan_items import PUBLISH
-from node.session.counters import Traffic
 from node.session.flow_control.accounting import charged_bytes
+from node.session.monitoring.counters import Traffic
 from node.session.publishing.publish import publish
 from tests.session.client import content
 from tests.session.loopback import Loopback

@@ -14,10 +14,10 @@ from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.publishing import publish, routing, sorter, sorter_reference
+from tests.session.access.test_tokens import ENDS_S, TOKEN, identity, refusal
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher
-from tests.session.test_tokens import ENDS_S, TOKEN, identity, refusal
 
 SORTERS = (sorter_reference, sorter)
 QUEUES = ("q0", "q1", "q2", "q3")

@@ -11,7 +11,7 @@ from node.broker.queues.state import key_index, parked
 from node.broker.version import NEWEST
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
-from node.session.queue_creation import arguments_command
+from node.session.topology.queue_creation import arguments_command
 from tests.amqp_client import Received
 from tests.sim.checks.history import Message
 from tests.sim.clients.actors import Actor, Consumer

@@ -18,7 +18,7 @@ from node.broker.queues.state import packed
 from node.core import NodeCore
 from node.errors import AmqpError
 from node.session.pending_requests import Runner, Script
-from node.session.queue_creation import arguments_command
+from node.session.topology.queue_creation import arguments_command
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 

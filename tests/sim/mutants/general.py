@@ -35,9 +35,9 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
 from node.session.channels.channel import ClientChannel
-from node.session.metadata_sync import MetadataSync
 from node.session.publishing.receipt import Receipt
 from node.session.publishing.route_cache import RoutePlan
+from node.session.topology.metadata_sync import MetadataSync
 from tests.cluster.raft.mutants import Mutant, after
 from tests.sim.world import SimNode, World
 

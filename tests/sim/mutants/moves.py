@@ -6,7 +6,7 @@ from node.broker.queues.checkpoint import export
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.queue import Queue
 from node.session.delivery.consumer import ClientConsumer
-from node.session.moving_queues import MovingQueues
+from node.session.topology.moving_queues import MovingQueues
 
 Patch = pytest.MonkeyPatch
 

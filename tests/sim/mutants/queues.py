@@ -21,7 +21,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.sequence_window import SequenceWindow
 from node.session.channels import commit as tx
 from node.session.channels.channel import ClientChannel
-from node.session.dead_lettering import DeadLetterForwarders
+from node.session.forwarding.dead_lettering import DeadLetterForwarders
 from node.session.publishing.receipt import RefusableReceipt
 from tests.cluster.raft.mutants import after
 from tests.sim import features

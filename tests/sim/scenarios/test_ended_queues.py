@@ -13,7 +13,7 @@ from node.broker.queues.commands import MessageAction, MessageRange
 from node.control import ended_queues
 from node.control.reconciler import Reconciler
 from node.protocols.amqp091.wire import methods as m
-from node.session.dead_lettering import DeadLetterForwarder
+from node.session.forwarding.dead_lettering import DeadLetterForwarder
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits

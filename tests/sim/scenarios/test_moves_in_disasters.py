@@ -10,7 +10,7 @@ from node.broker.metadata.records import Phase
 from node.broker.queues.moves.marks import MoveMarks, Stage
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.core import NodeCore
-from node.session.moving_queues import MovingQueues
+from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import Confirmed, Received
 from tests.sim.backups import RestoredCluster
 from tests.sim.cluster import SimCluster

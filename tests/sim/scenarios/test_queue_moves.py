@@ -11,7 +11,7 @@ from node.broker.metadata.records import Phase, QueueRecord
 from node.broker.queues.moves.marks import MoveMarks, Stage
 from node.control.queue_moves.coordinator import CLAIM_MS_MAX, STANDBY_MS
 from node.protocols.amqp091.wire import methods
-from node.session.moving_queues import MovingQueues
+from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, Received, Replied
 from tests.sim import moves
 from tests.sim.cluster import SimClient, SimCluster

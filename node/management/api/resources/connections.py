@@ -15,7 +15,7 @@ from node.management.stats.queue_reader import QueueReader
 from node.management.stats.replicas import ShardCursors
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import Cursor
-from node.session.client import Kind, Row
+from node.session.clients.client import Kind, Row
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
 NO_ACCESS = "User not authorised to access object"

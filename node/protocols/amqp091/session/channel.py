@@ -23,7 +23,7 @@ from node.protocols.amqp091.wire.methods import (
 )
 from node.protocols.amqp091.wire.scan_items import FRAME_OVERHEAD_BYTES
 from node.session.channels.channel import ClientChannel
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.delivery.link_consumer import LinkConsumer

@@ -12,13 +12,13 @@ from node.protocols.amqp091.session import links
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import INCARNATIONS_ARGUMENT, LinkPublishes, LinkRelease
-from node.session import declare
 from node.session.channels import consume, settle
 from node.session.channels.commit import commit
 from node.session.channels.holder import ConsumerOptions
 from node.session.channels.transaction import Transaction
-from node.session.lookup import generate_name
 from node.session.pending_requests import Script
+from node.session.topology import declare
+from node.session.topology.lookup import generate_name
 
 CONSUMER_TAG_PREFIX = "amq.ctag-"
 _DELIVER = struct.pack(">HH", 60, 60)

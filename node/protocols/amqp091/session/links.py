@@ -13,12 +13,12 @@ from node.protocols.amqp091.wire.link_methods import (
     LinkUnroutable,
 )
 from node.protocols.amqp091.wire.methods import BasicConsume
-from node.session.access_control import has_tag, require_access
+from node.session.access.access_control import has_tag, require_access
 from node.session.channels.consume import NEEDS_UPGRADE
 from node.session.delivery.stream_reader import StreamReader
-from node.session.lookup import find_queue
 from node.session.pending_requests import Script
 from node.session.publishing.numbering import NUMBER_MAX, Numbering
+from node.session.topology.lookup import find_queue
 
 ARGUMENTS = (LINK_ARGUMENT, INCARNATIONS_ARGUMENT)
 

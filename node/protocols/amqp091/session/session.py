@@ -31,16 +31,16 @@ from node.protocols.amqp091.wire.methods import (
     ConnectionUpdateSecretOk,
     Method,
 )
-from node.session import login
+from node.session.access import login
+from node.session.access.token_scopes import Grant
 from node.session.channels.consume import share_prefetch
 from node.session.channels.session import SessionWithChannels
-from node.session.client import EXPIRED, Handshake, Kind, Row
+from node.session.clients.client import EXPIRED, Handshake, Kind, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.interfaces import LoginRefused
+from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
-from node.session.stats import connection_row
-from node.session.token_scopes import Grant
 
 
 class AmqpSession(SessionWithChannels[AmqpChannel]):

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from node.protocols.amqp091.session.channel import AmqpChannel
-from node.session.client import ClientSession, Row
+from node.session.clients.client import ClientSession, Row
 
 
 def channel_rows(session: ClientSession, channels: Iterable[AmqpChannel]) -> Iterator[Row]:

@@ -1,4 +1,4 @@
-"""RabbitMQ's addresses of AMQP 1.0. Version 1 is the grammar of node/session/destinations.py; version 2 is this.
+"""RabbitMQ's addresses of AMQP 1.0. Version 1 is the grammar of topology/destinations.py; version 2 is this.
 
     /queues/Q            the queue, which must exist
     /exchanges/X[/K]     the exchange, with the routing key K or an empty one
@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote
 
 from node.limits import NAME_BYTES_MAX
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
-from node.session.destinations import BadPath, Path, PathKind, parse_path
+from node.session.topology.destinations import BadPath, Path, PathKind, parse_path
 
 MANAGEMENT: Final = "/management"
 QUEUES: Final = "/queues/"

@@ -17,12 +17,12 @@ from node.protocols.amqp10.wire.performatives import Modified
 from node.session.channels.consume import consume
 from node.session.channels.holder import ConsumerOptions
 from node.session.channels.settle import RETURNS
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.delivery_times import DeliveryTimes
 from node.session.delivery.link_credit import LinkCredit
-from node.session.lookup import query_state
 from node.session.pending_requests import Script
+from node.session.topology.lookup import query_state
 
 UNSETTLED_RUNS_SCANNED_MAX: Final = 1000
 """Bounds the search for a link's oldest delivery."""

@@ -12,7 +12,7 @@ from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.sections import Properties, filter_view
 from node.protocols.amqp10.wire.types import Described
-from node.session.connection import ClientConnection
+from node.session.clients.connection import ClientConnection
 from node.session.delivery.filtered_reader import STEP_BYTES, RecordFilter
 
 FIELDS_MAX: Final = 16

@@ -8,7 +8,7 @@ from node.broker.effects import Slice
 from node.protocols.amqp10.connection.link import Link
 from node.protocols.amqp10.session.termini import Terminus
 from node.session.channels.channel import ClientChannel
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.pending_requests import Script
 
 OnEnd = Callable[[ClientChannel], None]

@@ -14,7 +14,7 @@ from node.protocols.amqp10.session.link import LinkChannel, OnEnd
 from node.protocols.amqp10.session.management.requests import answer
 from node.protocols.amqp10.session.termini import Terminus
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.flow_control.charges import Charge, Need
 from node.session.pending_requests import Script

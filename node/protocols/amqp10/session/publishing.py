@@ -18,9 +18,9 @@ from node.protocols.amqp10.session.termini import Inbound, Terminus
 from node.protocols.amqp10.wire.codec import to_runs
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import RELEASED, Outcome, Rejected, error_of
-from node.session.client import ClientSession
-from node.session.destinations import Path
+from node.session.clients.client import ClientSession
 from node.session.pending_requests import Script
+from node.session.topology.destinations import Path
 
 CREDIT_MAX: Final = 8192
 """A link's credit and its messages without an outcome, together. A quarter is renewed at a time."""

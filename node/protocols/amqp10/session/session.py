@@ -31,15 +31,15 @@ from node.protocols.amqp10.session.link_pair import ReplyLink, RequestLink
 from node.protocols.amqp10.session.publishing import PublishingLink
 from node.protocols.amqp10.session.stats import session_row
 from node.protocols.amqp10.wire.performatives import Target
-from node.session import login
+from node.session.access import login
 from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
-from node.session.client import Handshake, Kind, Row
+from node.session.clients.client import Handshake, Kind, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.interfaces import LoginRefused
+from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
-from node.session.stats import connection_row
 
 _LINK = charges.CHANNEL._replace(what="link")
 

@@ -13,8 +13,8 @@ from node.protocols.amqp10.connection.session import Session
 from node.protocols.amqp10.session.arguments import to_table
 from node.protocols.amqp10.session.publishing import PublishingLink
 from node.protocols.amqp10.wire.types import Described
-from node.session.client import Row
-from node.session.stats import shown
+from node.session.clients.client import Row
+from node.session.monitoring.stats import shown
 
 _SETTLE_MODES = ("unsettled", "settled", "mixed")
 

@@ -25,14 +25,14 @@ from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Coordinator, Source, Target
 from node.protocols.amqp10.wire.reference import Destination
 from node.protocols.amqp10.wire.types import Described, Symbol, Ulong
-from node.session import declare, direct_reply
-from node.session.access_control import require_access
+from node.session.access.access_control import require_access
 from node.session.channels.channel import ClientChannel
 from node.session.delivery.filtered_reader import RecordFilter
-from node.session.destinations import Path, PathKind, QueueOptions, declare_with, ensure_queue
-from node.session.lookup import await_metadata, find_queue, generate_name, rejection_error
 from node.session.pending_requests import Script
 from node.session.publishing.routing import check_publishable
+from node.session.topology import declare, direct_reply
+from node.session.topology.destinations import Path, PathKind, QueueOptions, declare_with, ensure_queue
+from node.session.topology.lookup import await_metadata, find_queue, generate_name, rejection_error
 
 TOPIC: Final = "topic"
 TEMPORARY_TOPIC: Final = "temporary-topic"

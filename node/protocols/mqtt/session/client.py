@@ -12,14 +12,14 @@ from node.protocols.mqtt.session.delivery.fan_out import Subscriber
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.client import ClientSession, Handshake
-from node.session.connection import Flushable
+from node.session.access.remote_checks import decided
+from node.session.clients.client import ClientSession, Handshake
+from node.session.clients.connection import Flushable
+from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.interfaces import Fault, LoginRefused, RequestRefused
 from node.session.pending_requests import Script
-from node.session.remote_checks import decided
-from node.session.sequencer import Sequencer
 
 T = TypeVar("T")
 

@@ -26,7 +26,7 @@ from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import Replay
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import login
+from node.session.access import login
 from node.session.flow_control import charges
 from node.session.interfaces import RequestRefused
 from node.session.pending_requests import Runner, Script

@@ -11,11 +11,11 @@ from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.permissions import refusal_of
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import login
-from node.session.access_control import vhost_error
+from node.session.access import login
+from node.session.access.access_control import vhost_error
+from node.session.access.login import Credentials
+from node.session.access.token_scopes import TryLater, is_token
 from node.session.flow_control.charges import LOGIN, Charge
-from node.session.login import Credentials
-from node.session.token_scopes import TryLater, is_token
 
 VHOSTS_BY_PORT: Final = "mqtt_port_to_vhost_mapping"
 VHOSTS_BY_CERTIFICATE: Final = "mqtt_default_vhosts"

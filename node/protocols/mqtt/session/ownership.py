@@ -4,9 +4,9 @@ from node.broker.metadata.mqtt.subscriptions import session_queue_name
 from node.broker.queues.mqtt.pages import SessionInfo
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.permissions import queue_error
-from node.session.access_control import has_tag
+from node.session.access.access_control import has_tag
+from node.session.access.remote_grant import RemoteGrant
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
-from node.session.remote_grant import RemoteGrant
 
 
 def may_replace(session: MqttClient, vhost: str, old: SessionInfo, *, clean_start: bool) -> bool:

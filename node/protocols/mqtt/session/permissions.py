@@ -8,10 +8,10 @@ from node.broker.topics.names import split_share
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import access_control
+from node.session.access import access_control
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import Identity
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
-from node.session.remote_grant import RemoteGrant
-from node.session.token_scopes import Identity
 
 
 def publish_error(session: MqttClient, vhost: str, topic: str) -> str:

@@ -35,13 +35,14 @@ from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import client_events, readers
-from node.session.client import EXPIRED, Kind, Row
+from node.session.access import readers
+from node.session.clients import client_events
+from node.session.clients.client import EXPIRED, Kind, Row
+from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import NoReply, Runner, Script
-from node.session.sequencer import Sequencer
 
 EARLY_PAUSE_BYTES: Final = 64 << 10
 """A client that has sent more than this behind its CONNECT is not read until CONNACK."""

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.subscribing.subscriptions import Subscriptions
 from node.session.channels.holder import ConsumerOptions
-from node.session.client import Kind, Row
-from node.session.stats import connection_row, consumer_row
+from node.session.clients.client import Kind, Row
+from node.session.monitoring.stats import connection_row, consumer_row
 
 
 def rows(session: MqttClient, subscriptions: Subscriptions | None, kind: Kind) -> Iterator[Row]:

@@ -26,15 +26,15 @@ from node.protocols.stomp.session.destinations import shared_queue
 from node.protocols.stomp.wire.errors import FrameRefused, StompError
 from node.protocols.stomp.wire.frames import Headers, flag_in
 from node.protocols.stomp.wire.messages import message_frames
-from node.session.access_control import require_access
+from node.session.access.access_control import require_access
 from node.session.channels.channel import ClientChannel
 from node.session.channels.transaction import Transaction
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.delivery_times import DeliveryTimes
-from node.session.destinations import ensure_queue
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script
+from node.session.topology.destinations import ensure_queue
 
 HEADER_BYTES: Final = 100
 """What a header of a waiting frame is charged beside its text."""

@@ -11,7 +11,7 @@ from node.message.field_types import FieldValue, Long, Table, encode_shortstr
 from node.protocols.stomp.wire.errors import FrameRefused, quoted
 from node.protocols.stomp.wire.frames import Headers, flag_in, natural, text_of
 from node.protocols.stomp.wire.properties import REPLY_QUEUE, TEMP_QUEUE
-from node.session.destinations import BadPath, Path, PathKind, QueueOptions, parse_path
+from node.session.topology.destinations import BadPath, Path, PathKind, QueueOptions, parse_path
 
 SUBSCRIPTION_PREFIX: Final = "stomp-subscription-"
 CACHED_MAX: Final = 4096

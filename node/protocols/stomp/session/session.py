@@ -13,18 +13,18 @@ from node.protocols.stomp.session.channel import StompChannel
 from node.protocols.stomp.session.destinations import resolve
 from node.protocols.stomp.session.dispatch import start
 from node.protocols.stomp.wire.errors import StompError
-from node.session import login
-from node.session.access_control import vhost_error
+from node.session.access import login
+from node.session.access.access_control import vhost_error
 from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
-from node.session.client import Handshake, Kind, Row
+from node.session.clients.client import Handshake, Kind, Row
 from node.session.context import SessionContext
-from node.session.declare import SERVER_NAME_PREFIX
 from node.session.flow_control import charges
 from node.session.interfaces import LoginRefused, RequestRefused
-from node.session.lookup import generate_name
+from node.session.monitoring.stats import connection_row
 from node.session.pending_requests import Runner, Script
-from node.session.stats import connection_row
+from node.session.topology.declare import SERVER_NAME_PREFIX
+from node.session.topology.lookup import generate_name
 
 
 class StompSession(SessionWithChannels[StompChannel]):

@@ -23,13 +23,20 @@ from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted
 from node.protocols.stomp.wire.frames import Frame, Headers, natural, number_in
 from node.protocols.stomp.wire.properties import TEMP_QUEUE
 from node.protocols.stomp.wire.sends import destination_in
-from node.session import declare
-from node.session.access_control import require_access
+from node.session.access.access_control import require_access
 from node.session.channels.consume import cancel, consume
 from node.session.channels.holder import ConsumerOptions
-from node.session.destinations import DURABLE, Path, PathKind, bound_queue, declare_with, ensure_queue
-from node.session.lookup import generate_name
 from node.session.pending_requests import Script
+from node.session.topology import declare
+from node.session.topology.destinations import (
+    DURABLE,
+    Path,
+    PathKind,
+    bound_queue,
+    declare_with,
+    ensure_queue,
+)
+from node.session.topology.lookup import generate_name
 
 PREFETCH_MAX: Final = 65_535
 

@@ -7,7 +7,7 @@ from node.broker.metadata.records import LinkRights
 from node.broker.metadata.state import links
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
-from node.session.token_scopes import Grant
+from node.session.access.token_scopes import Grant
 from tests.links.managed import LOCAL, NAMES, value_of
 from tests.management.api.client import ApiDriver
 from tests.node.single_node import SingleNode

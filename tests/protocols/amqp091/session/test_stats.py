@@ -7,7 +7,7 @@ import pytest
 
 from node.message.field_types import Decimal
 from node.protocols.amqp091.wire import methods as m
-from node.session.client import Kind
+from node.session.clients.client import Kind
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready

@@ -10,7 +10,7 @@ from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import ExchangeBind, ExchangeDeclare, QueueDeclare
 from node.protocols.mqtt.session.session import MqttSession
-from node.session.token_scopes import Identity, read_scopes
+from node.session.access.token_scopes import Identity, read_scopes
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 

@@ -7,9 +7,9 @@ from node.management.api.parsing.models import Model, Strings, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
-from node.session.access_control import access_error
-from node.session.remote_grant import RemoteGrant
-from node.session.token_scopes import ACTIONS, Identity
+from node.session.access.access_control import access_error
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import ACTIONS, Identity
 from node.system.cooperative import map_cooperatively
 
 NAMES_MAX = 500

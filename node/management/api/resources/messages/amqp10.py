@@ -12,8 +12,8 @@ from node.protocols.amqp10.wire.errors import DecodeError
 from node.protocols.amqp10.wire.sections import Properties
 from node.protocols.amqp10.wire.to_record import ENCODED_TYPE
 from node.protocols.amqp10.wire.types import Described, Uuid, decode
-from node.session.client import Row
-from node.session.stats import shown
+from node.session.clients.client import Row
+from node.session.monitoring.stats import shown
 
 DECODED_BYTES_MAX: Final = 16 << 10
 """Of the properties, and of a body that is no string. Each byte may be a value, which takes a microsecond or two."""

@@ -23,7 +23,7 @@ from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, SearchParams
 from node.message.properties import BasicProperties
-from node.session.stats import shown
+from node.session.monitoring.stats import shown
 from node.system.cooperative import yield_if_due
 
 COUNT_DEFAULT = 50

@@ -16,7 +16,7 @@ from node.management.partial_results import require_shards
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
 from node.message.records import Record
-from node.session.client import Row
+from node.session.clients.client import Row
 from node.system.cooperative import yield_if_due
 
 PART_S: Final = 0.5

@@ -1,4 +1,4 @@
-"""`.../tap`: a live view of what is published to an exchange. The caller polls it; see node/session/taps.py."""
+"""`.../tap`: a live view of what is published to an exchange. The caller polls it, as long as it watches."""
 
 from base64 import b64decode
 from collections.abc import Callable
@@ -22,14 +22,14 @@ from node.management.api.resources.messages.browse import show_payload, shown_pr
 from node.management.api.resources.topology.exchanges import find_exchange
 from node.management.tap_queries import ReadTap
 from node.message.records import Record
-from node.session.access_control import access_error, permission_error, topic_error
-from node.session.client import Row
-from node.session.declare import SERVER_NAME_PREFIX
+from node.session.access.access_control import access_error, permission_error, topic_error
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import Grant, Identity
+from node.session.clients.client import Row
 from node.session.interfaces import NodeInterface
-from node.session.remote_grant import RemoteGrant
-from node.session.stats import shown
-from node.session.taps import Copy
-from node.session.token_scopes import Grant, Identity
+from node.session.monitoring.stats import shown
+from node.session.monitoring.taps import Copy
+from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 ID_SIZE_MAX: Final = 64

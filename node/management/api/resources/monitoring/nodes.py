@@ -11,7 +11,7 @@ from node.management.api.responses.pagination import Listing
 from node.management.processes import SHARED, by_node, fold_node_row
 from node.management.stats.local import NodeInfo
 from node.management.stats.process import absent
-from node.session.client import Row
+from node.session.clients.client import Row
 
 MEMORY_PARTS = (
     "allocated_unused", "atom", "binary", "code", "connection_channels", "connection_other", "connection_readers",

@@ -13,7 +13,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.responses.pagination import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
 from node.management.interfaces import UnansweredError
 from node.protocols.mqtt.session.service import MqttService
-from node.session.client import Row
+from node.session.clients.client import Row
 from node.system.cooperative import yield_to_loop
 
 PAGE_CHARACTERS_MAX: Final = 1 << 20

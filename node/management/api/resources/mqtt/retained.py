@@ -24,9 +24,9 @@ from node.protocols.mqtt.records import EXCHANGE, unpack_records
 from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire import properties
-from node.session.access_control import topic_rights
-from node.session.client import Row
-from node.session.token_scopes import Identity
+from node.session.access.access_control import topic_rights
+from node.session.access.token_scopes import Identity
+from node.session.clients.client import Row
 from node.system.cooperative import yield_if_due
 
 TRUNCATE_BYTES_DEFAULT: Final = 4096

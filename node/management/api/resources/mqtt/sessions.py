@@ -35,7 +35,7 @@ from node.management.mqtt.queries import (
 )
 from node.management.stats.queue_reader import QueueReader
 from node.protocols.mqtt.session.service import MqttService
-from node.session.client import Row
+from node.session.clients.client import Row
 from node.system.cooperative import map_cooperatively, yield_if_due, yield_to_loop
 
 FIRST_ROWS: Final = 128

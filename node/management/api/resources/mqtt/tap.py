@@ -17,8 +17,8 @@ from node.management.api.resources.mqtt.retained import Topics, show_properties,
 from node.management.tap_queries import ReadTap
 from node.message.records import stored_form
 from node.protocols.mqtt.records import EXCHANGE, unpack_records
-from node.session.client import Row
-from node.session.taps import Copy
+from node.session.clients.client import Row
+from node.session.monitoring.taps import Copy
 
 FILTER_SIZE_MAX: Final = 1024
 """Publishers pay for matching it."""

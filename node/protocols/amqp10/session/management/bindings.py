@@ -10,9 +10,9 @@ from node.broker.metadata.records import BindingRecord
 from node.protocols.amqp10.session.addresses import check_one_line, decode_name, encode_name, invalid_field
 from node.protocols.amqp10.session.arguments import to_map
 from node.protocols.amqp10.session.management.bodies import Handling, read_fields, read_name
-from node.session import declare
-from node.session.lookup import await_metadata
-from node.session.sequencer import Sequencer
+from node.session.clients.sequencer import Sequencer
+from node.session.topology import declare
+from node.session.topology.lookup import await_metadata
 
 
 def post(script: Sequencer[Any], body: Any) -> Handling:

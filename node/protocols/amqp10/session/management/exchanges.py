@@ -6,8 +6,8 @@ from typing import Any
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.session.management.bodies import Handling, read_fields, read_name
-from node.session import declare
-from node.session.sequencer import Sequencer
+from node.session.clients.sequencer import Sequencer
+from node.session.topology import declare
 
 
 def put(script: Sequencer[Any], body: Any, segment: str) -> Handling:

@@ -11,10 +11,10 @@ from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.session.arguments import to_map
 from node.protocols.amqp10.session.management.bodies import Handling, read_fields, read_name
 from node.protocols.amqp10.wire.types import Array, Uint, Ulong
-from node.session import declare, direct_reply
-from node.session.client import ClientSession
-from node.session.lookup import await_metadata, rejection_error
-from node.session.sequencer import Sequencer
+from node.session.clients.client import ClientSession
+from node.session.clients.sequencer import Sequencer
+from node.session.topology import declare, direct_reply
+from node.session.topology.lookup import await_metadata, rejection_error
 
 
 def get(script: Sequencer[Any], _body: Any, segment: str) -> Handling:

@@ -21,7 +21,7 @@ from node.protocols.amqp10.wire.sections import (
     encode_message,
     value_body,
 )
-from node.session.sequencer import Sequencer
+from node.session.clients.sequencer import Sequencer
 
 REQUEST_BYTES_MAX: Final = ARGUMENTS_BYTES_MAX
 """A request is decoded in one turn."""

@@ -8,11 +8,11 @@ from cluster.types import METADATA_GROUP
 from node.errors import AccessRefused, PreconditionFailed
 from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.session.management.bodies import Handling
-from node.session import login
-from node.session.client import ClientSession
+from node.session.access import login
+from node.session.access.token_scopes import Grant
+from node.session.clients.client import ClientSession
+from node.session.clients.sequencer import Sequencer
 from node.session.pending_requests import NoReply, Runner, Script
-from node.session.sequencer import Sequencer
-from node.session.token_scopes import Grant
 
 
 def put(script: Sequencer[Any], body: Any) -> Handling:

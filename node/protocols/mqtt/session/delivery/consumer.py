@@ -15,7 +15,7 @@ from node.protocols.mqtt.session.delivery.options import Options
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.access_control import vhost_error
+from node.session.access.access_control import vhost_error
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 
 CONSUMER_TAG: Final = "mqtt"

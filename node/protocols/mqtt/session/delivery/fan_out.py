@@ -15,7 +15,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.options import Options, merged, size_of
-from node.session.client import ClientSession
+from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
 
 TURN_RUNS_MAX: Final = 16_000

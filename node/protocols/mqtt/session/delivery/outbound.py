@@ -19,7 +19,7 @@ from node.protocols.mqtt.session.delivery.options import Options, identifiers
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.access_control import ReadableTopics
+from node.session.access.access_control import ReadableTopics
 from node.session.delivery.consumer import ClientConsumer
 from node.session.pending_requests import Runner, Script
 

@@ -36,11 +36,11 @@ from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.subscribing.kept import KeptSubscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session.moving_queues import QueueMoving
+from node.session.access.remote_grant import RemoteGrant
 from node.session.pending_requests import Runner, Script
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.route_cache import RoutePlan
-from node.session.remote_grant import RemoteGrant
+from node.session.topology.moving_queues import QueueMoving
 
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""

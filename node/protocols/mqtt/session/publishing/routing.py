@@ -10,9 +10,9 @@ from node.message.records import read_record
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, record_key_of
 from node.session.context import SessionContext
-from node.session.moving_queues import QueueMoving
 from node.session.publishing.route_cache import CacheEntry, PlanCache, RoutePlan
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
+from node.session.topology.moving_queues import QueueMoving
 
 CACHED_TOPIC_SIZE_MAX: Final = 512
 

@@ -6,7 +6,7 @@ from functools import partial
 from node.message.records import read_record
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, pack_records, record_key_of
-from node.session.taps import BODY_BYTES_MAX, Taps, Truncated
+from node.session.monitoring.taps import BODY_BYTES_MAX, Taps, Truncated
 
 
 def show_to(taps: Taps, vhost: str, header: Header, payloads: Sequence[bytes]) -> None:

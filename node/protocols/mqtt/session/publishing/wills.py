@@ -18,12 +18,12 @@ from node.protocols.mqtt.session.publishing.routing import Router
 from node.protocols.mqtt.session.publishing.tapping import show_to
 from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
-from node.session.access_control import publish_error, reserved_error
+from node.session.access.access_control import publish_error, reserved_error
+from node.session.access.token_scopes import Identity
+from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
 from node.session.interfaces import RequestRefused
-from node.session.moving_queues import QueueMoving
-from node.session.outbox_sender import BatchScript, OutboxSender, Outcome
 from node.session.pending_requests import NoReply, Runner, Script
-from node.session.token_scopes import Identity
+from node.session.topology.moving_queues import QueueMoving
 
 BATCH_WILLS_MAX: Final = 128
 """Wills of a shard in flight. When a node dies, those of all its clients are due at once."""

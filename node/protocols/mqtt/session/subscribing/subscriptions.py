@@ -18,10 +18,10 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.subscribing.shares import Shares
 from node.protocols.mqtt.session.subscribing.system_topics import SystemTopics
 from node.protocols.mqtt.wire.reasons import Reason
-from node.session import readers, revocation
+from node.session.access import readers, revocation
+from node.session.access.remote_grant import RemoteGrant
 from node.session.flow_control.charges import Charge
 from node.session.pending_requests import Script
-from node.session.remote_grant import RemoteGrant
 
 ALWAYS, IF_NEW = 0, 1
 """The values of Retain Handling that ask for retained messages."""

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.session.token_scopes import Identity, read_scopes
+from node.session.access.token_scopes import Identity, read_scopes
 from tests.management.api.client import ApiDriver
 
 PATTERNS = {"configure": "", "write": "^amq.default$", "read": "(?i)^jobs"}

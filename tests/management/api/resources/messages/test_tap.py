@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.protocols.amqp091.wire import methods as m
-from node.session import taps
+from node.session.monitoring import taps
 from tests.management.api.client import ApiDriver, Response
 
 

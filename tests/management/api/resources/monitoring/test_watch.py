@@ -12,8 +12,8 @@ from aiohttp.test_utils import make_mocked_request
 
 from node.management.api import server
 from node.management.api.responses import server_sent_events
+from node.session.access.token_scopes import Identity
 from node.session.interfaces import BAD_CREDENTIALS
-from node.session.token_scopes import Identity
 from tests.management.api.client import ApiDriver
 
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from node.broker.metadata import changes
-from node.session.taps import LEASE_MS
+from node.session.monitoring.taps import LEASE_MS
 from tests.management.api.client import ApiDriver, Response
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds

@@ -1,4 +1,4 @@
-"""Bindings of `amq.rabbitmq.event` over HTTP. tests/session/test_events.py has the rules."""
+"""Bindings of `amq.rabbitmq.event` over HTTP. tests/session/monitoring/test_events.py has the rules."""
 
 from tests.management.api.client import ApiDriver
 

@@ -1,0 +1,59 @@
+"""The clients of a node that get messages, as far as revocation.py has to find them again."""
+
+from collections.abc import Callable
+from typing import Final, NamedTuple
+
+from node.errors import AmqpError
+from node.limits import NEVER_MS
+from node.session.clients.connection import ClientConnection
+from node.session.delivery.consumer import ClientConsumer
+
+RENEWAL_GRACE_MS: Final = 5_000
+"""So long after its token has expired, a client that can renew it still gets messages."""
+
+
+class ReadRight(NamedTuple):
+    """The right on which the deliveries of one subscription depend.
+
+    Args:
+        check: returns why the user no longer has it. It changes nothing.
+        end: tells the client. It may be called after the subscription has ended in another way.
+        consumer: is suspended until `end`.
+    """
+
+    check: Callable[[], AmqpError | None]
+    end: Callable[[AmqpError], None]
+    consumer: ClientConsumer | None = None
+
+
+class TokenTimer:
+    __slots__ = ("on_expiry", "timer_due_ms")
+
+    def __init__(self, on_expiry: Callable[[], None]) -> None:
+        self.on_expiry = on_expiry
+        self.timer_due_ms = NEVER_MS
+
+    def on_timer(self, _now_ms: int) -> None:
+        self.on_expiry()
+
+
+class Readers:
+    """Connections, by their numbers.
+
+    Attributes:
+        by_user: those with stored permissions that have had a consumer.
+        unconfirmed: those with subscriptions whose server's answers have expired, oldest first.
+    """
+
+    __slots__ = ("by_user", "unconfirmed")
+
+    def __init__(self) -> None:
+        self.by_user: dict[str, dict[int, None]] = {}
+        self.unconfirmed: dict[int, None] = {}
+
+    def remove(self, client: ClientConnection) -> None:
+        self.unconfirmed.pop(client.conn, None)
+        if conns := self.by_user.get(client.user):
+            conns.pop(client.conn, None)
+            if not conns:
+                del self.by_user[client.user]

@@ -1,0 +1,112 @@
+"""Ends the deliveries that a client may no longer get. No message pays for a check.
+
+A protocol lists its `ClientSession.read_rights`. They are checked when a subscription begins, and again:
+
+    stored permissions   before any delivery that follows their change on this node
+    a token              when it is renewed; its expiry is a timer of the `ClientSession`
+    a server's answers   when they have expired
+
+A forbidden subscription stops at once. Telling the clients takes longer, so many of them take several ticks.
+"""
+
+from collections import deque
+from collections.abc import Iterable, Mapping
+from functools import partial
+from itertools import islice
+from typing import Final
+
+from cluster.cluster_time import TICK_MS
+from node.errors import AmqpError
+from node.limits import NEVER_MS
+from node.session.access.access_control import vhost_error
+from node.session.access.readers import ReadRight
+from node.session.access.remote_checks import decided
+from node.session.access.remote_grant import RemoteGrant
+from node.session.clients.client import ClientSession
+from node.session.context import SessionContext
+from node.session.interfaces import RequestRefused
+from node.session.pending_requests import Runner, Script
+
+ENDS_AT_ONCE_MAX: Final = 200
+CONFIRMATIONS_PER_S_MAX: Final = 200
+"""For so many connections a node asks the servers again. More subscribers make the interval longer, not the load."""
+
+Forbidden = tuple[ClientSession, ReadRight, AmqpError]
+
+
+def watch(session: ClientSession) -> None:
+    """Call this when a subscription has begun."""
+    readers = session.context.readers
+    if session.ended:
+        return
+    if session.grant is None:
+        readers.by_user.setdefault(session.user, {})[session.conn] = None
+    elif isinstance(session.grant, RemoteGrant) and session.grant.timer_due_ms == NEVER_MS:
+        readers.unconfirmed[session.conn] = None
+
+
+def recheck(session: ClientSession) -> None:
+    """End at once what a client may not read. Its permissions are stored, or those of a token."""
+    _end(_forbidden(session, session.read_rights()))
+
+
+class Revocation:
+    """Attributes: seen: the `Accounts.change_count` up to which the subscriptions are checked."""
+
+    __slots__ = ("_context", "_sessions", "_stopped", "has_news", "seen")
+
+    def __init__(self, context: SessionContext, sessions: Mapping[int, ClientSession]) -> None:
+        self._context = context
+        self._sessions = sessions
+        self._stopped: deque[Forbidden] = deque()
+        self.has_news = False  # call `tell_clients` in this turn
+        self.seen = 0
+
+    def follow_accounts(self) -> None:
+        """Stop the subscriptions that the last changes of the stored permissions forbid."""
+        accounts, by_user = self._context.node.metadata.accounts, self._context.readers.by_user
+        changed, self.seen = accounts.changed_since(self.seen), accounts.change_count
+        for user in by_user if changed is None else changed:
+            for session in filter(None, map(self._sessions.get, by_user.get(user, ()))):
+                for _, right, error in _forbidden(session, session.read_rights()):
+                    if right.consumer is not None:
+                        right.consumer.suspend()
+                    self._stopped.append((session, right, error))
+                    self.has_news = True
+
+    def tell_clients(self) -> None:
+        """It follows the effects of a turn: a deleted user or vhost closes its clients with its own reason."""
+        self.has_news = False
+        _end([self._stopped.popleft() for _ in range(min(len(self._stopped), ENDS_AT_ONCE_MAX))])
+
+    def tick(self) -> None:
+        self.has_news = bool(self._stopped)
+        unconfirmed = self._context.readers.unconfirmed
+        if unconfirmed:
+            for conn in list(islice(unconfirmed, CONFIRMATIONS_PER_S_MAX * TICK_MS // 1000)):
+                del unconfirmed[conn]
+                if (session := self._sessions.get(conn)) is not None:
+                    self._context.requests.run(_ask_again, session, session=session)
+
+
+def _ask_again(runner: Runner, session: ClientSession) -> Script:
+    """Only a refusal ends a subscription: a server that does not answer ends none."""
+    grant = session.grant
+    assert isinstance(grant, RemoteGrant)
+    of_vhost = ReadRight(partial(vhost_error, session, session.vhost), session.lock_out)
+
+    def check() -> list[Forbidden]:
+        return _forbidden(session, [of_vhost, *session.read_rights()])
+
+    _end((yield from decided(runner, session, partial(grant.reconsider, check))))
+
+
+def _forbidden(session: ClientSession, rights: Iterable[ReadRight]) -> list[Forbidden]:
+    return [(session, each, error) for each in rights if (error := each.check()) is not None]
+
+
+def _end(forbidden: Iterable[Forbidden]) -> None:
+    for session, right, error in forbidden:
+        if not (session.ended or session.is_ending or session.core.closing):
+            session.context.outputs.append(RequestRefused(session.conn, f"deliveries end: {error.text}"))
+            right.end(error)

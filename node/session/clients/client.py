@@ -1,0 +1,270 @@
+"""One client connection, whatever protocol the client speaks.
+
+The frontend knows clients only as `ClientSession`. A protocol needs a protocol core and a subclass: of
+`SessionWithChannels` if its clients work with queues by name.
+"""
+
+from abc import abstractmethod
+from collections.abc import Callable, Iterable
+from typing import Any, Final, Literal, NamedTuple
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.errors import AccessRefused, AmqpError, InternalError
+from node.limits import NEVER_MS, RELEASE_TIMEOUT_MS
+from node.message.field_types import Table
+from node.session.access.readers import RENEWAL_GRACE_MS, ReadRight, TokenTimer
+from node.session.access.remote_grant import RemoteGrant
+from node.session.access.token_scopes import Grant, Identity
+from node.session.clients.connection import ClientConnection, ProtocolCore
+from node.session.context import SessionContext
+from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
+from node.session.interfaces import NO_SOCKET, Fault, RequestRefused
+from node.session.pending_requests import Waiter
+
+Row = dict[str, Any]
+"""The stats of one entity as JSON values, under the field names of RabbitMQ's management API."""
+Kind = Literal["connections", "channels", "consumers"]
+EXPIRED: Final = "the token has expired"
+
+
+class Handshake(NamedTuple):
+    """What the client has said or agreed to. `protocol` is an Erlang term, such as `{0,9,1}`."""
+
+    protocol: str
+    mechanism: str
+    client_properties: Table
+    timeout_s: int
+    frame_max: int = 0
+    channel_max: int = 0
+
+
+class ClientSession(ClientConnection):
+    """The broker's side of one connection.
+
+    Args:
+        is_loopback: the client is on this host.
+
+    Attributes:
+        local: the node's end of its socket.
+        grant: what its token or a server allows; None: the metadata has its permissions.
+        login_tags: see `Identity`.
+        client_id: what `{client_id}` stands for in topic permissions; None: the protocol has no such id.
+        traffic: the message counters of its vhost.
+        connected_ms: when its socket was accepted.
+        has_hung_up: the client sends no more, and the session stays only while it `has_input`.
+        held_bytes: the part of `unread_bytes` that the core holds back until the client asks for it.
+        may_own: the client has declared an exclusive queue, or counts for a connection limit.
+        waiting_login: runs a script of login.py, which waits.
+    """
+
+    __slots__ = (
+        "_reply_bytes", "_token_timer", "client_id", "connected_ms", "context", "grant", "has_hung_up", "held_bytes",
+        "is_loopback", "local", "login_tags", "may_own", "plans", "requests", "timer_due_ms", "traffic",
+        "waiting_login",
+    )  # fmt: skip
+
+    keeps_original = False
+    """The protocol itself writes `ORIGINAL_HEADER`, or the client is a link, which carries it between Warrens."""
+    default_priority = 0
+    """Selects the level of a message without a priority in a priority queue."""
+    renews_tokens = False
+    """Its clients can send a new token, also after the old one has expired."""
+
+    def __init__(
+        self, context: SessionContext, conn: int, *, peer: str, is_loopback: bool, core: ProtocolCore
+    ) -> None:
+        super().__init__(context.node, conn, peer, core, context.options.output_bytes_max)
+        self.context = context
+        self.requests = context.requests
+        self.local = NO_SOCKET
+        self.is_loopback = is_loopback
+        self.grant: Grant | RemoteGrant | None = None
+        self.login_tags: tuple[str, ...] = ()
+        self.client_id: str | None = None
+        self.plans = context.plans_of(self, None)
+        self.traffic = context.counters.vhost("")
+        self.connected_ms = context.node.now_ms()
+        self.timer_due_ms = NEVER_MS
+        self.has_hung_up = self.may_own = False
+        self.waiting_login: Waiter | None = None
+        self.held_bytes = 0
+        self._reply_bytes = 0  # bytes of replies that were sent while its socket was full
+        self._token_timer: TokenTimer | None = None
+
+    # What the subclass of a protocol does
+
+    @abstractmethod
+    def on_timer(self, now_ms: int) -> None:
+        """Send a heartbeat that is due, and check the timeouts."""
+
+    @property
+    @abstractmethod
+    def handshake(self) -> Handshake: ...
+
+    @abstractmethod
+    def close(self, error: AmqpError, timeout_ms: int) -> None:
+        """Like `fail`, but the client learns of it only when the groups have released what it held, or after a timeout.
+
+        Otherwise it could consume through another node first, and get later messages before those that return.
+        """
+
+    @abstractmethod
+    def lose(self) -> None:
+        """The socket is gone. Finish the requests that were received, send no replies, and free everything."""
+
+    @abstractmethod
+    def is_known_to(self, group: int) -> bool:
+        """Whether the group holds something for this client."""
+
+    @abstractmethod
+    def read_rights(self) -> Iterable[ReadRight]:
+        """Those of its subscriptions, unless each message is checked; see revocation.py."""
+
+    def lock_out(self, error: AmqpError) -> None:
+        """Close the connection, because its user may do nothing any more."""
+        self.close(error, RELEASE_TIMEOUT_MS)
+
+    def close_for_expired_token(self) -> None:
+        self.lock_out(AccessRefused(EXPIRED))
+
+    @abstractmethod
+    def rows(self, kind: Kind) -> "Iterable[Row]":
+        """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
+
+    def session_rows(self) -> "Iterable[Row]":
+        """Stats for the API: its sessions with their links, in a protocol that has such."""
+        return ()
+
+    def answer_ping(self, _data: bytes) -> bytes:
+        """See `Frontend.answer_ping`. Not every protocol has pings that want an answer."""
+        return b""
+
+    @property
+    def is_logging_in(self) -> bool:
+        """Whether its core keeps what the client sends until the login is decided."""
+        return self.waiting_login is not None
+
+    # What all protocols share
+
+    @property
+    def has_input(self) -> bool:
+        """Whether bytes of the client wait for its login, for its publish rate, or for the metadata lease."""
+        is_held = bool(self.held_input or (self.throttle is not None and self.throttle.buffered))
+        return not self.ended and (is_held or (self.is_logging_in and self.core.partial_bytes > 0))
+
+    def login_result(self, answer: Identity | str) -> None:
+        """Resume the login, if the client is still there; see `Frontend.login_result`."""
+        if self.waiting_login is not None:
+            self.waiting_login.answered(answer)
+
+    def report_fault(self, error: InternalError) -> None:
+        error.add_note(f"client {self.peer}, user '{self.user}', vhost '{self.vhost}'")
+        self.context.outputs.append(Fault(self.conn, error))
+
+    def close_in_metadata(self, request_id: int = 0) -> None:
+        """Delete the exclusive queues of a client that `may_own` some, and count it no longer."""
+        self.may_own = False
+        self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
+
+    def reset_plans(self) -> None:
+        """Call this when the vhost, the user or the token has changed."""
+        self.plans = self.context.plans_of(self, self.grant)
+
+    def forget_permissions(self) -> None:
+        """Drop what was cached because it was allowed: the answers of a `RemoteGrant` have expired."""
+        self.plans.clear()
+
+    def on_answers_expired(self) -> None:
+        self.forget_permissions()
+        if any(self.read_rights()):
+            self.context.readers.unconfirmed[self.conn] = None
+
+    def watch_token(self) -> None:
+        """Set the timer for the expiry of its token, if it has one. Call this again for a new token."""
+        if isinstance(self.grant, Grant) and not self.ended:
+            timer = self._token_timer = self._token_timer or TokenTimer(self._on_token_expired)
+            self.context.timers.drop(timer)
+            self.context.timers.at(self.grant.ends_s * 1000 + self.renews_tokens * RENEWAL_GRACE_MS, timer)
+
+    def _on_token_expired(self) -> None:
+        """A client without subscriptions can do nothing but renew its token. If it can do that, it may stay."""
+        if self.ended:
+            return
+        if not self.renews_tokens:
+            self.close_for_expired_token()
+        elif any(self.read_rights()):
+            reason = f"deliveries end: the token of user '{self.user}' has expired, and was not renewed"
+            self.context.outputs.append(RequestRefused(self.conn, reason))
+            self.close_for_expired_token()
+
+    # Flow control
+
+    def charge(self, size_bytes: int) -> None:
+        """Count bytes that are no messages. An alarm blocks only a client that publishes: a consumer must go on."""
+        self.context.pressure.charge(self, size_bytes)
+
+    def release(self, size_bytes: int) -> None:
+        self.context.pressure.release(self, size_bytes)
+
+    def charge_transaction(self, size_bytes: int) -> bool:
+        return self.context.pressure.charge_transaction(self, size_bytes)
+
+    def release_transaction(self, size_bytes: int) -> None:
+        self.context.pressure.release_transaction(self, size_bytes)
+
+    def touch(self) -> None:
+        """Mark the connection dirty: it may have output."""
+        self.context.dirty[self.conn] = self
+
+    def sent_unread(self, chunks: list[bytes]) -> None:
+        """Charge output that goes to a client which is not `writable`.
+
+        It consists of replies and returned messages, and counts as submitted bytes. So the node stops reading a
+        client that keeps sending requests and reads nothing. Only a full socket is a reason for that: held bytes wait
+        for a request of the client, which must be read.
+        """
+        if not self.ended and self.unread_bytes - self.held_bytes > UNREAD_BYTES_MAX:
+            size_bytes = sum([len(chunk) for chunk in chunks])
+            self._reply_bytes += size_bytes
+            self.charge(size_bytes)
+
+    def set_unread(self, size_bytes: int, pinned_bytes: int = 0) -> None:
+        """Record how many bytes of output wait in the socket, and how many sent ones they keep in memory."""
+        self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms(), pinned_bytes)
+        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not self.is_ending
+        if self.writable and self.stalled:
+            self.context.stalled[self.conn] = self
+        if size_bytes <= UNREAD_BYTES_MAX and self._reply_bytes:
+            reply_bytes, self._reply_bytes = self._reply_bytes, 0
+            self.release(reply_bytes)
+
+    def end(self) -> None:
+        """End the session: ignore further events, and free its share of all budgets."""
+        if not self.ended and self.vhost:
+            self.context.counters.churn.connection_closed += 1
+        self.ended = True
+        self.context.closes.work += 1
+        self.context.evict_plans(self)
+        self.stalled.clear()
+        self.held_bytes = 0
+        self.set_unread(0)
+        self.context.pressure.remove(self)
+        self.context.memory.remove(self)
+        self.context.throttles.remove(self)
+        self.context.input_budget.remove(self)
+        self.context.output_budget.remove(self)
+        self.context.metadata_sync.cancel(self)
+        self.context.readers.remove(self)
+        if self._token_timer is not None:
+            self.context.timers.drop(self._token_timer)
+            self._token_timer = None
+        if isinstance(self.grant, RemoteGrant):
+            self.context.timers.drop(self.grant)
+            self.grant.on_expiry = None
+        login, self.waiting_login = self.waiting_login, None
+        if login is not None:
+            login.abandoned()
+
+
+SessionFactory = Callable[..., ClientSession]

@@ -1,0 +1,50 @@
+"""Paces the ends of connections, so that thousands at once do not pause the node for its peers and its other clients.
+
+A connection that waits for its turn gets no more deliveries. Otherwise it is as if the node had noticed its end later.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
+
+from node.session.clients.connection import ClientConnection
+
+WORK_MAX: Final = 400
+"""Of one turn. Each step, connection, channel and consumer counts 1, so that is some 100 ordinary clients."""
+
+Session = TypeVar("Session", bound=ClientConnection)
+
+
+class Closes:
+    """Invariant: while steps are `waiting`, `work` has reached `WORK_MAX`. So a new step overtakes none.
+
+    Attributes:
+        work: of this turn so far. Whatever ends a connection or a channel adds to it.
+    """
+
+    __slots__ = ("waiting", "work")
+
+    def __init__(self) -> None:
+        self.work = 0
+        self.waiting: OrderedDict[tuple[ClientConnection, Callable[[Any], None]], None] = OrderedDict()
+
+    def run(self, session: Session, step: Callable[[Session], None]) -> None:
+        """Take a step towards the end of a connection, now or in a later turn. By then it may have ended otherwise."""
+        if not self.defer(session, step):
+            step(session)
+
+    def defer(self, session: Session, step: Callable[[Session], None]) -> bool:
+        """Like `run`. False: this turn has room, and the caller takes the step."""
+        if self.work < WORK_MAX:
+            self.work += 1
+            return False
+        session.is_ending, session.writable = True, False
+        self.waiting[session, step] = None
+        return True
+
+    def begin_turn(self) -> None:
+        self.work = 0
+        while self.waiting and self.work < WORK_MAX:
+            (session, step), _ = self.waiting.popitem(last=False)
+            self.work += 1
+            step(session)

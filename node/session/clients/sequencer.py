@@ -1,0 +1,109 @@
+"""Requests, publishes and acks of a client take effect in the order in which the client sent them.
+
+A request that needs a reply from a group runs as a script, which refuses it by raising AmqpError. While a script
+waits, all later events of the client wait behind it.
+"""
+
+from abc import ABC, abstractmethod
+from collections import deque
+from typing import Generic, TypeVar
+
+from node.errors import AmqpError
+from node.session.clients.client import ClientSession
+from node.session.flow_control.accounting import EVENT_BYTES
+from node.session.pending_requests import Script
+
+Event = TypeVar("Event")
+
+
+class Sequencer(ABC, Generic[Event]):
+    """Executes a client's events one after the other. It is the `Waiter` for the requests of the running script."""
+
+    __slots__ = ("_request_id", "_script", "_waiting", "session")
+
+    def __init__(self, session: ClientSession) -> None:
+        self.session = session
+        self._script: Script | None = None
+        self._request_id = 0
+        self._waiting: deque[Event] = deque()
+
+    @abstractmethod
+    def _dispatch(self, event: Event) -> None:
+        """Execute an event. All earlier events are done."""
+
+    @abstractmethod
+    def fail(self, error: AmqpError) -> None:
+        """Handle the error by which a script has refused its request."""
+
+    def handle(self, event: Event) -> None:
+        """Execute an event of the client, now or when all earlier events are done."""
+        if self._script is None:
+            self._dispatch(event)
+            return
+        if not self._overtakes(event):
+            self.session.charge(self._waiting_bytes(event))
+            self._waiting.append(event)
+
+    def _waiting_bytes(self, _event: Event) -> int:
+        """What an event is charged while it waits."""
+        return EVENT_BYTES
+
+    @abstractmethod
+    def _overtakes(self, event: Event) -> bool:
+        """Execute an event at once if it need not wait for the running script. Returns whether it has."""
+
+    @property
+    def is_busy(self) -> bool:
+        return self._script is not None
+
+    def run(self, script: Script) -> None:
+        """Start a script. It runs until it needs a reply."""
+        self._script = script
+        self._step(None)
+
+    def request(self, group: int, *, has_deadline: bool = True) -> int:
+        """Open a request to `group`, and return its id. The running script must submit the command next.
+
+        Batched acks for the group are submitted first, because the reply may depend on them.
+        """
+        self.session.context.consumers.submit_settlements(group)
+        self._request_id = self.session.requests.issue(self, group, has_deadline=has_deadline)
+        return self._request_id
+
+    def answered(self, value: object) -> None:
+        """Resume the running script, then execute the waiting events."""
+        self._step(value)
+        while self._waiting and self._script is None:
+            self.session.release(self._waiting_bytes(self._waiting[0]))
+            self._dispatch(self._waiting.popleft())
+
+    @abstractmethod
+    def expired(self) -> None:
+        """The request of the running script has timed out."""
+
+    def abandoned(self) -> None:
+        """Do nothing: no reply will come, but the connection is about to end anyway."""
+
+    def drop_all(self) -> list[Event]:
+        """Give up the running script and the waiting events. Returns these events."""
+        if self._script is not None:
+            self._drop_script()
+        dropped = list(self._waiting)
+        self._waiting.clear()
+        self.session.release(sum(map(self._waiting_bytes, dropped)))
+        return dropped
+
+    def _step(self, value: object) -> None:
+        script = self._script
+        assert script is not None, "a reply without a request"
+        try:
+            script.send(value)
+        except StopIteration:
+            self._drop_script()
+        except AmqpError as error:
+            self._drop_script()
+            self.fail(error)
+
+    def _drop_script(self) -> None:
+        self.session.requests.drop(self._request_id)
+        self._script = None

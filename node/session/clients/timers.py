@@ -1,0 +1,87 @@
+"""A timer wheel for the sessions: a target waits in a bucket until it is due.
+
+A tick opens only the buckets that are due. So an idle connection costs nothing until its next heartbeat, however
+many connections there are.
+"""
+
+from heapq import heappop, heappush
+from typing import Final, Protocol
+
+from cluster.cluster_time import TICK_MS
+from node.limits import NEVER_MS
+from node.session.clients import closes
+from node.session.interfaces import NodeInterface
+
+BUCKET_MS: Final = TICK_MS
+"""The time of a timer is rounded up to a multiple of this, because a node does not tick more often."""
+EMPTY_BUCKETS_MAX: Final = 1_000
+
+
+class TimerTarget(Protocol):
+    """An object with one timer.
+
+    Attributes:
+        timer_due_ms: when it fires. It is `NEVER_MS` at first, and only `Timers` sets it.
+    """
+
+    timer_due_ms: int
+
+    def on_timer(self, now_ms: int) -> None:
+        """The timer has fired. To be called again, the target must set it again."""
+
+
+class Timers:
+    __slots__ = ("_buckets", "_closes", "_dropped", "_node", "_times")
+
+    def __init__(self, node: NodeInterface, paced: closes.Closes) -> None:
+        self._closes = paced
+        self._node = node
+        self._buckets: dict[int, dict[TimerTarget, None]] = {}  # by the time of each bucket
+        self._times: list[int] = []  # a heap of the same times
+        self._dropped = 0  # timers since the empty buckets were dropped
+
+    def at(self, due_ms: int, target: TimerTarget) -> None:
+        """Fire the target's timer at `due_ms`, unless it is set to fire earlier."""
+        timer_due_ms = -(-due_ms // BUCKET_MS) * BUCKET_MS
+        if due_ms >= NEVER_MS or timer_due_ms >= target.timer_due_ms:
+            return
+        self.drop(target)
+        target.timer_due_ms = timer_due_ms
+        bucket = self._buckets.get(timer_due_ms)
+        if bucket is None:
+            bucket = self._buckets[timer_due_ms] = {}
+            heappush(self._times, timer_due_ms)
+        bucket[target] = None
+
+    def after(self, delay_ms: int, target: TimerTarget) -> None:
+        """Fire the target's timer after `delay_ms`, unless it is set to fire earlier."""
+        self.at(self._node.now_ms() + delay_ms, target)
+
+    def drop(self, target: TimerTarget) -> None:
+        if target.timer_due_ms != NEVER_MS:
+            del self._buckets[target.timer_due_ms][target]
+            target.timer_due_ms = NEVER_MS
+            self._dropped += 1
+            if self._dropped > len(self._buckets) // 2 + EMPTY_BUCKETS_MAX:
+                self._drop_empty_buckets()
+
+    def _drop_empty_buckets(self) -> None:
+        """A keep alive may last 18 hours, and each client that has left would hold its bucket for as long."""
+        self._buckets = {due_ms: bucket for due_ms, bucket in self._buckets.items() if bucket}
+        self._times[:], self._dropped = sorted(self._buckets), 0
+
+    def tick(self) -> None:
+        now_ms, times = self._node.now_ms(), self._times
+        due: list[TimerTarget] = []
+        while times and times[0] <= now_ms:
+            due += self._buckets.pop(heappop(times))
+        for target in due:
+            target.timer_due_ms = NEVER_MS
+        work_max = (
+            self._closes.work + closes.WORK_MAX
+        )  # after a network failure, all clients time out at once
+        for target in due:
+            if self._closes.work < work_max:
+                target.on_timer(now_ms)
+            else:
+                self.at(now_ms, target)

@@ -1,0 +1,1 @@
+"""Messages that the leader of one group sends to other groups, exactly once."""

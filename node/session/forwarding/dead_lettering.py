@@ -1,0 +1,390 @@
+"""Forwards dead letters from a queue's outbox to their targets. Moved messages go this way too, and are never dropped.
+
+The leader of the source queue's group reads the dead letters from the queue machine, and routes them by its own
+metadata. An `OutboxSender` for each queue sees that they arrive once. An outbox outlives its queue, and then goes by
+the queue's tombstone.
+"""
+
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import NamedTuple
+
+from cluster.interfaces import LostEntry, RepairPending
+from cluster.types import METADATA_GROUP
+from node.broker.effects import Overflowed, Rejection
+from node.broker.events import is_event_exchange
+from node.broker.exchanges.routable import DecodedMessage
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues import commands
+from node.broker.queues.commands import MessageOptions
+from node.broker.queues.commands.hollow import Found
+from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
+from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
+from node.broker.topics.names import SHARE_HEADER
+from node.limits import NAME_BYTES_MAX
+from node.message.content_header import ORIGINAL_PRIORITY
+from node.message.field_types import Long
+from node.message.properties import ORIGINAL_HEADER, BasicProperties
+from node.message.records import Record, joined_record, pack_record, parts_of, read_record
+from node.session.context import SessionContext
+from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
+from node.session.pending_requests import NoReply, Runner, Script
+from node.session.publishing.route_cache import PlanCache, RoutePlan
+from node.session.publishing.topic_routes import Targets
+
+Outbox = Iterable[tuple[int, DeadLetter]]
+"""The outbox of one queue: runs, each with the sequence number of its first message."""
+
+IN_FLIGHT_MAX = 512
+"""Most dead letters of a queue in flight. Their targets must remember so many numbers."""
+IN_FLIGHT_BYTES_MAX = 4 << 20
+"""Most bytes of dead letters of a queue in flight."""
+PROPERTIES_WEIGHT = 8
+"""A byte of properties counts so many times for that bound, because it is decoded and encoded again."""
+RETRY_MS = 1000
+"""Retry interval for an unroutable or rejected dead letter that must not get lost."""
+
+
+CACHED_MAX = 1024
+"""A forwarder caches so many `Prepared`. Most dead letters of a queue are alike."""
+CACHED_BYTES_MAX = 4096
+"""Messages with longer properties are not cached, because the properties are kept twice."""
+
+
+def _truncated(name: str) -> str:
+    """Cut a name to the length that fits into a message. The arguments of a queue may have longer names."""
+    encoded = name.encode("utf-8", "surrogateescape")
+    return name if len(encoded) <= NAME_BYTES_MAX else encoded[:NAME_BYTES_MAX].decode("utf-8", "ignore")
+
+
+class Arrival(NamedTuple):
+    """How messages came into the queue that dead-letters them.
+
+    Args:
+        is_dead_letter: as dead letters of another queue.
+        bcc: with these BCC keys; see `MessageOptions`.
+        has_priority: with a priority above 0, which only AMQP 1.0 gives to a message that states none.
+    """
+
+    is_dead_letter: bool
+    bcc: bytes
+    has_priority: bool
+
+    def priority_of(self, properties: BasicProperties) -> int:
+        if properties.priority is not None:
+            return properties.priority
+        return ORIGINAL_PRIORITY if self.has_priority or ORIGINAL_HEADER in (properties.headers or ()) else 0
+
+
+class Prepared(NamedTuple):
+    """The route and the new properties of dead letters that differ only in their bodies.
+
+    Args:
+        plan: the queues to which they go. There may be none.
+        ttl_ms: their own time to live, -1: none. Only messages that are moved can have one.
+        bcc: the BCC keys that they keep; see `MessageOptions`.
+        head: their new exchange and routing key, as in a packed message.
+        properties: their new properties, encoded.
+        is_cacheable: False: the next message may go to other queues, because the route is random or found none.
+    """
+
+    plan: RoutePlan
+    priority: int
+    ttl_ms: int
+    bcc: bytes
+    head: bytes
+    properties: bytes
+    is_cacheable: bool
+
+
+class DeadLetterBatch:
+    """Consecutive dead letters with the same route. `options` are priority, time to live and BCC keys."""
+
+    def __init__(
+        self, first: int, plan: RoutePlan, options: tuple[int, int, bytes], *, is_moved: bool
+    ) -> None:
+        self.first = first
+        self.plan = plan
+        self.options = options
+        self.is_moved = is_moved
+        self.packed: list[bytes] = []
+        self.size_bytes = 0
+
+    def add(self, packed: bytes, properties_bytes: int) -> None:
+        self.packed.append(packed)
+        self.size_bytes += len(packed) + (PROPERTIES_WEIGHT - 1) * properties_bytes
+
+
+class DeadLetterForwarder:
+    """Forwards the dead letters of one queue, whose group this node leads."""
+
+    def __init__(self, context: SessionContext, group: int, uid: int) -> None:
+        self._context = context
+        self._group = group
+        self._uid = uid
+        self.sender = OutboxSender(context, uid, self._report, RETRY_MS)
+        self._current = 0  # the metadata here is as new as the dead letters up to this number
+        self._awaits_barrier = False
+        self._plans = PlanCache()
+        self._version = -1
+        self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
+
+    def forward(self, outbox: Outbox) -> None:
+        """Send the dead letters that were not sent yet, within the in-flight limits."""
+        sender = self.sender
+        if sender.is_paused:
+            return
+        if not sender.sent:
+            self._cache.clear()  # the creation of a target may be lost with a batch, and only `_prepare` repeats it
+        record = self._record()
+        if record is None or record.group != self._group:
+            return  # the queue, or its move to this group, will soon be in this node's metadata. Or its vhost is gone
+        low = 0
+        for first, dead_letter in outbox:
+            low = low or first
+            last = first + dead_letter.run[3] - 1
+            if last <= sender.sent:
+                continue
+            if dead_letter.target or record.settings.dead_letters:
+                if not self._send(record, dead_letter, max(first, sender.sent + 1), first, low):
+                    return
+            elif self._is_deleted() and first - low < IN_FLIGHT_MAX:
+                self._skip(last)
+            else:
+                # Either the dead letter exchange is gone, and the group will soon drop the messages. Or it will soon
+                # be in this node's metadata.
+                return
+
+    def _record(self) -> QueueRecord | None:
+        metadata = self._context.node.metadata
+        return metadata.topology.queue_by_uid(self._uid) or metadata.tombstones.get(self._uid)
+
+    def _is_deleted(self) -> bool:
+        return self._context.node.metadata.topology.queue_by_uid(self._uid) is None
+
+    def _skip(self, last: int) -> None:
+        """Send the messages up to number `last` nowhere."""
+        nothing = DeadLetterBatch(last, RoutePlan(()), (0, -1, b""), is_moved=False)
+        self.sender.send(partial(self._enqueue, nothing, last), last=last)
+
+    def _send(self, record: QueueRecord, dead_letter: DeadLetter, number: int, first: int, low: int) -> bool:
+        """Send the messages of a run, from sequence number `number` on. Returns whether more can be sent now."""
+        index, command_offset, first_record, count = dead_letter.run[:4]
+        left = first + count - number
+        try:
+            data = self._context.node.entry_data(self._group, index)
+            found = commands.find(data, command_offset, first_record + number - first, left)
+        except RepairPending:
+            return False  # the next tick tries again
+        except LostEntry:
+            found = Found(b"", 0, 0, left)
+        end, is_whole = number + found.messages, found.messages == left
+        if not found.data:
+            self._skip(end - 1)
+            return is_whole
+        data, command_offset, offset = found.data, found.command_offset, found.offset
+        came_with = commands.options_of(data, command_offset)
+        arrival = Arrival(
+            commands.is_dead_letter(data, command_offset), came_with.bcc, came_with.priority > 0
+        )
+        batch: DeadLetterBatch | None = None
+        more = True
+        while more and number < end:
+            if number - low >= IN_FLIGHT_MAX or self._is_full(batch):
+                more = False
+                break
+            prepared, packed, offset = self._prepared(record, dead_letter, data, offset, arrival)
+            plan, options = prepared.plan, (prepared.priority, prepared.ttl_ms, prepared.bcc)
+            if not plan.groups and not self._may_drop(record, dead_letter, number, first + count - 1):
+                more = False
+                break
+            if dead_letter.target and not plan.groups and not self._is_deleted():
+                plan = self._plans.to([record])  # its target is gone, so it goes back to its queue
+            if self._context.moves.is_any_moving(plan.uids):
+                more = False
+                break
+            if batch is None or batch.plan is not plan or batch.options != options:
+                self._submit(batch, low)
+                batch = DeadLetterBatch(number, plan, options, is_moved=dead_letter.target > 0)
+            batch.add(packed, len(prepared.properties) + len(prepared.bcc))
+            number += 1
+            if self._context.taps.open and not dead_letter.target:
+                self._context.taps.observe_records(record.vhost, [(1, packed)])
+        self._submit(batch, low)
+        return more and is_whole
+
+    def _is_full(self, batch: DeadLetterBatch | None) -> bool:
+        return (
+            self.sender.in_flight_bytes + (batch.size_bytes if batch is not None else 0)
+            >= IN_FLIGHT_BYTES_MAX
+        )
+
+    def _may_drop(self, record: QueueRecord, dead_letter: DeadLetter, number: int, last: int) -> bool:
+        """Whether to give up on the unroutable dead letter `number` now. If not, it is retried later.
+
+        Those of a deleted queue wait for no binding: nobody could see them, or give them up.
+        """
+        if record.settings.keeps_dead_letters and not (dead_letter.target or self._is_deleted()):
+            self.sender.pause()
+            return False
+        if number > self._current and not self._awaits_barrier:
+            self._context.requests.run(self._await_metadata, last)
+        return number <= self._current
+
+    def _await_metadata(self, runner: Runner, last: int) -> Script:
+        """A binding made on another node may not be here yet. No deadline: slowness is no reason to drop a message."""
+        self._awaits_barrier = True
+        self._context.node.barrier(runner.request(METADATA_GROUP))
+        with suppress(NoReply):
+            yield
+            self._current = max(self._current, last)
+        self._awaits_barrier = False
+
+    def _prepared(
+        self, record: QueueRecord, dead_letter: DeadLetter, data: bytes, offset: int, arrival: Arrival
+    ) -> tuple[Prepared, bytes, int]:
+        """Return the `Prepared` of the message at `offset`, its new record, and the offset after the message."""
+        version = self._context.node.metadata.routes_version + self._context.topics.version
+        if version != self._version or len(self._cache) >= CACHED_MAX:
+            self._cache.clear()
+            self._plans.known(version)
+            self._version = version
+        head, properties, body, end = parts_of(data, offset)
+        key = (head, properties, dead_letter.reason, dead_letter.ts // 1000, arrival, dead_letter.target)
+        prepared = self._cache.get(key)
+        if prepared is None:
+            message, _ = read_record(data, offset)
+            prepare = self._prepare_moved if dead_letter.target else self._prepare
+            prepared = prepare(record, dead_letter, message, arrival)
+            if prepared.is_cacheable and len(properties) + len(arrival.bcc) <= CACHED_BYTES_MAX:
+                self._cache[key] = prepared
+        return prepared, joined_record(prepared.head, prepared.properties, body), end
+
+    def _prepare(
+        self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
+    ) -> Prepared:
+        """Route a dead letter, and add its x-death headers."""
+        node = self._context.node
+        settings = record.settings
+        exchange, own_key = settings.dead_letter_exchange or "", settings.dead_letter_routing_key
+        before = message.properties
+        routing_keys = routing_keys_of(message.routing_key, before)
+        bcc = arrival.bcc if own_key is None else b""
+        keys = [own_key] if own_key is not None else routing_keys + commands.unpack_keys(bcc)
+        properties = with_death_headers(
+            before,
+            dead_letter,
+            queue=record.name,
+            exchange=message.exchange,
+            routing_keys=routing_keys,
+            is_dead_letter=arrival.is_dead_letter,
+            has_key=own_key is not None,
+        )
+        view = DecodedMessage(properties, node.random_bytes)
+        reached, inboxes = self._route(record.vhost, exchange, keys, view)
+        targets = [target for target in reached if not is_cycle(target.name, properties)]
+        for target in targets:
+            self._context.queue_creator.ensure(target)
+        packed = pack_record(_truncated(exchange), _truncated(keys[0]), properties, b"")
+        head, encoded, _, _ = parts_of(packed, 0)
+        plan = self._plans.to(targets, inboxes)
+        is_cacheable = bool(reached or inboxes) and not view.is_drawn
+        return Prepared(plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable)
+
+    def _route(self, vhost: str, exchange: str, keys: list[str], view: DecodedMessage) -> Targets:
+        topology, topics = self._context.node.metadata.topology, self._context.topics
+        if is_event_exchange(vhost, exchange):
+            return Targets(())
+        keys = list(dict.fromkeys(keys))
+        if topics.concerns(vhost, exchange):
+            return topics.route(vhost, exchange, keys, view)
+        if len(keys) == 1:
+            return Targets(topology.route(vhost, exchange, keys[0], view) or ())
+        # One walk for all keys, as for a publish: CC may have thousands.
+        return Targets(topology.route_all(vhost, exchange, keys, view) or ())
+
+    def _prepare_moved(
+        self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
+    ) -> Prepared:
+        """Rewrite a moved message for its target queue."""
+        properties, (exchange, key) = moved(
+            message.properties,
+            queue=record.name,
+            is_dead_letter=arrival.is_dead_letter,
+            route=(message.exchange, message.routing_key),
+            is_redriven=dead_letter.reason == DeathReason.REDRIVEN,
+        )
+        if dead_letter.reason == DeathReason.HANDED_OVER:
+            properties.headers = {**(properties.headers or {}), SHARE_HEADER: Long(record.uid)}
+        target = self._context.node.metadata.topology.queue_by_uid(dead_letter.target)
+        if target is not None:
+            self._context.queue_creator.ensure(target)
+        head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
+        plan = self._plans.to([target] if target is not None else [])
+        ttl_ms = int(properties.expiration) if properties.expiration else -1
+        return Prepared(
+            plan,
+            arrival.priority_of(properties),
+            ttl_ms,
+            arrival.bcc,
+            head,
+            encoded,
+            is_cacheable=target is not None,
+        )
+
+    def _submit(self, batch: DeadLetterBatch | None, low: int) -> None:
+        if batch is not None:
+            last = batch.first + len(batch.packed) - 1
+            self.sender.send(partial(self._enqueue, batch, low), last=last, size_bytes=batch.size_bytes)
+
+    def _enqueue(self, batch: DeadLetterBatch, low: int, runner: Runner) -> BatchScript:
+        priority, ttl_ms, bcc = batch.options
+        options = MessageOptions(priority, ttl_ms, source_low=low, source_seq=batch.first, bcc=bcc)
+        awaited = self.sender.enqueue(runner, batch.plan, batch.packed, options)
+        batch.packed, is_refused = [], False
+        for _ in range(awaited):
+            reply = yield
+            if reply is Rejection.MOVED:
+                return Outcome.INTERRUPTED
+            # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
+            is_refused = is_refused or isinstance(reply, Overflowed) or (batch.is_moved and bool(reply))
+        is_kept = is_refused and (batch.is_moved or self._is_at_least_once())
+        return Outcome.REFUSED if is_kept else Outcome.ARRIVED
+
+    def _report(self, last: int) -> None:
+        """It needs no reply: the origin repeats it while this node leads, and the next leader sends all again."""
+        self._context.node.submit(self._group, commands.dead_letters_done(self._uid, last))
+
+    def _is_at_least_once(self) -> bool:
+        record = self._record()
+        return record is not None and record.settings.keeps_dead_letters
+
+
+class DeadLetterForwarders:
+    """One forwarder for each queue with dead letters, in the groups that this node leads."""
+
+    def __init__(self, context: SessionContext) -> None:
+        self._context = context
+        self._by_group: dict[int, dict[int, DeadLetterForwarder]] = {}
+
+    def forward(self, group: int, outboxes: Mapping[int, Outbox]) -> None:
+        """Forward the dead letters of a group. `outboxes` has them all, by the uid of their queue."""
+        before = self._by_group.get(group, {})
+        forwarders = {
+            uid: before.get(uid) or DeadLetterForwarder(self._context, group, uid) for uid in outboxes
+        }
+        self._by_group[group] = forwarders
+        if not self._context.metadata_sync.need():
+            return  # the next tick tries again
+        for uid, forwarder in forwarders.items():
+            forwarder.forward(outboxes[uid])
+
+    def leave(self, group: int) -> None:
+        """Drop the forwarders of a group: another node leads it now, or its outboxes are empty."""
+        for forwarder in self._by_group.pop(group, {}).values():
+            forwarder.sender.restart()
+
+    @property
+    def groups(self) -> list[int]:
+        return list(self._by_group)

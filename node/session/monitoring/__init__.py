@@ -1,0 +1,1 @@
+"""What an operator sees of the sessions: counters, stats, events and taps."""

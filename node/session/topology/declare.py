@@ -1,0 +1,298 @@
+"""Scripts that declare, bind, purge and delete, for a client of any protocol. They raise what it is to be told.
+
+The metadata is the desired state, and the shards are reconciled with it. The metadata group checks a
+declaration (node/broker/metadata/declare_checks.py), and it is answered when that group has it. The first node that
+uses the queue creates it in its group, just before the command that uses it. A deletion goes to the group of
+the queue first, because only that group knows whether the queue is empty or in use.
+
+Every node keeps the whole topology in memory. So what is new is charged to the memory guard first.
+"""
+
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import Any
+
+from cluster.types import METADATA_GROUP, transient_group_of
+from node.broker.argument_tables import encode_table
+from node.broker.effects import QueueState, Rejection
+from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.metadata import changes
+from node.broker.metadata.effects import QueueDeclared
+from node.broker.metadata.records import BindingRecord
+from node.broker.queue_arguments import read_settings
+from node.broker.queues import commands
+from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
+from node.message.field_types import Table
+from node.session.access.access_control import (
+    check_events,
+    forwarding_error,
+    require_access,
+    require_any_access,
+    topic_error,
+)
+from node.session.access.remote_checks import decided
+from node.session.access.token_scopes import Identity
+from node.session.clients.sequencer import Sequencer
+from node.session.flow_control import charges
+from node.session.pending_requests import Script
+from node.session.topology import direct_reply
+from node.session.topology.lookup import (
+    await_metadata,
+    await_move,
+    find_queue,
+    generate_name,
+    query_state,
+    rejection_error,
+)
+
+SERVER_NAME_PREFIX = "amq.gen-"
+
+
+def declare_exchange(
+    script: Sequencer[Any],
+    name: str,
+    kind: str,
+    arguments: Table,
+    *,
+    durable: bool,
+    auto_delete: bool,
+    internal: bool,
+) -> Script:
+    session = script.session
+    ExchangeType.find(kind)
+    _check_not_default(name)
+    yield from require_access(script, "configure", "exchange", name)
+    alternate = arguments.get("alternate-exchange")
+    if isinstance(alternate, str):
+        yield from require_access(script, "read", "exchange", name)
+        yield from require_access(script, "write", "exchange", alternate)
+    charge = charges.EXCHANGE.with_table(arguments)
+    yield from _check_memory(
+        script, charge, lambda: session.node.metadata.topology.exchange(session.vhost, name)
+    )
+    command = changes.declare_exchange(
+        script.request(METADATA_GROUP),
+        session.vhost,
+        name,
+        kind,
+        durable=durable,
+        auto_delete=auto_delete,
+        internal=internal,
+        arguments=arguments,
+    )
+    yield from _change(script, command)
+
+
+def check_exchange(script: Sequencer[Any], name: str) -> Script:
+    """Raise 404 unless the exchange exists. Another node may have declared it a moment ago."""
+    session = script.session
+    _check_not_default(name)
+    yield from require_any_access(script, "exchange", name)
+    if session.node.metadata.topology.exchange(session.vhost, name) is None:
+        yield from await_metadata(script)
+        if isinstance(error := session.node.metadata.topology.find_exchange(session.vhost, name), AmqpError):
+            raise error
+
+
+def delete_exchange(script: Sequencer[Any], name: str, *, if_unused: bool) -> Script:
+    """It succeeds also if there is no such exchange."""
+    session = script.session
+    yield from require_access(script, "configure", "exchange", name)
+    request_id = script.request(METADATA_GROUP)
+    yield from _change(script, changes.delete_exchange(request_id, session.vhost, name, if_unused=if_unused))
+
+
+def declare_queue(
+    script: Sequencer[Any],
+    name: str,
+    arguments: Table,
+    *,
+    durable: bool,
+    exclusive: bool,
+    auto_delete: bool,
+    is_server_named: bool = False,
+) -> Generator[None, Any, tuple[str, QueueState]]:
+    """Returns the name, which the node chooses if it is empty, and the state of the queue."""
+    session, node = script.session, script.session.node
+    if name.startswith(direct_reply.QUEUE):
+        return name, (yield from inspect_queue(script, name))
+    is_server_named = is_server_named or not name
+    name = name or generate_name(session, str(arguments.get("x-name-prefix", SERVER_NAME_PREFIX)))
+    yield from require_access(script, "configure", "queue", name)
+    yield from _check_dead_letters(script, name, arguments)
+    charge = charges.QUEUE.with_table(arguments)
+    yield from _check_memory(script, charge, lambda: node.metadata.topology.queue(session.vhost, name))
+    # Set before the command leaves: even if no answer comes, the end of the session must delete the queue.
+    session.may_own = session.may_own or exclusive
+    is_stream = arguments.get("x-queue-type") == "stream"
+    while True:  # the deadline of the requests limits how long this can go on
+        command = changes.declare_queue(
+            script.request(METADATA_GROUP),
+            session.vhost,
+            name,
+            durable=durable,
+            exclusive=exclusive,
+            auto_delete=auto_delete,
+            arguments=arguments,
+            group=transient_group_of(node.node_id)
+            if exclusive
+            else node.place(session.vhost, name, is_stream=is_stream),
+            session=session.id,
+            server_named=is_server_named,
+        )
+        declared: QueueDeclared = yield from _change(script, command)
+        if (state := (yield from _state_of(script, declared))) is not None:
+            session.context.counters.churn.queue_declared += 1
+            return declared.record.name, state
+
+
+def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueState]:
+    """The state of a queue that must exist. An address for direct replies exists as long as its requester."""
+    session = script.session
+    state: QueueState | None = QueueState(0, 1)
+    if not name.startswith(direct_reply.QUEUE):
+        yield from require_any_access(script, "queue", name)
+        # Another node may have deleted the queue, and this node has not applied that yet. It would create it again.
+        yield from await_metadata(script)
+        record = yield from find_queue(script, name)
+        session.context.queue_creator.renew(record)
+        state = yield from query_state(script, record.group, record.uid)
+        if state is None:  # it has ended in its group. After the 404, no message may be routed to it
+            yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+    elif name != direct_reply.QUEUE:
+        target = direct_reply.target(session.node, name)
+        if target is None or (yield from query_state(script, *target)) is None:
+            state = None
+    if state is None:
+        raise rejection_error(session, Rejection.NO_QUEUE, name)
+    return state
+
+
+def delete_queue(
+    script: Sequencer[Any], name: str, *, if_unused: bool, if_empty: bool
+) -> Generator[None, Any, int]:
+    """Returns how many messages it had: 0 if there is no such queue."""
+    session = script.session
+    yield from require_access(script, "configure", "queue", name)
+    try:
+        record = yield from find_queue(script, name)
+    except NotFound as error:
+        error.drop_traceback()
+        return 0
+    request_id = script.request(record.group)
+    session.node.submit(
+        record.group, commands.delete_queue(request_id, record.uid, if_unused=if_unused, if_empty=if_empty)
+    )
+    value = yield
+    if not isinstance(value, int) and value is not Rejection.NO_QUEUE:
+        raise rejection_error(session, value, name)
+    yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+    return value if isinstance(value, int) else 0
+
+
+def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
+    """Returns how many messages were removed."""
+    session = script.session
+    yield from require_access(script, "read", "queue", name)
+    record = yield from find_queue(script, name)
+    session.node.submit(record.group, commands.purge(script.request(record.group), record.uid))
+    value: int | Rejection = yield
+    if isinstance(value, Rejection):
+        raise rejection_error(session, value, name)
+    return value
+
+
+def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
+    session = script.session
+    vhost, source, destination, to_exchange, routing_key, arguments = binding
+    yield from check_binding(script, binding)
+    check_events(session, source)
+    key = (to_exchange, destination, routing_key, encode_table(arguments))
+    charge = charges.BINDING.with_table(dict(arguments)).plus(charges.WORD_BYTES * routing_key.count("."))
+    yield from _check_memory(
+        script, charge, lambda: session.node.metadata.topology.has_binding(vhost, source, key)
+    )
+    fields = (script.request(METADATA_GROUP), vhost, destination, source, routing_key, arguments)
+    command = changes.bind_exchange(*fields) if to_exchange else changes.bind_queue(*fields, session.id)
+    yield from _change(script, command)
+
+
+def unbind(script: Sequencer[Any], binding: BindingRecord) -> Script:
+    """It succeeds also if there is no such binding."""
+    session = script.session
+    vhost, source, destination, to_exchange, routing_key, arguments = binding
+    yield from check_binding(script, binding)
+    fields = (script.request(METADATA_GROUP), vhost, destination, source, routing_key, arguments)
+    command = changes.unbind_exchange(*fields) if to_exchange else changes.unbind_queue(*fields, session.id)
+    yield from _change(script, command)
+
+
+def _check_not_default(exchange: str) -> None:
+    if not exchange:
+        raise AccessRefused("operation not permitted on the default exchange")
+
+
+def check_binding(script: Sequencer[Any], binding: BindingRecord) -> Script:
+    session = script.session
+    yield from require_access(
+        script, "write", "exchange" if binding.to_exchange else "queue", binding.destination
+    )
+    yield from require_access(script, "read", "exchange", binding.source)
+    check = partial(topic_error, session, "read", binding.source, (binding.routing_key,))
+    if error := (yield from decided(script, session, check)):
+        raise error
+    if not binding.to_exchange and binding.destination.startswith(direct_reply.QUEUE):
+        raise AccessRefused("cannot bind or unbind to a volatile (direct reply-to) queue")
+
+
+def _check_dead_letters(script: Sequencer[Any], name: str, arguments: Table) -> Script:
+    """Raise 403 unless the user may read the queue and write to its dead letter exchange."""
+    exchange = read_settings(arguments).dead_letter_exchange
+    if exchange is not None:
+        yield from require_access(script, "read", "queue", name)
+        yield from require_access(script, "write", "exchange", exchange)
+        session = script.session
+        identity = Identity(session.user, session.grant)
+        if error := forwarding_error(session.node, identity, session.vhost, kind="queue", name=name):
+            raise error
+
+
+def _check_memory(script: Sequencer[Any], charge: charges.Charge, find: Callable[[], object]) -> Script:
+    """Raise 506 if `find` finds nothing, and there is no memory for it. Consumers declare again what exists."""
+    if find() or not (refusal := (yield from script.session.context.memory.admit(script, charge))):
+        return
+    yield from await_metadata(script)  # another node may have declared it a moment ago
+    if not find():
+        raise ResourceError(refusal)
+
+
+def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None, Any, QueueState | None]:
+    """None: the queue has ended in its group. It is deleted from the metadata now, so declare it again."""
+    context = script.session.context
+    record = context.node.metadata.topology.queue_by_uid(declared.record.uid)
+    if record is None:  # it was deleted while the answer waited for the other nodes
+        return None
+    if declared.created:
+        context.counters.churn.queue_created += 1
+        if record.exclusive or record.settings.expires_ms:
+            # The queue must be there at once: other nodes cannot see whether this node's memory has it, and
+            # x-expires counts from the moment at which the group creates it.
+            context.queue_creator.create(record)
+        # The shard learns of the queue from the first node that uses it, or from its leader. Until then the queue
+        # is empty, which is true for a new queue.
+        return QueueState(0, 0)
+    record = yield from await_move(script, record)
+    context.queue_creator.renew(record)
+    state = yield from query_state(script, record.group, record.uid)
+    if state is None:
+        yield from _change(script, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+    return state
+
+
+def _change(script: Sequencer[Any], command: tuple[bytes, ...]) -> Generator[None, Any, Any]:
+    """Submit a command to the metadata group and wait for the answer. Raises the error if the group refuses it."""
+    script.session.node.submit(METADATA_GROUP, command)
+    value = yield
+    if isinstance(value, AmqpError):
+        raise value
+    return value

@@ -1,0 +1,110 @@
+"""Steps that the scripts of requests share: names, the current metadata, and the way to a queue."""
+
+from base64 import urlsafe_b64encode
+from collections.abc import Generator
+from typing import Any
+
+from cluster.types import METADATA_GROUP
+from node.broker.effects import QueueState, Rejection
+from node.broker.metadata import changes
+from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.records import Owner, QueueRecord
+from node.broker.queues.streams.readers import NAMES_MAX
+from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
+from node.session.clients.client import ClientSession
+from node.session.clients.sequencer import Sequencer
+from node.session.interfaces import NodeInterface
+from node.session.pending_requests import Runner, Script
+
+RANDOM_BYTES = 17
+"""Random bytes in a server-generated name. As URL-safe base64, the first 22 characters hold 132 bits of them."""
+
+
+def generate_name(session: ClientSession, prefix: str) -> str:
+    """A unique name: `prefix` and 22 random URL-safe characters."""
+    return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
+
+
+def await_metadata(script: Sequencer[Any]) -> Generator[None, Any, None]:
+    """A read barrier: wait until the local metadata has all that was committed before now."""
+    script.session.node.barrier(script.request(METADATA_GROUP))
+    yield
+
+
+def await_move(script: Sequencer[Any], record: QueueRecord) -> Generator[None, Any, QueueRecord]:
+    """Wait while a queue moves between shards. Returns its present record, or its last if it was deleted."""
+    session = script.session
+    while session.context.moves.is_moving(record.uid):
+        session.context.moves.wait(script.request(METADATA_GROUP))
+        yield
+    return session.node.metadata.topology.queue_by_uid(record.uid) or record
+
+
+def query_state(script: Sequencer[Any], group: int, uid: int) -> Generator[None, Any, QueueState | None]:
+    """Query a queue in its group, or where it has moved meanwhile. None: the group does not have it."""
+    node = script.session.node
+    node.query_queue(group, uid, script.request(group))
+    value = yield
+    while value is Rejection.MOVED:
+        yield from await_metadata(script)
+        record = node.metadata.topology.queue_by_uid(uid)
+        if record is None:
+            return None
+        group = (yield from await_move(script, record)).group
+        node.query_queue(group, uid, script.request(group))
+        value = yield
+    return value if isinstance(value, QueueState) else None
+
+
+def auto_delete_record(session: ClientSession, uid: int) -> QueueRecord | None:
+    """The record of a queue that ends with its last consumer."""
+    record = session.node.metadata.topology.queue_by_uid(uid)
+    return record if record is not None and record.auto_delete else None
+
+
+def forget_if_ended(script: Sequencer[Any] | Runner, node: NodeInterface, record: QueueRecord) -> Script:
+    """If a consumer has just ended its auto-delete queue, wait until no node routes to that any more.
+
+    Otherwise a client could know that the queue is gone, and still lose a message to it that should be unroutable.
+    """
+    node.query_queue(record.group, record.uid, script.request(record.group))
+    if (yield) is Rejection.NO_QUEUE:
+        node.submit(METADATA_GROUP, changes.delete_queue(script.request(METADATA_GROUP), record.uid))
+        yield
+
+
+def find_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
+    """Find a queue that the connection may use. Raises 404, or 405 if it belongs to another connection.
+
+    Another node may have declared the queue a moment ago, so the error comes only after a read barrier.
+    """
+    session = script.session
+    owner = Owner(session.node.node_id, session.id)
+    result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
+    if isinstance(result, AmqpError):
+        yield from await_metadata(script)
+        result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
+        if isinstance(result, AmqpError):
+            raise result
+    record = yield from await_move(script, result)
+    session.context.queue_creator.ensure(record)
+    return record
+
+
+def rejection_error(session: ClientSession, rejection: Rejection, name: str) -> AmqpError:
+    queue = resource_name("queue", name, session.vhost)
+    match rejection:
+        case Rejection.NO_QUEUE:
+            return NotFound(f"no {queue}")
+        case Rejection.EXCLUSIVE_USE:
+            return AccessRefused(f"{queue} in exclusive use")
+        case Rejection.IN_USE:
+            return PreconditionFailed(f"{queue} in use")
+        case Rejection.NOT_EMPTY:
+            return PreconditionFailed(f"{queue} not empty")
+        case Rejection.TOO_MANY_NAMES:
+            return PreconditionFailed(
+                f"{queue} stores the offsets of {NAMES_MAX} readers already: delete one"
+            )
+        case _:
+            return InternalError(f"{queue}: {rejection.value}")
