@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
 from cluster.cluster_time import TICK_MS
-from cluster.host import Host, HostOptions
 from cluster.interfaces import LogStore
+from cluster.multiraft.host import Host, HostOptions
 from cluster.recovery.participant import Survivor
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group, Handle

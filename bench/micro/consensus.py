@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from bench.micro.timing import best_us
-from cluster.host import Host, HostOptions
 from cluster.membership.placement import first_configuration
+from cluster.multiraft.host import Host, HostOptions
 from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.version import FIRST

@@ -1,4 +1,4 @@
-"""What Raft needs so that a group can do without ticks and heartbeats. cluster/quiescence.py decides when it does.
+"""What Raft needs so that a group can do without ticks and heartbeats. The host decides when it does.
 
 Safety depends on none of this: it moves only timers. No index, vote or read is confirmed here.
 """

@@ -4,14 +4,14 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
-from cluster.gateways import Gateways
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.manager import MembershipManager
 from cluster.membership.upgrade import Upgrade
+from cluster.multiraft.gateways import Gateways
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.raft import forced
 from cluster.recovery.plan import Restart
 from cluster.recovery.survey import Loss, Replica, describe
-from cluster.replica_set import ReplicaSet
 from cluster.replication import version
 from cluster.replication.group import Group
 from cluster.replication.origin import GONE, HEADER

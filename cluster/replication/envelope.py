@@ -304,7 +304,7 @@ class InvalidateReply(NamedTuple):
 
 
 class Beat(NamedTuple):
-    """Stands for the heartbeats of idle groups, and for the answers to them (cluster/quiescence.py).
+    """Stands for the heartbeats of idle groups, and for the answers to them (cluster/multiraft/quiescence.py).
 
     Args:
         positions: three numbers for each group: its id, its term and its last index.

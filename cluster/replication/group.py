@@ -88,7 +88,7 @@ class Group:
         self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
         self._unapplied: list[Entry] = []  # committed entries that a later turn applies
         self._apply_at = 0  # the tick from which they are due
-        self.is_quiescent = False  # it gets no ticks (cluster/quiescence.py)
+        self.is_quiescent = False  # it gets no ticks (cluster/multiraft/quiescence.py)
         self.check_idle_at = raft.ticks + 1 + self.id % IDLE_TICKS  # so that few checkpoints share a turn
         self._turn = 0  # the last one in which this group took part
         self._load()

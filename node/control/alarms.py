@@ -1,7 +1,7 @@
 """Decides when publishers are blocked by a disk or memory alarm of any node."""
 
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.manager import MembershipManager
+from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.envelope import Health
 from node.session.frontend import Frontend
 

@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from itertools import islice
 
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.manager import MembershipManager
+from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.raft.membership import is_voter
 from cluster.replication.group import Handle
 from cluster.roster import Departure

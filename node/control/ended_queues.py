@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import NamedTuple
 
-from cluster.directory import GroupDirectory
+from cluster.multiraft.directory import GroupDirectory
 from cluster.timeouts import SESSION_GRACE_MS
 from cluster.types import METADATA_GROUP, owner_of
 from node.broker.metadata import changes

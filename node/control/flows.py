@@ -6,7 +6,7 @@ anyway. A gateway whose publishers wait for a queue subscribes to it, and then g
 
 from collections.abc import Mapping
 
-from cluster.directory import GroupDirectory
+from cluster.multiraft.directory import GroupDirectory
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import Flows, FlowSubscription
 from cluster.replication.group import Group

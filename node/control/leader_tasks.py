@@ -2,8 +2,8 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from cluster.directory import GroupDirectory
-from cluster.rest import IDLE_AFTER_MS
+from cluster.multiraft.directory import GroupDirectory
+from cluster.multiraft.rest import IDLE_AFTER_MS
 from node.broker.backfill import Backfiller
 from node.broker.merger import Merger
 from node.broker.queues import commands

@@ -1,11 +1,11 @@
 """Tells the memory guards of all nodes how much room this one has: each keeps what the clients of the others cause."""
 
 from cluster.membership.failure_detector import FailureDetector
+from cluster.multiraft.send_windows import SendWindows
 from cluster.replication import version
 from cluster.replication.envelope import MemoryReport
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
-from cluster.send_windows import SendWindows
 from node.session.flow_control.memory_guard import Room
 from node.session.frontend import Frontend
 

@@ -7,7 +7,7 @@ die before it has changed the other.
 from collections.abc import Iterator, Mapping
 from itertools import islice
 
-from cluster.directory import GroupDirectory
+from cluster.multiraft.directory import GroupDirectory
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.mqtt.subscriptions import MqttQueue
 from node.broker.queues.machine import QueueMachine

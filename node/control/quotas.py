@@ -7,7 +7,7 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping
 from itertools import chain
 
-from cluster.directory import GroupDirectory
+from cluster.multiraft.directory import GroupDirectory
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import StoredBytes
 from cluster.replication.messenger import Messenger

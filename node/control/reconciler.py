@@ -7,7 +7,7 @@ transient queues: the end of its epoch removes its exclusive queues from the met
 
 from collections.abc import Mapping
 
-from cluster.directory import GroupDirectory
+from cluster.multiraft.directory import GroupDirectory
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine

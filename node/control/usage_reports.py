@@ -3,11 +3,11 @@
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from cluster.directory import GroupDirectory
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.lifecycle import REVIEW_MS
 from cluster.membership.trades import DELAY_MS
 from cluster.membership.usage import Usage
+from cluster.multiraft.directory import GroupDirectory
 from cluster.replication import version
 from cluster.replication.envelope import UsageReport
 from cluster.replication.messenger import Messenger

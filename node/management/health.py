@@ -2,10 +2,10 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.availability import Readiness
 from cluster.membership.manager import MembershipManager
 from cluster.membership.outage import Outage, covering_names
+from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of

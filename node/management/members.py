@@ -4,10 +4,10 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable
 
-from cluster.directory import GroupDirectory
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.manager import MembershipManager
 from cluster.membership.moves import Move, Moves
+from cluster.multiraft.directory import GroupDirectory
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.roster import Member
 from cluster.types import Query

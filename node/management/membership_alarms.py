@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.manager import MembershipManager
+from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.roster import Departure, Member, State
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus, MoveStatus

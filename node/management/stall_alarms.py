@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Iterator, Mapping
 
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.stall_detector import LATE_MS
+from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.envelope import Health, HealthReport
 from cluster.roster import node_name_of
 from node.management.interfaces import AlarmStatus

@@ -12,7 +12,7 @@ from itertools import islice
 from cluster.backoff import Backoff
 from cluster.cluster_time import Clock
 from cluster.interfaces import ReadPending, RepairPending
-from cluster.replica_set import ReplicaSet
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.replication.envelope import PeerProtocolError, RecordsReply, RecordsRequest
 from cluster.replication.messenger import Messenger
 from cluster.replication.relay import ReadEntry

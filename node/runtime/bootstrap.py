@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from cluster.backup.restore import FOUNDER
-from cluster.host import Host
 from cluster.membership.bootstrap import DiscoveryReply, offered_store
 from cluster.membership.peer import Peer
 from cluster.membership.placement import first_configurations
+from cluster.multiraft.host import Host
 from cluster.roster import Formation, Profile, State
 from cluster.transport.discovery import Discovery
 from cluster.transport.hello import PeerIdentity

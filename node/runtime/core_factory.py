@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import partial
 
 from cluster.cluster_time import TICK_MS
-from cluster.host import HostOptions
+from cluster.multiraft.host import HostOptions
 from node.broker.version import NEWEST
 from node.config.auth_backends import REMOTE_BACKENDS
 from node.config.settings import Config

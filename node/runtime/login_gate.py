@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from cluster.cluster_time import TICK_MS
-from cluster.host import Host
+from cluster.multiraft.host import Host
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
 from node.auth.client_address import is_loopback

@@ -15,8 +15,8 @@ from typing import NoReturn
 
 from cluster.membership.bootstrap import is_replaced
 from cluster.membership.peer import Peer
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.repair.entry_repair import EntryRepair
-from cluster.replica_set import ReplicaSet
 from node.config.settings import Config
 from node.storage.cluster_records import ClusterRecords
 from node.storage.data_directory import DataDirectory, DirectoryHistory, StartupError, stored_cluster_id

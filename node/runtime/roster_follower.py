@@ -6,11 +6,11 @@ from functools import partial
 from itertools import count
 
 from cluster.backoff import Backoff
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.manager import MembershipManager
 from cluster.membership.peer import Peer
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Outcome
+from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.group import Group
 from cluster.roster import Profile, Roster
 from cluster.transport.network import Network

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from cluster.host import Host, HostOptions
+from cluster.multiraft.host import Host, HostOptions
 from cluster.replication import version
 from cluster.replication.origin import GONE, HEADER
 from cluster.replication.state_machine import Meta

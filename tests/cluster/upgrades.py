@@ -8,10 +8,10 @@ import random
 from collections.abc import Iterable
 from typing import Any
 
-from cluster.host import Host
+from cluster.multiraft.host import Host
 from cluster.replication.state_machine import Meta, Row
 from cluster.replication.version import FIRST
-from tests.cluster.test_host import GROUPS, Cluster, ListMachine
+from tests.cluster.multiraft.test_host import GROUPS, Cluster, ListMachine
 from tests.sim.world import SimNode, World
 
 NEWER = FIRST + 1

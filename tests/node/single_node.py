@@ -3,7 +3,7 @@
 import random
 from functools import partial
 
-from cluster.host import HostOptions
+from cluster.multiraft.host import HostOptions
 from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP, Configuration, GroupId
 from node.broker.metadata import changes

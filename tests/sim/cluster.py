@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any
 
-from cluster.host import HostOptions
 from cluster.membership.placement import first_configurations
 from cluster.membership.roster_requests import Change, Outcome
+from cluster.multiraft.host import HostOptions
 from cluster.replication.group import Group
 from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST

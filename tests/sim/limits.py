@@ -11,12 +11,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-import cluster.group_runner
-import cluster.host
 import cluster.membership.leader_balancer
 import cluster.membership.manager
 import cluster.membership.reconfiguration
 import cluster.membership.roster_requests
+import cluster.multiraft.group_runner
+import cluster.multiraft.host
 import cluster.raft.lazy_followers
 import cluster.raft.log
 import cluster.repair.consistency_check
@@ -52,10 +52,10 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.origin, "BATCH_BESIDE_BYTES_MIN", (0, 200, 16 * 1024)),
     (cluster.replication.origin, "TURNS_IN_FLIGHT_MAX", (1, 2, 6)),
     (cluster.replication.origin, "UNAPPLIED_BYTES_MAX", (500, 8 << 20)),
-    (cluster.group_runner, "RESEND_MS", (100, 400, 1_000)),
+    (cluster.multiraft.group_runner, "RESEND_MS", (100, 400, 1_000)),
     (cluster.membership.leader_balancer, "SETTLED_MS", (100, 500, 5_000)),
     (cluster.membership.leader_balancer, "REBALANCE_MS", (5_000, 30_000)),
-    (cluster.host, "TICK_TASKS", (1, 3, 10)),
+    (cluster.multiraft.host, "TICK_TASKS", (1, 3, 10)),
     (cluster.replication.transient_group, "RESEND_MS", (100, 1_000)),
     (cluster.repair.snapshot, "PART_BYTES_MAX", (1, 300, 1 << 20)),
     (cluster.repair.snapshot, "PARTS_IN_FLIGHT_MAX", (1, 4)),
@@ -230,13 +230,13 @@ class Limits:
     def applied(self) -> Iterator[None]:
         """Set the product's constants for the time of a run."""
         before = [(module, name, vars(module)[name]) for module, name, _ in self.constants]
-        options = vars(cluster.host)["RaftOptions"]
+        options = vars(cluster.multiraft.host)["RaftOptions"]
         for module, name, value in self.constants:
             setattr(module, name, value)
-        setattr(cluster.host, "RaftOptions", functools.partial(RaftOptions, **self.raft))  # noqa: B010 - a class there
+        setattr(cluster.multiraft.host, "RaftOptions", functools.partial(RaftOptions, **self.raft))  # noqa: B010 - a class there
         try:
             yield
         finally:
-            setattr(cluster.host, "RaftOptions", options)  # noqa: B010 - as above
+            setattr(cluster.multiraft.host, "RaftOptions", options)  # noqa: B010 - as above
             for module, name, value in before:
                 setattr(module, name, value)

@@ -8,8 +8,8 @@ later.
 from collections.abc import Callable, Generator, Mapping
 from typing import Any
 
-from cluster.directory import GroupDirectory
 from cluster.membership.manager import MembershipManager
+from cluster.multiraft.directory import GroupDirectory
 from cluster.timeouts import SESSION_GRACE_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes

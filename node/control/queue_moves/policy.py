@@ -9,8 +9,8 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 
 from cluster.backoff import Backoff
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.manager import MembershipManager
+from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.group import Handle
 from cluster.roster import State
 from node.broker.metadata.machine import MetadataMachine

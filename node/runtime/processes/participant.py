@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from cluster.host import Host
+from cluster.multiraft.host import Host
 from cluster.roster import State
 from cluster.types import METADATA_GROUP
 from node.broker.version import Behaviour

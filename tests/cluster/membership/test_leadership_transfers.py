@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.group_runner import RESEND_MS
 from cluster.membership.leader_balancer import REBALANCE_MS, SETTLED_MS
+from cluster.multiraft.group_runner import RESEND_MS
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.envelope import Health
-from tests.cluster.test_host import Cluster
+from tests.cluster.multiraft.test_host import Cluster
 
 GROUP = 1
 

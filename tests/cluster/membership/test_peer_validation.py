@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from cluster.host import Host
 from cluster.interfaces import MARK_MAX
+from cluster.multiraft.host import Host
 from cluster.raft import rpc
 from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.replication.checksums import ChecksumReport
@@ -30,7 +30,7 @@ from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
 from cluster.replication.version import FIRST, encode
 from cluster.roster import NODE_ID_MAX
 from cluster.types import TRANSIENT_GROUP, Configuration, Entry, EntryKind, SnapshotMeta
-from tests.cluster.test_host import Cluster
+from tests.cluster.multiraft.test_host import Cluster
 
 FAR = 1 << 50
 NO_NODE = NODE_ID_MAX + 1

@@ -7,7 +7,7 @@ import pytest
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.repair.entry_repair import RETRY_MS
 from cluster.replication.envelope import RepairReply, RepairRequest
-from tests.cluster.test_host import Cluster, ListMachine
+from tests.cluster.multiraft.test_host import Cluster, ListMachine
 
 GROUP = 1
 NUMBERS = 8
@@ -24,7 +24,7 @@ class Damaged(Cluster):
     """Three hosts with some entries on all disks; node 3 is down, and `index` is one of the entries."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, machine: type[ListMachine] = KeepingMachine) -> None:
-        monkeypatch.setattr("tests.cluster.test_host.ListMachine", machine)
+        monkeypatch.setattr("tests.cluster.multiraft.test_host.ListMachine", machine)
         super().__init__(seed=1)
         self.run(2_000)
         for _ in range(NUMBERS):
@@ -139,7 +139,7 @@ def test_a_leader_steps_down_when_a_snapshot_needs_an_entry_out_of_its_reach(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The leader reaches only a member that lags, and the third member, which has the entry, reaches both others."""
-    monkeypatch.setattr("tests.cluster.test_host.ListMachine", KeepingMachine)
+    monkeypatch.setattr("tests.cluster.multiraft.test_host.ListMachine", KeepingMachine)
     monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_ENTRIES", 20)
     cluster = Cluster(seed=1)
     world, machines = cluster.world, cluster.machines

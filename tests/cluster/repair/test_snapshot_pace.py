@@ -9,8 +9,8 @@ from unittest.mock import Mock
 import pytest
 
 from cluster.cluster_time import Clock
-from cluster.host import Host, HostOptions
 from cluster.membership.placement import first_configuration
+from cluster.multiraft.host import Host, HostOptions
 from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX, part_bytes
 from cluster.repair.snapshot_senders import SENDERS_MAX, STALLED_MS_MAX, SnapshotSenders
 from cluster.replication.envelope import Envelope, Health, SnapshotOffer, SnapshotPart
@@ -18,7 +18,7 @@ from cluster.replication.messenger import Messenger
 from cluster.replication.state_machine import Meta, Row
 from cluster.types import TRANSIENT_GROUP
 from node.relay.frames import FrameCodec
-from tests.cluster.test_host_trouble import CountingMachine
+from tests.cluster.multiraft.test_host_trouble import CountingMachine
 from tests.rosters import roster_of
 from tests.sim.world import SimNode, World
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from cluster.host import Host
+from cluster.multiraft.host import Host
 from cluster.replication.version import RELEASE_0_4
-from tests.cluster.test_host import Cluster
+from tests.cluster.multiraft.test_host import Cluster
 
 GROUP = 1
 ACK, MESSAGE = 1, 2

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.replication.origin import BATCH_BESIDE_BYTES_MIN, HEADER, OriginStream
-from tests.cluster.test_host import Cluster
+from tests.cluster.multiraft.test_host import Cluster
 
 GROUP = 1
 COMMAND = (bytes(8),)

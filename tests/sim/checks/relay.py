@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from cluster.cluster_time import TICK_MS
-from cluster.group_runner import GroupRunner
+from cluster.multiraft.group_runner import GroupRunner
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.raft.membership import is_voter
-from cluster.replica_set import ReplicaSet
 from cluster.replication import outbox, version
 from cluster.replication.envelope import Envelope, RecordsRequest, RelayFrame
 from cluster.replication.group import Group, Handle

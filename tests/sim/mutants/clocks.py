@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cluster.cluster_time import Clock, LogTime
-from cluster.directory import GroupDirectory
+from cluster.multiraft.directory import GroupDirectory
 
 Patch = pytest.MonkeyPatch
 

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from cluster.host import Host
 from cluster.interfaces import GroupWrite
 from cluster.membership.session_expiry import SessionExpiry
+from cluster.multiraft.host import Host
 from cluster.raft import core, follower, leader
 from cluster.raft.log import RaftLog
 from cluster.raft.ready import Role

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.host import Host
 from cluster.membership import lifecycle, planner, roster_changes
 from cluster.membership.lifecycle import Lifecycle
 from cluster.membership.roster_requests import RosterRequests
+from cluster.multiraft.host import Host
 from cluster.raft import candidate, leader
 from cluster.raft.core import Raft
 from cluster.raft.membership import MembershipChange, Operation, is_voter

@@ -1,6 +1,6 @@
 """Planted bugs of idle groups, which get no ticks."""
 
-import cluster.quiescence
+import cluster.multiraft.quiescence
 from cluster.replication.group import Group
 from tests.sim.mutants.members import Patch, found_as
 
@@ -8,7 +8,7 @@ from tests.sim.mutants.members import Patch, found_as
 @found_as("no progress")
 def a_beat_holds_for_ever(patch: Patch) -> None:
     """Nobody replaces a leader that falls silent."""
-    patch.setattr(cluster.quiescence, "MISSED_BEATS", 1 << 30)
+    patch.setattr(cluster.multiraft.quiescence, "MISSED_BEATS", 1 << 30)
 
 
 @found_as("work without ticks")

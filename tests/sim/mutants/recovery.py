@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.gateways import Gateways
+from cluster.multiraft.gateways import Gateways
 from cluster.raft import forced, membership
 from cluster.recovery import plan
 from cluster.recovery.survey import Loss

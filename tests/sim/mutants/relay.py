@@ -1,9 +1,9 @@
 """Planted bugs of the relay, and of replicas that come and go. Each counts only if its own invariant finds it."""
 
-from cluster import replica_set
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.membership import planner
-from cluster.replica_set import ReplicaSet
+from cluster.multiraft import replica_set
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.replication import relay
 from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group

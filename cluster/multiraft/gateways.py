@@ -3,7 +3,7 @@
 from collections.abc import Callable, Container
 
 from cluster.cluster_time import Clock
-from cluster.replica_set import ReplicaSet
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.replication.envelope import RelayFrame, RelayRequest, RelayStatus
 from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group

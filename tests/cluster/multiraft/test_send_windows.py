@@ -14,7 +14,7 @@ from cluster.replication import compactor
 from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import Meta
 from cluster.types import OWN_BYTES, Configuration, Entry, SnapshotMeta
-from tests.cluster import test_host
+from tests.cluster.multiraft import test_host
 from tests.sim.disk import Disk
 from tests.sim.world import SimNode
 from tests.sweeps import sweep

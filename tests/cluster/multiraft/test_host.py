@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from cluster.host import Host, HostOptions
 from cluster.membership.placement import first_configuration
+from cluster.multiraft.host import Host, HostOptions
 from cluster.raft.lazy_followers import COMMIT_MS_MAX, LAZY_BYTES_MAX
 from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.raft.ready import Ready

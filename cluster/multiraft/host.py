@@ -10,10 +10,6 @@ from functools import partial
 
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS, Clock
-from cluster.directory import GroupDirectory
-from cluster.gateways import Gateways
-from cluster.group_runner import GroupRunner, outbox_ticks
-from cluster.health_monitor import HealthMonitor
 from cluster.interfaces import LogStore
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.invalidations import Invalidations
@@ -23,15 +19,22 @@ from cluster.membership.peer import Peer
 from cluster.membership.peer_validation import PeerValidator, check_shard
 from cluster.membership.session_expiry import SessionExpiry
 from cluster.membership.upgrade import Upgrade
-from cluster.open_turn import OpenTurn
-from cluster.quiescence import Quiescence
+from cluster.multiraft.directory import GroupDirectory
+from cluster.multiraft.gateways import Gateways
+from cluster.multiraft.group_runner import GroupRunner, outbox_ticks
+from cluster.multiraft.health_monitor import HealthMonitor
+from cluster.multiraft.open_turn import OpenTurn
+from cluster.multiraft.quiescence import Quiescence
+from cluster.multiraft.replica_set import ReplicaSet
+from cluster.multiraft.rest import ROUTINE, Rest
+from cluster.multiraft.send_windows import SendWindows
+from cluster.multiraft.transients import Transients
 from cluster.raft.core import Raft, RaftOptions
 from cluster.raft.rpc import AppendEntries, Heartbeat, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
-from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import (
     Batch,
     Envelope,
@@ -48,11 +51,8 @@ from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientLink
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
-from cluster.rest import ROUTINE, Rest
 from cluster.roster import Roster, State
-from cluster.send_windows import SendWindows
 from cluster.timeouts import SESSION_GRACE_MS
-from cluster.transients import Transients
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 
 TICK_TASKS = 500 // TICK_MS

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 from cluster.cluster_time import Clock, LogTime
-from cluster.group_runner import RESEND_MS
-from cluster.host import Host, HostOptions
+from cluster.multiraft.group_runner import RESEND_MS
+from cluster.multiraft.host import Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
 from cluster.replication.envelope import Envelope, Expect
@@ -18,7 +18,7 @@ from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
 from node.relay.frames import FrameCodec
-from tests.cluster.test_host import Cluster
+from tests.cluster.multiraft.test_host import Cluster
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
 

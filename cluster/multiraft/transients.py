@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from cluster.cluster_time import Clock, LogTime
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.peer import Peer
-from cluster.open_turn import OpenTurn
+from cluster.multiraft.open_turn import OpenTurn
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import OriginStream
 from cluster.replication.state_machine import StateMachine

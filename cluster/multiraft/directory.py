@@ -2,10 +2,10 @@
 
 from cluster.cluster_time import Clock
 from cluster.interfaces import AnyGroup, DamagedRow, LogStore
+from cluster.multiraft.replica_set import ReplicaSet
+from cluster.multiraft.transients import Transients
 from cluster.repair.entry_repair import EntryRepair
-from cluster.replica_set import ReplicaSet
 from cluster.replication.version import RELEASE_0_4
-from cluster.transients import Transients
 from cluster.types import METADATA_GROUP, Entry, EntryKind, owner_of
 
 

@@ -6,13 +6,13 @@ All that a node does for each group and turn is here and in `Group.collect`. Onl
 from collections.abc import Container
 
 from cluster.cluster_time import TICK_MS, Clock
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.stall_detector import PAUSE_MS_MAX
-from cluster.open_turn import OpenTurn, Waiting
+from cluster.multiraft.health_monitor import HealthMonitor
+from cluster.multiraft.open_turn import OpenTurn, Waiting
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.snapshot_senders import SnapshotSenders
-from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import Expect, Health
 from cluster.replication.group import IDLE_TICKS, Group, Handle
 from cluster.replication.relay import Relay

@@ -8,10 +8,10 @@ from operator import attrgetter
 
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS
-from cluster.health_monitor import HealthMonitor
 from cluster.membership.manager import MembershipManager
+from cluster.multiraft.health_monitor import HealthMonitor
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.repair.entry_repair import EntryRepair
-from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import (
     FREEZE_MS_MAX,
     Beat,

@@ -15,8 +15,8 @@ from collections.abc import Collection
 
 from cluster.cluster_time import TICK_MS, Clock
 from cluster.membership.failure_detector import FailureDetector
+from cluster.multiraft.replica_set import ReplicaSet
 from cluster.raft.quiescence import skip_ticks
-from cluster.replica_set import ReplicaSet
 from cluster.replication.envelope import Beat, Health
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger

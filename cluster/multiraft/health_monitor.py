@@ -9,12 +9,12 @@ from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leases import Leases
 from cluster.membership.metadata_lease import MetadataLease
 from cluster.membership.stall_detector import LATE_MS, PAUSE_MS_MAX, StallDetector
-from cluster.open_turn import OpenTurn
-from cluster.replica_set import ReplicaSet
+from cluster.multiraft.open_turn import OpenTurn
+from cluster.multiraft.replica_set import ReplicaSet
+from cluster.multiraft.transients import Transients
 from cluster.replication.envelope import Health
 from cluster.replication.messenger import Messenger
 from cluster.replication.relay import Relay
-from cluster.transients import Transients
 from cluster.types import METADATA_GROUP
 
 

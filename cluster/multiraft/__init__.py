@@ -1,0 +1,1 @@
+"""All groups of one node as one pure machine: host.py hands each input to the other parts."""
